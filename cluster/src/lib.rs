@@ -67,6 +67,7 @@ pub mod codecs;
 pub mod command_line;
 mod cycle_time;
 pub mod demo;
+pub mod diverged;
 pub mod election;
 pub mod evidence;
 mod file_writer;

@@ -10,6 +10,7 @@ use taranis_runtime::{
 use super::error::ModuleError;
 use crate::{
     codecs::mark::ClusterComponentType,
+    diverged::StopDiverged,
     election,
     mark::{MarkSpec, NONE},
     members::Members,
@@ -115,8 +116,9 @@ settings! {
         /// How long a snapshot may wait for a service; it is given up then, and the next one can be taken.
         pub snapshot_timeout: Nanos = "600s", env "TARANIS_CLUSTER_SNAPSHOT_TIMEOUT",
             allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
-        /// A member whose services have made something else of the log than those of a majority ends; otherwise it is only named.
-        pub stop_diverged: bool = "true", env "TARANIS_CLUSTER_STOP_DIVERGED", allowed "true or false";
+        /// Whether a member ends whose services have made something else of the log than those of a majority: never, if their state differs, or
+        /// always, if only what they send does, too. It is named in any case.
+        pub stop_diverged: StopDiverged = "state", env "TARANIS_CLUSTER_STOP_DIVERGED", allowed "never, state or always";
         /// Snapshots that a member keeps, and its log from the oldest of them on; 0: all, and the log from its beginning.
         pub snapshots_kept: usize = "0", env "TARANIS_CLUSTER_SNAPSHOTS_KEPT",
             allowed "0, or a number from 2" if |v: &usize| *v != 1;

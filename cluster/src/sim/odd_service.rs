@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     codecs::log::NewLeadershipTermEvent,
+    diverged::StopDiverged,
     node::ThreadingMode,
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
@@ -73,6 +74,7 @@ fn faults_of(odd: usize, digest: fn(&Clockwork) -> Option<u64>) -> String {
     for member in 0..MEMBERS {
         let mut settings = configs::node(&members, member, ThreadingMode::Dedicated);
         settings.cluster.context.snapshot_interval = Nanos(0);
+        settings.cluster.context.stop_diverged = StopDiverged::Always;
         let mut machine = Machine::new(
             &mut simulation,
             &format!("node{member}"),

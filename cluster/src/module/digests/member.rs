@@ -1,8 +1,9 @@
 //! A member's part: its services' digests go to the others, and what they say is compared.
 
-use super::Difference;
+use super::{Difference, What};
 use crate::{
     codecs::digest::ServiceDigest,
+    diverged::StopDiverged,
     election::To,
     module::{error::ModuleError, member::Member},
 };
@@ -35,8 +36,12 @@ impl Member {
         let members = self.settings.members.len();
         for difference in self.control.digests.take(said, members) {
             self.counters.on_difference();
-            let stops = difference.member_id == Some(self.settings.member_id)
-                && self.node.context.stop_diverged;
+            let ends = match self.node.context.stop_diverged {
+                StopDiverged::Never => false,
+                StopDiverged::State => difference.what == What::State,
+                StopDiverged::Always => true,
+            };
+            let stops = ends && difference.member_id == Some(self.settings.member_id);
             self.node.report(error(&difference, stops));
         }
     }

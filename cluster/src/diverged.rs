@@ -1,0 +1,51 @@
+//! What becomes of a member whose services have made something else of the log than those of a majority.
+
+use taranis_runtime::config::Setting;
+
+/// When such a member ends. It is always named.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StopDiverged {
+    /// It goes on.
+    Never,
+    /// It ends when its state differs, by the service's own digest: what it sends may have the time in it, or the member's name.
+    #[default]
+    State,
+    /// It ends when its state differs, or what it sends.
+    Always,
+}
+
+impl StopDiverged {
+    const ALL: [(Self, &'static str); 3] = [
+        (Self::Never, "never"),
+        (Self::State, "state"),
+        (Self::Always, "always"),
+    ];
+}
+
+impl Setting for StopDiverged {
+    fn parse(text: &str) -> Option<Self> {
+        let mut all = Self::ALL.into_iter();
+        all.find_map(|(value, name)| (name == text).then_some(value))
+    }
+
+    fn show(&self) -> String {
+        let name = Self::ALL.iter().find(|(value, _)| value == self);
+        name.map_or("", |(_, name)| name).to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_value_has_a_name_that_is_read_again() {
+        for (value, name) in StopDiverged::ALL {
+            assert_eq!(
+                (StopDiverged::parse(name), value.show()),
+                (Some(value), name.to_owned())
+            );
+        }
+        assert_eq!(StopDiverged::parse("true"), None);
+    }
+}
