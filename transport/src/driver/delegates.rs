@@ -72,6 +72,15 @@ pub(crate) enum FromSender {
     },
     /// A receiver rejected a publication's image.
     PublicationError(Box<PublicationError>),
+    /// A publication of requests was told in which session they are answered.
+    ResponseSetup {
+        subscription_id: i64,
+        session_id: i32,
+    },
+    /// A publication of responses has found its receiver.
+    ResponseConnected {
+        registration_id: i64,
+    },
     /// Nothing is heard from where a name leads: the endpoint's one target, or a destination.
     Silent {
         endpoint: SendEndpointId,
@@ -134,6 +143,7 @@ pub(crate) struct SenderCounters {
 /// Settings of a network publication, checked by the conductor. (Lengths, MTU and term ids stand in the log's metadata.)
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SenderSettings {
+    pub(crate) role: Role,
     pub(crate) flow_control: FlowControlSettings,
     /// Initial window assumed of a receiver, in bytes.
     pub(crate) initial_window: i32,
@@ -149,6 +159,18 @@ pub(crate) struct SenderSettings {
     pub(crate) max_resend: usize,
     /// How many initial windows one retransmission may have (`rrwm`); `None`: as flow control has it.
     pub(crate) retransmit_windows: Option<u32>,
+}
+
+/// What a network publication has to do with response channels (03 §4.14).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Plain,
+    /// It asks for responses, which that subscription reads.
+    Requests {
+        subscription_id: i64,
+    },
+    /// It goes to the one receiver that asks for its session.
+    Responses,
 }
 
 /// How the sender's limit follows its receivers (03 §3).
@@ -214,6 +236,17 @@ pub(crate) enum ToReceiver {
     RemoveInterest {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
+        session_id: Option<i32>,
+    },
+    /// Asks the endpoint's control addresses once more for a session that it has an interest in.
+    ElicitSetup {
+        endpoint: ReceiveEndpointId,
+        stream_id: i32,
+        session_id: i32,
+    },
+    /// The session of responses that an image tells its sources of from now on, if any.
+    OfferResponses {
+        correlation_id: i64,
         session_id: Option<i32>,
     },
     AddImage(Box<ReceiverSeed>),
@@ -313,6 +346,8 @@ pub(crate) struct ImageRequest {
     pub(crate) mtu: i32,
     /// The sender has a group of receivers.
     pub(crate) group: bool,
+    /// The sender asks for a response channel.
+    pub(crate) wants_response: bool,
     /// Where status messages go.
     pub(crate) control: SocketAddr,
     pub(crate) source: SocketAddr,

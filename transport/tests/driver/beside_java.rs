@@ -2,13 +2,14 @@
 
 use std::net::Ipv4Addr;
 
-use taranis_runtime::testing::{FreshDir, peer::Peer};
+use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
 use taranis_transport::{client::Client, counters::SystemCounter};
 
 use crate::{
     harness::{OurDriver, PATIENCE, answer, until},
     multicast::group_of_this_machine,
     relay::Relay,
+    responses::naming,
     rows::{Row, SEED},
 };
 
@@ -139,6 +140,50 @@ fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
     assert_eq!(subscription.images().len(), 1);
     assert_eq!(answer(&mut java, "PUBLISHED"), format!("{count} {bytes}"));
     row.end(PEER, "java-driver-to-our-driver-two-ways", "udp", bytes);
+}
+
+/// 03 §4.14.
+#[test]
+fn each_driver_answers_the_other_over_a_response_channel() {
+    let row = Row::begin(500);
+    let fresh = FreshDir::in_shm("java-responds");
+    let Some(mut java) = java_driver(&fresh) else {
+        return;
+    };
+    let driver = OurDriver::start("java-responds-ours");
+    let mut client = driver.client();
+    let (count, ports) = (row.count, free_ports(4));
+    let channels = |at: usize| {
+        let (there, back) = (ports[at], ports[at + 1]);
+        (
+            format!("aeron:udp?endpoint=127.0.0.1:{there}"),
+            format!("aeron:udp?control-mode=response|control=127.0.0.1:{back}"),
+        )
+    };
+
+    let (there, back) = channels(0);
+    java.send(&format!("respond {back} 1001 {count} {SEED} {there}"))
+        .unwrap();
+    let mut responses = client.add_subscription(&back, 1001).unwrap();
+    let there = naming(&there, responses.registration_id());
+    let _requests = client.add_exclusive_publication(&there, 1001).unwrap();
+    let bytes = row.read(&mut responses);
+    assert_eq!(answer(&mut java, "PUBLISHED"), format!("{count} {bytes}"));
+
+    let (there, back) = channels(2);
+    java.send(&format!("request {back} 1001 {count} {SEED} {there}"))
+        .unwrap();
+    answer(&mut java, "SUBSCRIBED");
+    let mut requests = client.add_subscription(&there, 1001).unwrap();
+    let image = until("requests have an image", || {
+        Some(requests.images().first()?.info().correlation_id())
+    });
+    let mut responses = client
+        .add_exclusive_publication(&naming(&back, image), 1001)
+        .unwrap();
+    row.send(|message| responses.offer(message));
+    assert_eq!(answer(&mut java, "RECEIVED"), format!("{count} {bytes}"));
+    row.end(PEER, "responses-both-ways", "udp", bytes);
 }
 
 /// A lossy way to the endpoint of `channel`, and the channel that leads over it.

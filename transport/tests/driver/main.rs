@@ -31,6 +31,7 @@ mod own_clients;
 mod publications;
 mod refusals;
 mod relay;
+mod responses;
 mod rogue;
 mod rows;
 mod spies;

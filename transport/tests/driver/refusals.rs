@@ -1,4 +1,4 @@
-//! What a channel may say and this driver does not do is refused, not passed over (D-03, D-12).
+//! What a channel may say and this driver does not do is refused, not passed over (D-12).
 
 use taranis_runtime::{
     mem::{broadcast::Receiver, error_log::ErrorLogReader},
@@ -46,25 +46,8 @@ fn options_that_are_not_built_are_refused_with_their_name() {
     }
 }
 
-#[test]
-fn response_channels_are_refused() {
-    let mut world = World::new(Settings::seeded(3), 1, |_| {});
-    let aeron = world.drivers[0].aeron.clone();
-    let channel = "aeron:udp?control=10.0.0.1:20001|control-mode=response";
-    let mut subscription = aeron
-        .async_add_subscription(channel, 1, ImageHandlers::default())
-        .unwrap();
-    let mut publication = aeron.async_add_publication(channel, 1).unwrap();
-    for refusal in [
-        world.until("an answer", |_| subscription.poll().err()),
-        world.until("an answer", |_| publication.poll().err()),
-    ] {
-        assert_eq!(refusal.code(), Some(ErrorCode::NotSupported), "{refusal}");
-    }
-}
-
 /// How the driver refuses a command, which need not be one that our client would send.
-fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, String) {
+pub(crate) fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, String) {
     let mut events = Receiver::open(world.cnc(0).to_clients().clone()).unwrap();
     let asked = world.command(0, 77, body);
     world.until("a refusal", |_| {
@@ -85,6 +68,18 @@ fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, String) {
         read.unwrap();
         answer
     })
+}
+
+/// A publication on this channel is refused with these words.
+pub(crate) fn assert_not_published(world: &mut World, channel: &str, words: &str) {
+    let (_, text) = refusal(
+        world,
+        CommandBody::AddPublication {
+            stream_id: 1,
+            channel,
+        },
+    );
+    assert!(text.contains(words), "{text}");
 }
 
 /// How a publication on this channel is refused, and a subscription.

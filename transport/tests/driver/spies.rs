@@ -1,32 +1,19 @@
 //! Readers of a network publication on its own driver (04 §2.9, §2.12).
 
 use taranis_runtime::sim::Settings;
-use taranis_transport::client::{ExclusivePublication, ImageHandlers, Subscription};
 
 use crate::{
     loss::STREAM,
     world::{SECOND, World},
 };
 
-fn publish(world: &mut World, channel: &str) -> ExclusivePublication {
-    let aeron = &world.drivers[0].aeron;
-    let publication = aeron.async_add_exclusive_publication(channel, STREAM);
-    world.answer(publication.unwrap())
-}
-
-fn subscribe(world: &mut World, channel: &str) -> Subscription {
-    let aeron = &world.drivers[0].aeron;
-    let subscription = aeron.async_add_subscription(channel, STREAM, ImageHandlers::default());
-    world.answer(subscription.unwrap())
-}
-
 /// With `ssc` nobody else has to receive: spies stand in for receivers, and the slowest holds the stream back.
 #[test]
 fn a_spy_reads_what_is_published_to_the_network() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
     let channel = "aeron:udp?endpoint=10.0.0.2:20000";
-    let mut publication = publish(&mut world, &format!("{channel}|ssc=true|linger=0"));
-    let mut spy = subscribe(&mut world, &format!("aeron-spy:{channel}"));
+    let mut publication = world.publish(0, &format!("{channel}|ssc=true|linger=0"), STREAM);
+    let mut spy = world.subscribe(0, &format!("aeron-spy:{channel}"), STREAM);
     let (mut offered, mut received) = (0_u32, 0_u32);
     let message = |number: u32| [number.to_le_bytes(); 250].concat();
     world.until("all messages arrived", |_| {
@@ -51,8 +38,8 @@ fn a_spy_that_is_removed_from_a_subscription_leaves_the_others() {
     let channels = [20_000, 20_001].map(|port| format!("aeron:udp?endpoint=10.0.0.2:{port}"));
     let mut publications = channels
         .each_ref()
-        .map(|channel| publish(&mut world, &format!("{channel}|ssc=true")));
-    let mut subscription = subscribe(&mut world, "aeron:udp?control-mode=manual");
+        .map(|channel| world.publish(0, &format!("{channel}|ssc=true"), STREAM));
+    let mut subscription = world.subscribe(0, "aeron:udp?control-mode=manual", STREAM);
     let spies = channels.map(|channel| format!("aeron-spy:{channel}"));
     for spy in &spies {
         let added = subscription.async_add_destination(spy).unwrap();

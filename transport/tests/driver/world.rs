@@ -10,7 +10,10 @@ use taranis_runtime::{
     sim::{Act, HostId, ProcessId, Settings, Simulation},
 };
 use taranis_transport::{
-    client::{Aeron, ClientConductor, Connect, Context, Handlers, Pending},
+    client::{
+        Aeron, ClientConductor, Connect, Context, ExclusivePublication, Handlers, ImageHandlers,
+        Pending, Subscription,
+    },
     cnc::{CNC_FILE, Cnc, Glance, glance},
     command::{Command, CommandBody},
     counters::SystemCounter,
@@ -94,6 +97,28 @@ impl World {
     /// Waits for an answer of a driver.
     pub(crate) fn answer<T>(&mut self, mut pending: Pending<T>) -> T {
         self.until("an answer", |_| pending.poll().unwrap())
+    }
+
+    pub(crate) fn publish(
+        &mut self,
+        driver: usize,
+        channel: &str,
+        stream_id: i32,
+    ) -> ExclusivePublication {
+        let aeron = &self.drivers[driver].aeron;
+        let asked = aeron.async_add_exclusive_publication(channel, stream_id);
+        self.answer(asked.unwrap())
+    }
+
+    pub(crate) fn subscribe(
+        &mut self,
+        driver: usize,
+        channel: &str,
+        stream_id: i32,
+    ) -> Subscription {
+        let aeron = &self.drivers[driver].aeron;
+        let asked = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default());
+        self.answer(asked.unwrap())
     }
 
     /// Runs the world and the clients for some virtual time.

@@ -5,6 +5,8 @@
 //   subscribe <channel> <stream> <count> <seed>   prints SUBSCRIBED <channel with its port>, checks every
 //                                                 byte, prints RECEIVED <messages> <bytes>
 //   Both may end with <way>,<way>: channels to be added as destinations; SUBSCRIBED then gives those, with their ports.
+//   respond … <channel of requests>               as publish, on a response channel, to the first who asks for it
+//   request … <channel of requests>               as subscribe, on a response channel, which it asks for
 //   counter <id>                                  prints COUNTER <value> <label>
 //   count <type>                                  prints COUNT <number of counters of that type>
 //   files                                         prints FILES <number of log buffers>
@@ -78,7 +80,7 @@ public class DriverPeer
                 say("CLOSED");
                 continue;
             }
-            if (words[0].equals("publish") || words[0].equals("subscribe"))
+            if (List.of("publish", "subscribe", "respond", "request").contains(words[0]))
             {
                 final Thread thread = new Thread(() -> run(aeron, directory, words), words[0]);
                 thread.setDaemon(true);
@@ -124,7 +126,13 @@ public class DriverPeer
                     publish(aeron, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4]), ways);
                     break;
                 case "subscribe":
-                    subscribe(aeron, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4]), ways);
+                    subscribe(aeron, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4]), ways, null);
+                    break;
+                case "respond":
+                    respond(aeron, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4]), words[5]);
+                    break;
+                case "request":
+                    subscribe(aeron, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4]), new String[0], words[5]);
                     break;
                 case "counter":
                     final CountersReader counters = aeron.countersReader();
@@ -180,7 +188,28 @@ public class DriverPeer
         say("PUBLISHED " + count + " " + bytes);
     }
 
-    static void subscribe(final Aeron aeron, final String channel, final int stream, final int count, final long seed, final String[] ways)
+    static void respond(final Aeron aeron, final String channel, final int stream, final int count, final long seed, final String requests)
+    {
+        final IdleStrategy idle = idleStrategy();
+        final long deadline = System.nanoTime() + PATIENCE_NS;
+        try (Subscription subscription = aeron.addSubscription(requests, stream))
+        {
+            while (subscription.hasNoImages())
+            {
+                check(deadline, "waiting for requests");
+                idle.idle();
+            }
+            publish(aeron, naming(channel, subscription.imageAtIndex(0).correlationId()), stream, count, seed, new String[0]);
+        }
+    }
+
+    static String naming(final String channel, final long id)
+    {
+        return channel + "|response-correlation-id=" + id;
+    }
+
+    static void subscribe(
+        final Aeron aeron, final String channel, final int stream, final int count, final long seed, final String[] ways, final String requests)
     {
         final Content content = new Content(seed);
         final byte[] got = new byte[Content.MAX];
@@ -205,13 +234,14 @@ public class DriverPeer
         final IdleStrategy idle = idleStrategy();
         long deadline = System.nanoTime() + PATIENCE_NS;
         final Throwable[] failure = new Throwable[1];
-        try (Subscription subscription = aeron.addSubscription(channel, stream))
+        try (Subscription subscription = aeron.addSubscription(channel, stream);
+            Publication asking = requests == null ? null : aeron.addPublication(naming(requests, subscription.registrationId()), stream))
         {
             for (final String way : ways)
             {
                 subscription.addDestination(way);
             }
-            String resolved = resolved(subscription, ways);
+            String resolved = asking != null ? channel : resolved(subscription, ways);
             while (resolved == null)
             {
                 check(deadline, "resolving the port");

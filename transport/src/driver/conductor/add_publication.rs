@@ -17,6 +17,7 @@ use super::{
     publication_log::PublicationLog,
     reply::Refusal,
     resolve::Purpose,
+    responses::{check_sharing, shrink_prototype},
     work::{Asked, Progress, Step, unexpected},
 };
 use crate::{
@@ -85,8 +86,9 @@ impl Core {
             return Err(Refusal::new(ErrorCode::InvalidChannel, text));
         }
         let defaults = self.settings.publication_defaults();
-        let params =
+        let mut params =
             PublicationParams::evaluate(&uri, &defaults, |tag| self.tagged_publication(tag))?;
+        shrink_prototype(&mut params);
         let add = AddPublication {
             stream_id,
             is_exclusive,
@@ -127,6 +129,7 @@ impl Core {
                 .ipc
                 .values()
                 .filter(of_stream)
+                .filter(|one| one.params.response_correlation == add.params.response_correlation)
                 .find(|one| one.is_active() && !one.is_exclusive);
             if let Some(existing) = shared {
                 let id = existing.registration_id;
@@ -150,6 +153,7 @@ impl Core {
             Some(id) => id,
             None => self.take_session_id(is_used),
         };
+        self.check_ipc_response(asked, &add, session_id)?;
         let log = self.log_to_map(asked.correlation_id, &add.params);
         let step = Step::MapIpc(Box::new(MapIpc { add, session_id }));
         Ok(Progress::Maps(step, log))
@@ -180,6 +184,7 @@ impl Core {
         );
         self.ipc.insert(id, publication);
         self.announce_ipc(id, asked.ids())?;
+        self.direct_ipc_response(&add.params, session_id);
         self.link_all(Source::Ipc(id));
         Ok(Progress::Done)
     }
@@ -206,13 +211,7 @@ impl Core {
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         check_publication(&channel)?;
-        if add.params.is_response {
-            let text = format!(
-                "response channels are not supported: channel={}",
-                add.channel
-            );
-            return Err(Refusal::new(ErrorCode::NotSupported, text));
-        }
+        self.check_correlation(&add.params)?;
         check_supported(&channel.uri, &add.channel)?;
         let Some(endpoint) = self.find_send_endpoint(&channel)? else {
             check_original_publication(&channel)?;
@@ -223,6 +222,7 @@ impl Core {
             ));
         };
         if let Some(existing) = self.send_endpoints.get(endpoint.0) {
+            check_sharing(&existing.channel, &add)?;
             self.confirm_buffers(&existing.channel.uri, &channel.uri, true)?;
             check_mtu(&add, existing.send_buffer)?;
         }
@@ -230,6 +230,7 @@ impl Core {
             let shared = self.network.values().find(|one| {
                 one.endpoint == endpoint
                     && one.stream_id == add.stream_id
+                    && one.params.response_correlation == add.params.response_correlation
                     && one.is_active()
                     && !one.is_exclusive
             });
@@ -288,6 +289,7 @@ impl Core {
         created.inspect_err(|_| self.free_log(self.publication_path(id), region))?;
         self.announce_network(id, asked.ids())?;
         self.link_all(Source::Spied(id));
+        self.begin_response_setup(id);
         Ok(Progress::Done)
     }
 

@@ -8,6 +8,7 @@ use super::{
     names::{Place, is_name},
     reply::Refusal,
     resolve::{Key, Purpose},
+    responses::Handshake,
     subscriptions::{Subscription, SubscriptionKind},
     work::{Asked, Progress, Step, unexpected},
 };
@@ -48,6 +49,7 @@ impl AddSubscription {
             channel: self.channel,
             params: self.params,
             kind,
+            handshake: self.params.is_response.then_some(Handshake::Pending),
         }
     }
 }
@@ -100,13 +102,6 @@ impl Core {
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         check_subscription(&channel)?;
-        if add.params.is_response {
-            let text = format!(
-                "response channels are not supported: channel={}",
-                add.channel
-            );
-            return Err(Refusal::new(ErrorCode::NotSupported, text));
-        }
         check_supported(&channel.uri, &add.channel)?;
         if let Some(endpoint) = self.find_receive_endpoint(&channel)? {
             self.check_options(endpoint, &add)?;
@@ -235,6 +230,11 @@ impl Core {
         }
         if existing.params.is_rejoin != add.params.is_rejoin {
             return conflict("rejoin", add.params.is_rejoin);
+        }
+        if existing.params.is_response != add.params.is_response
+            && existing.handshake != Some(Handshake::Complete)
+        {
+            return conflict("isResponse", add.params.is_response);
         }
         Ok(())
     }

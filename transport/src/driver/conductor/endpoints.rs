@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use super::{core::Core, counters::Allocated, names::Place, reply::Refusal};
+use super::{
+    core::Core,
+    counters::Allocated,
+    names::Place,
+    reply::Refusal,
+    subscriptions::{Subscription, SubscriptionKind},
+};
 use crate::{
     command::ErrorCode,
     driver::delegates::{
@@ -218,7 +224,10 @@ impl Core {
         let Some(endpoint) = self.receive_endpoints.get_mut(id.0) else {
             return;
         };
-        if endpoint.is_unused() && !endpoint.is_closing {
+        // One that waits for its session of responses has no interest yet.
+        let is_here =
+            |one: &Subscription| matches!(one.kind, SubscriptionKind::Network(at) if at == id);
+        if endpoint.is_unused() && !self.subscriptions.iter().any(is_here) && !endpoint.is_closing {
             endpoint.is_closing = true;
             endpoint
                 .status

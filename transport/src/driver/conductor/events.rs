@@ -135,6 +135,13 @@ impl Core {
                 self.on_publication_released(registration_id)
             }
             FromSender::PublicationError(error) => self.on_publication_error(&error),
+            FromSender::ResponseSetup {
+                subscription_id,
+                session_id,
+            } => self.on_response_setup(subscription_id, session_id),
+            FromSender::ResponseConnected { registration_id } => {
+                self.end_response_setup(registration_id)
+            }
             FromSender::Silent {
                 endpoint,
                 destination: None,
@@ -169,7 +176,7 @@ impl Core {
         }
     }
 
-    fn record_problem(&mut self, text: &str) {
+    pub(super) fn record_problem(&mut self, text: &str) {
         let now_ms = self.now_ms();
         self.reply
             .record(now_ms, &Refusal::new(ErrorCode::GenericError, text));

@@ -25,6 +25,10 @@ pub(crate) struct PublicationImage {
     /// `ip:port` of the source.
     pub(crate) identity: Vec<u8>,
     pub(crate) subscribers: Subscribers,
+    /// Whether its source asked for a response channel.
+    pub(crate) wants_response: bool,
+    /// The publication of responses that its source is being told of.
+    pub(crate) offered_responses: Option<i64>,
     path: PathBuf,
     log: LogBuffer,
     counters: ImageCounters,
@@ -74,6 +78,8 @@ impl PublicationImage {
             path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             identity: request.source.to_string().into_bytes(),
             subscribers: Subscribers::default(),
+            wants_response: request.wants_response,
+            offered_responses: None,
             path,
             log,
             counters,

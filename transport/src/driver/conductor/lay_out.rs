@@ -15,6 +15,7 @@ use super::{
     publication_counters::NewPublication,
     reply::Refusal,
     resolve::Key,
+    responses::role_of,
     storage::NewLog,
     work::Asked,
 };
@@ -124,6 +125,7 @@ impl Core {
         let settings = &self.settings;
         let max_resend = params.max_resend.unwrap_or(settings.max_resend) as usize;
         SenderSettings {
+            role: role_of(params),
             flow_control,
             initial_window: length(settings.rcv_initial_window_length),
             ttl,
@@ -321,7 +323,9 @@ impl Core {
             },
         };
         // A group's socket is a member of it: it does not follow the group's name elsewhere.
-        let follows = matches!(target, SendTarget::One { .. }) && !channel.is_multicast();
+        let follows = matches!(target, SendTarget::One { .. })
+            && !channel.is_multicast()
+            && !channel.uri.has_control_mode_response();
         let place = follows.then(|| {
             let address = Some(channel.remote_data);
             Place::of(&channel.uri, Key::Endpoint, address, self.now.mono_ns)
@@ -365,10 +369,10 @@ impl Core {
 }
 
 /// Whether a socket is connected to where its channel leads. One that was connected keeps the source address that led there, so where
-/// a name leads is said with each send. One that is connected to a group hears none of its members.
+/// a name leads is said with each send. One that is connected to a group hears none of its members, and responses go to whoever asks.
 fn is_connected(channel: &UdpChannel) -> bool {
     let is_one = channel.has_explicit_endpoint() && !channel.has_group_semantics();
-    is_one && !is_name(&channel.uri, Key::Endpoint)
+    is_one && !channel.uri.has_control_mode_response() && !is_name(&channel.uri, Key::Endpoint)
 }
 
 /// Refuses a socket that the agent it is for could not take. Those being closed count: the agent still has them.

@@ -27,6 +27,7 @@ mod publication_counters;
 mod publication_log;
 pub(crate) mod reply;
 mod resolve;
+mod responses;
 mod storage;
 mod subscribers;
 mod subscriptions;

@@ -339,6 +339,7 @@ impl Core {
 
     /// The sender has released its half: nothing of the log is in flight any more.
     pub(super) fn on_publication_released(&mut self, id: i64) {
+        self.end_response_setup(id);
         self.unlink_source(Source::Spied(id));
         let Some(publication) = self.network.remove(id) else {
             return;

@@ -1,6 +1,6 @@
 //! Subscriptions: what clients want to read (spec 04 §2.9).
 
-use super::{core::Core, reply::Refusal};
+use super::{core::Core, reply::Refusal, responses::Handshake};
 use crate::{
     command::{ErrorCode, Event},
     driver::delegates::ReceiveEndpointId,
@@ -19,6 +19,8 @@ pub(crate) struct Subscription {
     pub(crate) channel: String,
     pub(crate) params: SubscriptionParams,
     pub(crate) kind: SubscriptionKind,
+    /// With `control-mode=response`.
+    pub(crate) handshake: Option<Handshake>,
 }
 
 /// Where its streams come from.
@@ -30,6 +32,11 @@ pub(crate) enum SubscriptionKind {
 }
 
 impl Subscription {
+    /// Whether it knows what the receiver is to take for it.
+    fn has_interest(&self) -> bool {
+        matches!(self.handshake, None | Some(Handshake::Complete))
+    }
+
     fn is_local_destination(&self, registration_id: i64, channel: &str) -> bool {
         let is_local = !matches!(self.kind, SubscriptionKind::Network(_));
         is_local && self.registration_id == registration_id && self.channel == channel
@@ -55,7 +62,9 @@ impl Core {
                 .get(id.0)
                 .map_or(-1, |endpoint| endpoint.status.id),
         };
-        if let SubscriptionKind::Network(id) = subscription.kind {
+        if let SubscriptionKind::Network(id) = subscription.kind
+            && subscription.has_interest()
+        {
             self.add_interest(id, subscription.stream_id, subscription.session_id);
         }
         let correlation_id = subscription.registration_id;
@@ -152,7 +161,11 @@ impl Core {
         for subscription in &gone {
             self.unlink_subscription(subscription.registration_id);
             if let SubscriptionKind::Network(id) = subscription.kind {
-                self.remove_interest(id, subscription.stream_id, subscription.session_id);
+                if subscription.has_interest() {
+                    self.remove_interest(id, subscription.stream_id, subscription.session_id);
+                } else {
+                    self.close_if_unused(id);
+                }
             }
         }
         !gone.is_empty()

@@ -80,6 +80,23 @@ impl Receiver {
                     endpoint.dispatcher.remove(stream_id, session_id);
                 }
             }
+            ToReceiver::ElicitSetup {
+                endpoint,
+                stream_id,
+                session_id,
+            } => {
+                if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
+                    endpoint.ask_controls(cycle.net, stream_id, session_id);
+                }
+            }
+            ToReceiver::OfferResponses {
+                correlation_id,
+                session_id,
+            } => {
+                if let Some(image) = self.images.get_mut(correlation_id) {
+                    image.offer_responses(session_id, now_ns);
+                }
+            }
             ToReceiver::AddImage(seed) => self.add_image(*seed, now_ns),
             ToReceiver::RemoveImage { correlation_id, .. } => self.remove_image(correlation_id),
             ToReceiver::Forget {

@@ -15,7 +15,7 @@ use crate::{
         network_counters::ReceiverSystem,
     },
     frame::{
-        DataDatagram, ErrorFrame, GroupTag, Nak, Rttm, StatusMessage, StreamState,
+        DataDatagram, ErrorFrame, GroupTag, Nak, ResponseSetup, Rttm, StatusMessage, StreamState,
         limits::{DESTINATION_TIMEOUT_NS, MAX_ERROR_FRAME_LENGTH},
     },
     log::{GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
@@ -51,6 +51,8 @@ pub(super) struct Image {
     /// Another image of the session has taken its place: it says nothing any more.
     is_silent: bool,
     rejected: Option<Box<[u8]>>,
+    /// The session of responses that its sources are told of, and when they are told next.
+    response_setup: Option<(i32, i64)>,
 }
 
 /// One source of the stream: a destination that delivered something, or may.
@@ -134,6 +136,7 @@ impl Image {
             is_end_of_stream: false,
             is_silent: false,
             rejected: None,
+            response_setup: None,
         })
     }
 
@@ -175,6 +178,11 @@ impl Image {
     pub(super) fn reject(&mut self, reason: Box<[u8]>, now_ns: i64) {
         self.rejected = Some(reason);
         self.sm_due_ns = now_ns - 1;
+    }
+
+    /// The sources are told at once in which session they are answered, and again until that is taken back.
+    pub(super) fn offer_responses(&mut self, session_id: Option<i32>, now_ns: i64) {
+        self.response_setup = session_id.map(|session_id| (session_id, now_ns));
     }
 
     /// A destination is gone.
@@ -339,7 +347,27 @@ impl Image {
             self.on_gap(gap, voice, now_ns);
             work += 1;
         }
-        work
+        work + self.send_response_setup(voice, now_ns)
+    }
+
+    /// By a clock of its own: status messages of a busy stream never time out.
+    fn send_response_setup(&mut self, voice: &mut Voice<'_>, now_ns: i64) -> usize {
+        let response_session_id = match self.response_setup {
+            Some((session_id, due_ns)) if now_ns >= due_ns && self.has_room(voice) => session_id,
+            Some(_) | None => return 0,
+        };
+        let due_ns = now_ns + self.settings.status_message_timeout_ns;
+        self.response_setup = Some((response_session_id, due_ns));
+        let setup = ResponseSetup {
+            session_id: self.session_id,
+            stream_id: self.stream_id,
+            response_session_id,
+        };
+        let mut frame = [0; ResponseSetup::LENGTH];
+        if setup.encode(&mut frame).is_ok() {
+            self.answer(voice, &frame, now_ns);
+        }
+        1
     }
 
     /// Asks all sources for an answer, where the window goes by how long that takes.

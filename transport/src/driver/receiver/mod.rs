@@ -247,6 +247,7 @@ impl Receiver {
                     term_length: setup.term_length,
                     mtu: setup.mtu_length,
                     group: setup.is_group(),
+                    wants_response: setup.wants_response(),
                     control: source.control,
                     source: datagram.from,
                 };

@@ -17,7 +17,7 @@ use super::{Sender, endpoint::Endpoint};
 use crate::{
     driver::{
         delegates::{
-            FlowControlSettings, FromSender, QUEUE_CAPACITY, Queues, SendEndpointId,
+            FlowControlSettings, FromSender, QUEUE_CAPACITY, Queues, Role, SendEndpointId,
             SendEndpointSeed, SendTarget, SenderCounters, SenderSeed, SenderSettings, ToSender,
             queues,
         },
@@ -302,6 +302,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
             receivers: None,
         },
         settings: SenderSettings {
+            role: Role::Plain,
             flow_control: FlowControlSettings::Unicast,
             initial_window: 128 * 1024,
             ttl: 0,
@@ -475,6 +476,12 @@ fn nobody_is_learned_who_listens_at_no_port() {
         let from = SocketAddr::from(([10, 0, 0, 2], port));
         endpoint.on_status_message(&status_message(receiver_id), from, 0);
     }
-    let sent = endpoint.send_copy(&mut desk.net, &[0], 0, |_| {});
+    let sent = endpoint.send_copy(
+        &mut desk.net,
+        &[0],
+        super::endpoint::Audience::Everybody,
+        0,
+        |_| {},
+    );
     assert_eq!(sent.unwrap(), 1);
 }

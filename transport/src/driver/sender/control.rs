@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use taranis_runtime::{cycle::Cycle, io::NetOut};
 
-use super::Sender;
+use super::{Sender, endpoint::Audience};
 use crate::{
-    driver::delegates::{FromSender, PublicationError, SendEndpointId},
-    frame::{ErrorFrame, Frame, Nak, Rttm, StatusMessage},
+    driver::delegates::{FromSender, PublicationError, Role, SendEndpointId},
+    frame::{ErrorFrame, Frame, Nak, ResponseSetup, Rttm, StatusMessage},
 };
 
 impl Sender {
@@ -31,6 +31,10 @@ impl Sender {
                 }
                 Ok(Frame::Rttm(rttm)) => {
                     self.on_rttm(id, &rttm, cycle.net, now_ns);
+                    true
+                }
+                Ok(Frame::ResponseSetup(setup)) => {
+                    self.on_response_setup(id, &setup);
                     true
                 }
                 // Not for a sender, or not supported: ignored, as Aeron does.
@@ -75,10 +79,44 @@ impl Sender {
             return true;
         }
         endpoint.on_status_message(message, from, now_ns);
-        if let Some(stream) = stream {
-            stream.on_status_message(message, endpoint.is_unicast(), now_ns);
+        let Some(stream) = stream else {
+            return true;
+        };
+        let responds = stream.settings.role == Role::Responses;
+        // Nobody listens at port 0, and every send to it fails.
+        if responds && message.asks_for_setup() && from.port() != 0 {
+            stream.audience = Audience::Only(from);
+        }
+        if stream.audience == Audience::Nobody {
+            return true;
+        }
+        let was_connected = stream.was_connected;
+        stream.on_status_message(message, endpoint.is_unicast(), now_ns);
+        if responds && stream.was_connected && !was_connected {
+            let registration_id = stream.registration_id;
+            self.queues
+                .outbox
+                .push(FromSender::ResponseConnected { registration_id });
         }
         true
+    }
+
+    /// One that the conductor has no room for comes again.
+    fn on_response_setup(&mut self, endpoint_id: i64, setup: &ResponseSetup) {
+        let key = (
+            SendEndpointId(endpoint_id),
+            setup.stream_id,
+            setup.session_id,
+        );
+        let stream = self.index.get(&key).and_then(|id| self.streams.get(*id));
+        if let Some(Role::Requests { subscription_id }) = stream.map(|one| one.settings.role)
+            && self.queues.outbox.has_room_for_more()
+        {
+            self.queues.outbox.send(FromSender::ResponseSetup {
+                subscription_id,
+                session_id: setup.response_session_id,
+            });
+        }
     }
 
     /// Whether the NAK is valid; one of an unknown stream is not judged.
@@ -135,13 +173,14 @@ impl Sender {
             return;
         };
         let key = (endpoint.id, rttm.stream_id, rttm.session_id);
-        if !rttm.wants_answer() || !self.index.contains_key(&key) {
+        let stream = self.index.get(&key).and_then(|id| self.streams.get(*id));
+        let Some(stream) = stream.filter(|_| rttm.wants_answer()) else {
             return;
-        }
+        };
         let mut frame = [0; Rttm::LENGTH];
         if rttm.answer().encode(&mut frame).is_ok() {
             // A measurement that finds the queue full is lost, like one on the wire.
-            let _ = endpoint.send_copy(net, &frame, now_ns, |_| {});
+            let _ = endpoint.send_copy(net, &frame, stream.audience, now_ns, |_| {});
         }
     }
 }

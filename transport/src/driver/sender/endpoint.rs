@@ -27,6 +27,17 @@ pub(super) struct Endpoint {
     pub(super) is_closing: bool,
 }
 
+/// Whom a publication's datagrams are for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// Wherever its endpoint leads.
+    Everybody,
+    /// Responses that were not asked for yet.
+    Nobody,
+    /// Responses, each publication of which has a receiver of its own on the socket that they share.
+    Only(SocketAddr),
+}
+
 #[derive(Debug)]
 enum Targets {
     One {
@@ -107,17 +118,18 @@ impl Endpoint {
         matches!(self.targets, Targets::One { .. })
     }
 
-    /// Stages a datagram, or several of `segment` bytes each, to everybody; gives each ticket to `flies`, and says how many there
+    /// Stages a datagram, or several of `segment` bytes each, to an audience; gives each ticket to `flies`, and says how many there
     /// are.
     pub(super) fn send(
         &mut self,
         net: &mut NetOut,
         (span, segment): (&Span, Option<u16>),
+        audience: Audience,
         now_ns: i64,
         mut flies: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
-        self.each(now_ns, net.remaining(), |to| {
+        self.each(audience, now_ns, net.remaining(), |to| {
             let sent = match segment {
                 Some(segment) => net.send_segments(socket, span.clone(), segment, to),
                 None => net.send(socket, span.clone(), to),
@@ -126,16 +138,17 @@ impl Endpoint {
         })
     }
 
-    /// Stages a small frame to everybody.
+    /// Stages a small frame to an audience.
     pub(super) fn send_copy(
         &mut self,
         net: &mut NetOut,
         frame: &[u8],
+        audience: Audience,
         now_ns: i64,
         mut flies: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
-        self.each(now_ns, net.remaining(), |to| {
+        self.each(audience, now_ns, net.remaining(), |to| {
             net.send_copy(socket, frame, to).map(&mut flies)
         })
     }
@@ -143,10 +156,16 @@ impl Endpoint {
     /// All or none: room for every destination is there before the first is staged.
     fn each(
         &mut self,
+        audience: Audience,
         now_ns: i64,
         room: usize,
         mut send: impl FnMut(Option<SocketAddr>) -> Result<(), Full>,
     ) -> Result<usize, Full> {
+        match audience {
+            Audience::Everybody => {}
+            Audience::Nobody => return Ok(0),
+            Audience::Only(address) => return send(Some(address)).map(|()| 1),
+        }
         match &mut self.targets {
             Targets::One {
                 address, connected, ..

@@ -3,7 +3,7 @@
 use taranis_runtime::io::{Full, NetOut, Ticket};
 
 use super::{
-    endpoint::Endpoint,
+    endpoint::{Audience, Endpoint},
     flights::{Flights, Landed, Sent},
     receivers::Receivers,
     retransmit::{Due, OnNak, Retransmits, Slots},
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     driver::{
-        delegates::{SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
+        delegates::{Role, SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
         flow::FlowControl,
         network_counters::SenderSystem,
         stream_state::SenderState,
@@ -41,13 +41,14 @@ pub(super) struct Stream {
     pub(super) endpoint: SendEndpointId,
     pub(super) session_id: i32,
     pub(super) stream_id: i32,
+    pub(super) audience: Audience,
     scanner: Scanner,
     status: Status,
     mtu: i32,
     initial_term_id: i32,
     state: SenderState,
     counters: SenderCounters,
-    settings: SenderSettings,
+    pub(super) settings: SenderSettings,
     flow: FlowControl,
     retransmits: Retransmits,
     flights: Flights,
@@ -59,7 +60,7 @@ pub(super) struct Stream {
     /// Sends of any kind whose end is not known yet: while there are some, the log is in use.
     pub(super) outstanding: usize,
     receivers: Receivers,
-    was_connected: bool,
+    pub(super) was_connected: bool,
     setup_is_asked: bool,
     last_setup_ns: i64,
     begun_ns: i64,
@@ -103,6 +104,10 @@ impl Stream {
             endpoint: seed.endpoint,
             session_id: seed.session_id,
             stream_id: seed.stream_id,
+            audience: match settings.role {
+                Role::Responses => Audience::Nobody,
+                Role::Plain | Role::Requests { .. } => Audience::Everybody,
+            },
             mtu: constants.mtu,
             initial_term_id: constants.initial_term_id,
             scanner: log.scanner(),
@@ -168,7 +173,7 @@ impl Stream {
     }
 
     fn wants_setup(&self) -> bool {
-        !self.was_connected || self.setup_is_asked
+        (!self.was_connected || self.setup_is_asked) && self.audience != Audience::Nobody
     }
 
     /// A receiver that comes a little after the stream is not kept waiting for long.
@@ -237,8 +242,12 @@ impl Stream {
         }
         let shape = self.shape();
         let place = shape.place(self.position);
+        let mut flags = if endpoint.group { Setup::FLAG_GROUP } else { 0 };
+        if matches!(self.settings.role, Role::Requests { .. }) {
+            flags |= Setup::FLAG_SEND_RESPONSE;
+        }
         let setup = Setup {
-            flags: if endpoint.group { Setup::FLAG_GROUP } else { 0 },
+            flags,
             term_offset: place.offset,
             session_id: self.session_id,
             stream_id: self.stream_id,
@@ -316,9 +325,15 @@ impl Stream {
     ) -> Result<usize, Full> {
         let span = self.scanner.span(position, run.length);
         let (id, flights) = (self.registration_id, &mut *out.flights);
-        let sends = endpoint.send(out.net, (&span, run.segment), now_ns, |ticket| {
-            flights(ticket, id, flight);
-        })?;
+        let sends = endpoint.send(
+            out.net,
+            (&span, run.segment),
+            self.audience,
+            now_ns,
+            |ticket| {
+                flights(ticket, id, flight);
+            },
+        )?;
         self.outstanding += sends;
         Ok(sends)
     }
@@ -381,7 +396,7 @@ impl Stream {
         now_ns: i64,
     ) -> Result<(), Full> {
         let (id, flights) = (self.registration_id, &mut *out.flights);
-        let sends = endpoint.send_copy(out.net, frame, now_ns, |ticket| {
+        let sends = endpoint.send_copy(out.net, frame, self.audience, now_ns, |ticket| {
             flights(ticket, id, flight);
         })?;
         self.outstanding += sends;

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     driver::{
         delegates::{
-            FlowControlSettings, SendEndpointId, SendTarget, SenderCounters, SenderSeed,
+            FlowControlSettings, Role, SendEndpointId, SendTarget, SenderCounters, SenderSeed,
             SenderSettings,
         },
         network_counters::SenderSystem,
@@ -54,6 +54,7 @@ struct Fixture {
 
 fn settings() -> SenderSettings {
     SenderSettings {
+        role: Role::Plain,
         flow_control: FlowControlSettings::Unicast,
         initial_window: 128 * 1024,
         ttl: 0,

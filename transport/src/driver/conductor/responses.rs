@@ -1,0 +1,221 @@
+//! Response channels: how a publication of responses finds the one subscription that asked for it (spec 03 §4.14, 04 §2.12).
+//!
+//! ```text
+//!   client                                                       server
+//!   publication of requests ─── SETUP, asking for responses ───► image
+//!     │ names               ◄── RSP_SETUP: their session ───────   ▲ names
+//!     ▼                                                            │
+//!   response subscription   ─── SM, asking for that session ───► publication of responses
+//!                           ◄── SETUP and data, to who asked ───
+//! ```
+//!
+//! Each names the other by `response-correlation-id`. The server is told no address, so it reaches clients behind NAT. Over IPC the
+//! conductor follows the two names itself.
+
+use super::{
+    add_publication::AddPublication, core::Core, reply::Refusal, subscriptions::SubscriptionKind,
+    work::Asked,
+};
+use crate::{
+    command::ErrorCode,
+    driver::delegates::{ReceiveEndpointId, Role, ToReceiver},
+    frame::limits::{TERM_MIN_LENGTH, max_message_length},
+    uri::{PublicationParams, ResponseCorrelation, UdpChannel},
+};
+
+/// How far a response subscription is with learning its session from the network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Handshake {
+    Pending,
+    Complete,
+    /// Its channel names another session than the server does.
+    Failed,
+}
+
+impl Core {
+    /// What a network publication names must be there: an image that asked for responses, or a subscription to read them.
+    pub(super) fn check_correlation(&self, params: &PublicationParams) -> Result<(), Refusal> {
+        let no_subscription = "unable to find response subscription for response-correlation-id";
+        let text = match (params.is_response, params.response_correlation) {
+            (false, ResponseCorrelation::None) | (true, ResponseCorrelation::Prototype) => {
+                return Ok(());
+            }
+            (false, ResponseCorrelation::Prototype) => format!("{no_subscription}=prototype"),
+            (false, ResponseCorrelation::Id(id)) => match self.network_subscription(id) {
+                Some(_) => return Ok(()),
+                None => format!("{no_subscription}={id}"),
+            },
+            (true, ResponseCorrelation::None) => {
+                "control-mode=response was specified, but no response-correlation-id set".to_owned()
+            }
+            (true, ResponseCorrelation::Id(id)) => match self.images.get(id) {
+                Some(image) if image.wants_response => return Ok(()),
+                Some(_) => format!("image.correlationId={id} did not request a response channel"),
+                None => format!("image.correlationId={id} not found"),
+            },
+        };
+        Err(Refusal::invalid(text))
+    }
+
+    /// Has the source of the image that a new publication answers told of its session.
+    pub(super) fn begin_response_setup(&mut self, id: i64) {
+        if let Some((correlation_id, session_id)) = self.answered_image(id)
+            && let Some(image) = self.images.get_mut(correlation_id)
+        {
+            image.offered_responses = Some(id);
+            self.to_receiver.send(ToReceiver::OfferResponses {
+                correlation_id,
+                session_id: Some(session_id),
+            });
+        }
+    }
+
+    /// A publication has its receiver, or is gone. A later one that answers the same image is still told of.
+    pub(super) fn end_response_setup(&mut self, id: i64) {
+        if let Some((correlation_id, _)) = self.answered_image(id)
+            && let Some(image) = self.images.get_mut(correlation_id)
+            && image.offered_responses == Some(id)
+        {
+            image.offered_responses = None;
+            self.to_receiver.send(ToReceiver::OfferResponses {
+                correlation_id,
+                session_id: None,
+            });
+        }
+    }
+
+    /// Of a publication of responses: the image that it answers, and its own session.
+    fn answered_image(&self, id: i64) -> Option<(i64, i32)> {
+        let publication = self.network.get(id).filter(|one| one.params.is_response)?;
+        Some((named_by(&publication.params)?, publication.session_id))
+    }
+
+    /// A server said in which session it answers. It says so until it hears the subscription, which keeps the first it was told of.
+    pub(super) fn on_response_setup(&mut self, subscription_id: i64, offered: i32) {
+        let Some((at, endpoint)) = self.network_subscription(subscription_id) else {
+            return;
+        };
+        let subscription = &mut self.subscriptions[at];
+        let stream_id = subscription.stream_id;
+        let session_id = subscription.session_id.unwrap_or(offered);
+        match subscription.handshake {
+            Some(Handshake::Pending) if session_id == offered => {
+                subscription.handshake = Some(Handshake::Complete);
+                subscription.session_id = Some(session_id);
+                self.add_interest(endpoint, stream_id, Some(session_id));
+                self.link_subscription(at);
+            }
+            Some(Handshake::Pending) => {
+                subscription.handshake = Some(Handshake::Failed);
+                subscription.session_id = None;
+                let text = format!(
+                    "failed to setup response subscription (registrationId={subscription_id}, channel={}), because it contains \
+                     `session-id` parameter that does not match `session-id={offered}` of the response publication",
+                    subscription.channel
+                );
+                self.record_problem(&text);
+            }
+            Some(Handshake::Complete) if self.to_receiver.has_room() => {
+                self.to_receiver.send(ToReceiver::ElicitSetup {
+                    endpoint,
+                    stream_id,
+                    session_id,
+                });
+            }
+            Some(Handshake::Complete | Handshake::Failed) | None => {}
+        }
+    }
+
+    /// Its index and its endpoint.
+    fn network_subscription(&self, id: i64) -> Option<(usize, ReceiveEndpointId)> {
+        let mut all = self.subscriptions.iter().enumerate();
+        all.find_map(|(at, one)| match one.kind {
+            SubscriptionKind::Network(endpoint) => {
+                (one.registration_id == id).then_some((at, endpoint))
+            }
+            SubscriptionKind::Ipc | SubscriptionKind::Spy(_) => None,
+        })
+    }
+
+    /// Refuses responses over IPC that their subscription would never read.
+    pub(super) fn check_ipc_response(
+        &self,
+        asked: Asked,
+        add: &AddPublication,
+        session_id: i32,
+    ) -> Result<(), Refusal> {
+        let Some(at) = self.ipc_response_subscription(&add.params) else {
+            return Ok(());
+        };
+        let subscription = &self.subscriptions[at];
+        if subscription
+            .params
+            .session_id
+            .is_none_or(|id| id == session_id)
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "failed to create response publication (registrationId={}, channel={}), because response subscription \
+             (registrationId={}, channel={}) uses `session-id` parameter that does not match `session-id={session_id}` of the \
+             response publication",
+            asked.correlation_id, add.channel, subscription.registration_id, subscription.channel
+        );
+        Err(Refusal::new(ErrorCode::GenericError, text))
+    }
+
+    /// The subscription that a new IPC publication answers, if any, takes its session.
+    pub(super) fn direct_ipc_response(&mut self, params: &PublicationParams, session_id: i32) {
+        if let Some(at) = self.ipc_response_subscription(params) {
+            self.subscriptions[at].session_id = Some(session_id);
+        }
+    }
+
+    /// An image over IPC has the id of its publication, which names the subscription.
+    fn ipc_response_subscription(&self, responses: &PublicationParams) -> Option<usize> {
+        let requests = self.ipc.get(named_by(responses)?)?;
+        let id = named_by(&requests.params)?;
+        let mut all = self.subscriptions.iter();
+        all.position(|one| one.registration_id == id && matches!(one.kind, SubscriptionKind::Ipc))
+    }
+}
+
+fn named_by(params: &PublicationParams) -> Option<i64> {
+    match params.response_correlation {
+        ResponseCorrelation::Id(id) => Some(id),
+        ResponseCorrelation::None | ResponseCorrelation::Prototype => None,
+    }
+}
+
+pub(super) fn role_of(params: &PublicationParams) -> Role {
+    if params.is_response {
+        return Role::Responses;
+    }
+    named_by(params).map_or(Role::Plain, |subscription_id| Role::Requests {
+        subscription_id,
+    })
+}
+
+/// A prototype only keeps the socket of responses open between clients: it gets the smallest log, whatever the channel says of theirs.
+pub(super) fn shrink_prototype(params: &mut PublicationParams) {
+    if params.is_response && params.response_correlation == ResponseCorrelation::Prototype {
+        let longest = max_message_length(TERM_MIN_LENGTH);
+        params.term_length.value = TERM_MIN_LENGTH;
+        params.mtu_length.value = params.mtu_length.value.min(longest);
+        params.window_length.value = params.window_length.value.min(TERM_MIN_LENGTH / 2);
+        params.position = None;
+    }
+}
+
+/// An endpoint that was made for responses alone leads nowhere for any other publication.
+pub(super) fn check_sharing(existing: &UdpChannel, add: &AddPublication) -> Result<(), Refusal> {
+    let leads_nowhere =
+        existing.uri.has_control_mode_response() && !existing.has_explicit_endpoint();
+    if add.params.is_response || !leads_nowhere {
+        return Ok(());
+    }
+    Err(Refusal::invalid(format!(
+        "option conflicts with existing publication: isResponse=false existingChannel={} channel={}",
+        existing.uri, add.channel
+    )))
+}
