@@ -21,17 +21,52 @@ pub fn report(names: &Names, aeron_dir: &Path) -> Result<(usize, String), StatEr
 
 /// The same for an error log.
 pub(crate) fn report_of(log: &ErrorLogReader) -> (usize, String) {
+    let errors = DistinctError::all_of(log);
+    (errors.len(), text(&errors))
+}
+
+/// An entry of an error log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DistinctError {
+    /// How often it was seen.
+    pub count: i32,
+    /// When it was seen first, epoch ms.
+    pub first_ms: i64,
+    /// When it was seen last, epoch ms.
+    pub last_ms: i64,
+    /// What it was.
+    pub text: String,
+}
+
+impl DistinctError {
+    /// All of a log, in the order in which they were first seen.
+    pub fn all_of(log: &ErrorLogReader) -> Vec<Self> {
+        let mut errors = Vec::new();
+        log.read(0, |seen| {
+            errors.push(Self {
+                count: seen.count,
+                first_ms: seen.first_ms,
+                last_ms: seen.last_ms,
+                text: seen.lossy_text(),
+            });
+        });
+        errors
+    }
+}
+
+/// Errors as [`report`] has them.
+pub fn text(errors: &[DistinctError]) -> String {
     let mut report = String::new();
-    let count = log.read(0, |seen| {
+    for seen in errors {
         let (first, last) = (date::text(seen.first_ms), date::text(seen.last_ms));
         // Writing into a string does not fail.
         let _ = writeln!(
             report,
             "***\n{} observations from {first} to {last} for:\n {}",
-            seen.count,
-            seen.lossy_text()
+            seen.count, seen.text
         );
-    });
-    let _ = writeln!(report, "\n{count} distinct errors observed.");
-    (count, report)
+    }
+    let _ = writeln!(report, "\n{} distinct errors observed.", errors.len());
+    report
 }

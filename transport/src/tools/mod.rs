@@ -1,5 +1,14 @@
 //! What Aeron's tools show of a driver, read from its files without asking it (spec 04 §5).
+//!
+//! ```text
+//!   cnc.dat ──► Stat ──► Sample (all counters at one moment) ──┬─► Stream (who is behind, and how far)
+//!          └──► errors                                         └─► prometheus
+//! ```
 
-pub(crate) mod date;
+pub mod date;
 pub mod errors;
+pub mod log_file;
+pub mod prometheus;
+pub mod sample;
 pub mod stat;
+pub mod streams;

@@ -3,6 +3,8 @@
 use std::{
     fmt::Write as _,
     path::{Path, PathBuf},
+    thread,
+    time::Duration,
 };
 
 use taranis_runtime::{
@@ -10,14 +12,21 @@ use taranis_runtime::{
     mem::{
         Names,
         counters::{BadCounters, CountersReader},
+        error_log::ErrorLogReader,
     },
 };
 
-use super::date;
+use super::{
+    date,
+    errors::DistinctError,
+    sample::{Life, Reading, Sample},
+};
 use crate::cnc::{AttachError, CNC_FILE, Cnc, Glance, glance};
 
 /// Columns of a value, thousands separators included.
 const VALUE_WIDTH: usize = 26;
+/// Between two looks at a heartbeat that is in doubt.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Counters that can't be shown.
 #[derive(Debug, thiserror::Error)]
@@ -64,8 +73,63 @@ impl Stat {
         Ok(Self { cnc, counters })
     }
 
+    /// All counters as they are now.
+    pub fn sample(&self, now: Now) -> Sample {
+        Sample {
+            at: now,
+            pid: self.cnc.pid(),
+            start_ms: self.cnc.start_epoch_ms(),
+            life: self.life(now),
+            counters: self.counters.iter().map(|it| Reading::of(&it)).collect(),
+        }
+    }
+
+    /// What has gone wrong in the driver.
+    pub fn errors(&self) -> Vec<DistinctError> {
+        DistinctError::all_of(&ErrorLogReader::new(self.cnc.error_log().clone()))
+    }
+
+    /// Whether the driver lives. One whose process is not seen from here was killed a moment ago, or runs in another container: then this
+    /// waits for its next heartbeat, three seconds at most.
+    pub fn await_life(&self) -> Life {
+        let (began, beat_ms) = (Now::read(), self.cnc.driver_heartbeat_ms());
+        loop {
+            let now = Now::read();
+            let life = self.life(now);
+            if life != Life::Alive || self.is_seen() || self.cnc.driver_heartbeat_ms() != beat_ms {
+                return life;
+            }
+            // A heartbeat from the future never grows old.
+            let waited = Life::after((now.mono_ns - began.mono_ns) / 1_000_000, false);
+            if waited != Life::Alive {
+                return waited;
+            }
+            thread::park_timeout(LOOK_AGAIN);
+        }
+    }
+
+    fn life(&self, now: Now) -> Life {
+        let beat_ms = match self.cnc.driver_heartbeat_ms() {
+            -1 => return Life::Closed,
+            0 => self.cnc.start_epoch_ms(),
+            beat_ms => beat_ms,
+        };
+        Life::after(now.epoch_ms().saturating_sub(beat_ms), self.is_seen())
+    }
+
+    /// Not by its directory's lock: trying that would refuse a driver that starts in this moment.
+    fn is_seen(&self) -> bool {
+        Path::new(&format!("/proc/{}", self.cnc.pid())).exists()
+    }
+
     /// All allocated counters: a heading, then one line each, `id: value - label`.
     pub fn report(&self, now: Now) -> String {
+        self.report_of(&self.sample(now))
+    }
+
+    /// The same for the counters that were left in a sample.
+    pub fn report_of(&self, sample: &Sample) -> String {
+        let now = sample.at;
         let id_width = self.counters.max_counter_id().to_string().len();
         let mut report = String::new();
         let (date, version, pid) = (
@@ -83,8 +147,8 @@ impl Stat {
             "{date} - Aeron Stat (CnC v{version}), pid {pid}, {heartbeat}\n{}",
             "=".repeat(70)
         );
-        for counter in self.counters.iter() {
-            let (id, value, label) = (counter.id(), grouped(counter.value()), counter.label());
+        for counter in &sample.counters {
+            let (id, value, label) = (counter.id, grouped(counter.value), &counter.label);
             let _ = writeln!(report, "{id:>id_width$}: {value:>VALUE_WIDTH$} - {label}");
         }
         report
@@ -103,7 +167,7 @@ pub(super) fn driver_in(names: &Names, aeron_dir: &Path) -> Result<(PathBuf, Cnc
 }
 
 /// The number with a comma between each three digits.
-fn grouped(value: i64) -> String {
+pub fn grouped(value: i64) -> String {
     let digits = value.unsigned_abs().to_string();
     let mut text = String::new();
     if value < 0 {

@@ -1,0 +1,153 @@
+//! What is in a log buffer's file (spec 02 §3, §4.1), be its stream alive or not.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "terms are read from the file: looking at the holes of a mapping would fill them, and with them /dev/shm"
+)]
+
+use std::{
+    fs::{self, File},
+    io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom},
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::mem::Names;
+
+use crate::{
+    frame::DataHeader,
+    log::{Constants, LogBuffer, Status, shape::PARTITIONS},
+};
+
+const HEADER: usize = DataHeader::LENGTH;
+/// As many bytes as are read at once; the shortest term.
+static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+
+/// A log buffer that is only looked at.
+#[derive(Debug)]
+pub struct LogFile {
+    path: PathBuf,
+    log: LogBuffer,
+}
+
+/// A frame in a term.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LoggedFrame {
+    /// Where it begins in its stream.
+    pub position: i64,
+    /// Its header; the length is the claimed one until it is committed.
+    pub header: DataHeader,
+    /// Whether its publisher is done with it. Nobody reads beyond a frame that is only claimed.
+    pub is_committed: bool,
+    /// The first bytes of its payload.
+    pub payload: Vec<u8>,
+}
+
+impl LogFile {
+    /// Opens one to read.
+    ///
+    /// # Errors
+    /// What the system says, or which rule of log buffers the file breaks.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let refused = |fault: &str| {
+            let needed =
+                "needed is a log buffer, from publications/ or images/ in a driver's directory";
+            io::Error::new(io::ErrorKind::InvalidData, format!("{fault}; {needed}"))
+        };
+        let found = fs::metadata(path)?;
+        if !found.is_file() || found.len() == 0 {
+            return Err(refused("it is empty, or no file"));
+        }
+        let region = Names::of_files_to_read().open(path)?;
+        let log = LogBuffer::attach(region).map_err(|error| refused(&error.to_string()))?;
+        Ok(Self {
+            path: path.to_owned(),
+            log,
+        })
+    }
+
+    /// What was settled when it was made.
+    pub fn constants(&self) -> &Constants {
+        self.log.constants()
+    }
+
+    /// What its driver says of the stream.
+    pub fn status(&self) -> &Status {
+        self.log.status()
+    }
+
+    /// The position behind the last claim; an image has none.
+    pub fn producer_position(&self) -> Option<i64> {
+        Some(self.log.tails().ok()?.producer_position())
+    }
+
+    /// The first `count` frames from a position on, each with up to `bytes` of its payload. What was cleaned, lost or damaged is passed over.
+    ///
+    /// # Errors
+    /// What the system says.
+    pub fn frames(&self, from: i64, count: usize, bytes: usize) -> io::Result<Vec<LoggedFrame>> {
+        let mut file = BufReader::with_capacity(ZEROS.len(), File::open(&self.path)?);
+        let term_length = self.constants().term_length as usize;
+        let mut frames = Vec::new();
+        for partition in 0..PARTITIONS {
+            file.seek(SeekFrom::Start((partition * term_length) as u64))?;
+            let (mut offset, enough) = (0, frames.len().saturating_add(count));
+            while offset < term_length && frames.len() < enough {
+                let (length, frame) = self.next(&mut file, offset, bytes)?;
+                frames.extend(frame.filter(|frame| frame.position >= from));
+                offset += length;
+            }
+        }
+        frames.sort_by_key(|frame| frame.position);
+        frames.truncate(count);
+        Ok(frames)
+    }
+
+    /// Goes over what is at an offset of a term: how many bytes that were, and the frame if they were one.
+    fn next(
+        &self,
+        file: &mut BufReader<File>,
+        offset: usize,
+        bytes: usize,
+    ) -> io::Result<(usize, Option<LoggedFrame>)> {
+        if file.fill_buf()? == ZEROS {
+            file.consume(ZEROS.len());
+            return Ok((ZEROS.len(), None));
+        }
+        let mut header = [0; HEADER];
+        file.read_exact(&mut header)?;
+        let Some(mut frame) = self.frame(header, offset) else {
+            return Ok((HEADER, None));
+        };
+        let length = frame.header.frame_length as usize;
+        if !frame.header.is_padding {
+            frame.payload.resize(bytes.min(length - HEADER), 0);
+            file.read_exact(&mut frame.payload)?;
+        }
+        let aligned = length.next_multiple_of(HEADER);
+        file.seek_relative((aligned - HEADER - frame.payload.len()) as i64)?;
+        Ok((aligned, Some(frame)))
+    }
+
+    /// Cleaning may have ended inside a payload, so a header counts only where it names its own place and stream.
+    fn frame(&self, mut bytes: [u8; HEADER], offset: usize) -> Option<LoggedFrame> {
+        let word = bytes.first_chunk_mut()?;
+        let length = i32::from_le_bytes(*word);
+        *word = length.checked_abs()?.to_le_bytes();
+        let (header, log) = (DataHeader::decode(&bytes).ok()?, self.constants());
+        let fits =
+            (HEADER..=log.term_length as usize - offset).contains(&(header.frame_length as usize));
+        let is_here = usize::try_from(header.term_offset) == Ok(offset)
+            && (header.session_id, header.stream_id) == (log.session_id, log.stream_id);
+        let position = self
+            .log
+            .shape()
+            .checked_position(header.term_id, header.term_offset)?;
+        (fits && is_here).then(|| LoggedFrame {
+            position,
+            header,
+            is_committed: length > 0,
+            payload: Vec::new(),
+        })
+    }
+}

@@ -1,0 +1,66 @@
+//! Counters in Prometheus' text format, version 0.0.4.
+
+use std::{collections::BTreeMap, fmt::Write as _};
+
+use super::sample::{Life, Reading, Sample};
+use crate::counters::{COUNTER_TYPES, SystemCounter, type_id};
+
+/// All counters of a sample, and `aeron_up`. They are untyped: a counter does not say whether it only grows.
+pub fn text(sample: &Sample) -> String {
+    // The format wants all lines of a name together.
+    let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for counter in &sample.counters {
+        let (words, labels) = series(counter);
+        let family = families.entry(name(words)).or_default();
+        family.push(format!("{labels} {}", counter.value));
+    }
+    let up = u8::from(sample.life == Life::Alive);
+    let mut text = format!("# TYPE aeron_up gauge\naeron_up {up}\n");
+    for (name, lines) in families {
+        // Writing into a string does not fail.
+        let _ = writeln!(text, "# TYPE {name} untyped");
+        for line in lines {
+            let _ = writeln!(text, "{name}{line}");
+        }
+    }
+    text
+}
+
+/// What it is named after, and its labels. Names come from types: a counter's own label has versions and thresholds in it.
+fn series(counter: &Reading) -> (&'static str, String) {
+    let Reading { id, type_id, .. } = *counter;
+    let system = SystemCounter::ALL.iter().find(|it| it.id() == id);
+    if let Some(system) = system.filter(|_| type_id == type_id::SYSTEM) {
+        return (system.label(), String::new());
+    }
+    let labels = match counter.stream() {
+        Some(key) => format!(
+            r#"registration_id="{}",session_id="{}",stream_id="{}",channel="{}""#,
+            key.registration_id,
+            key.session_id,
+            key.stream_id,
+            escaped(counter.channel())
+        ),
+        None => format!(r#"type_id="{type_id}",label="{}""#, escaped(&counter.label)),
+    };
+    let known = COUNTER_TYPES.iter().find(|(known, _)| *known == type_id);
+    let words = match type_id {
+        // Round trip and window share a type.
+        type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-rtt") => "rcv-cc-cubic-rtt",
+        type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-wnd") => "rcv-cc-cubic-wnd",
+        _ => known.map_or("counter", |(_, words)| words),
+    };
+    (words, format!(r#"{{id="{id}",{labels}}}"#))
+}
+
+fn name(words: &str) -> String {
+    let words = words.split_once(',').map_or(words, |(first, _)| first);
+    let words = words.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+    format!("aeron_{}", words.to_ascii_lowercase())
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('\\', r"\\")
+        .replace('"', r#"\""#)
+        .replace('\n', r"\n")
+}
