@@ -102,11 +102,7 @@ impl View {
     }
 
     pub(super) fn role_name(&self) -> &'static str {
-        match self.value(type_id::CLUSTER_NODE_ROLE) {
-            LEADER => "LEADER",
-            1 => "CANDIDATE",
-            _ => "FOLLOWER",
-        }
+        role_name(self.value(type_id::CLUSTER_NODE_ROLE))
     }
 
     pub(super) fn election(&self) -> i64 {
@@ -189,12 +185,20 @@ impl View {
     }
 }
 
+pub(super) fn role_name(role: i64) -> &'static str {
+    match role {
+        LEADER => "LEADER",
+        1 => "CANDIDATE",
+        _ => "FOLLOWER",
+    }
+}
+
 /// One that was killed has left its files behind.
 fn is_alive(heartbeat_ms: i64) -> bool {
     Now::read().epoch_ms().saturating_sub(heartbeat_ms) < SILENCE_MS
 }
 
-fn cluster_of(key: &[u8]) -> i32 {
+pub(super) fn cluster_of(key: &[u8]) -> i32 {
     key.first_chunk().map_or(0, |id| i32::from_le_bytes(*id))
 }
 

@@ -4,6 +4,7 @@
 //! and waits for what comes of it. The command `taranis cluster` is made of these.
 
 mod backup;
+mod condition;
 mod counters;
 mod error;
 mod files;
@@ -17,13 +18,12 @@ use taranis_runtime::clock::Now;
 
 use crate::election::Code;
 pub use backup::Backup;
+pub use condition::Condition;
 use counters::View;
 pub use error::OperatorError;
 pub use files::recording_log;
 pub use members::{Control, Members};
-pub use table::Table;
-
-use table::Cell;
+pub use table::{Cell, Table};
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(5);

@@ -1,6 +1,9 @@
 //! What tools tell of a cluster: for people, or as JSON.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, io};
+
+use serde_core::{Serialize, Serializer};
+use serde_json::ser::{CompactFormatter, Formatter};
 
 /// Rows with a name for each column.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,23 +14,33 @@ pub struct Table {
 
 /// A value of a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Cell {
+#[non_exhaustive]
+pub enum Cell {
+    /// A whole number.
     Number(i64),
+    /// Any text; people see it on one line.
     Text(String),
+    /// Yes or no.
     Is(bool),
     /// People see how many there are, and then them.
     Rows(Table),
+    /// Values with names, in this order.
+    Fields(Vec<(&'static str, Self)>),
+    /// There is none in this row.
+    Nothing,
 }
 
 impl Table {
-    pub(super) fn new(heads: &'static [&'static str]) -> Self {
+    /// No rows yet.
+    pub fn new(heads: &'static [&'static str]) -> Self {
         Self {
             heads,
             rows: Vec::new(),
         }
     }
 
-    pub(super) fn add(&mut self, row: Vec<Cell>) {
+    /// Adds a row, which has a value for each column.
+    pub fn add(&mut self, row: Vec<Cell>) {
         self.rows.push(row);
     }
 
@@ -37,7 +50,7 @@ impl Table {
             .iter()
             .filter_map(move |row| match row.get(column) {
                 Some(Cell::Number(number)) => Some(*number),
-                Some(Cell::Text(_) | Cell::Is(_) | Cell::Rows(_)) | None => None,
+                _ => None,
             })
     }
 
@@ -76,54 +89,98 @@ impl Table {
 
     /// An array with an object for each row.
     pub fn to_json(&self) -> String {
-        let objects: Vec<String> = self.objects().map(|row| format!("  {row}")).collect();
+        let objects: Vec<String> = self
+            .objects()
+            .map(|row| format!("  {}", json(&row, Spaced)))
+            .collect();
         format!("[\n{}\n]\n", objects.join(",\n"))
     }
 
-    fn objects(&self) -> impl Iterator<Item = String> {
-        let object = |row: &Vec<Cell>| {
-            let fields = self.heads.iter().zip(row);
-            let fields: Vec<String> = fields
-                .map(|(head, cell)| format!("\"{head}\": {}", cell.to_json()))
-                .collect();
-            format!("{{{}}}", fields.join(", "))
-        };
-        self.rows.iter().map(object)
+    fn objects(&self) -> impl Iterator<Item = Object<'_>> {
+        self.rows.iter().map(|row| Object(self.heads, row))
     }
 }
 
 impl Cell {
-    fn to_text(&self) -> String {
+    /// As people see it. Labels and errors are written by any client, and must not steer a terminal.
+    pub fn to_text(&self) -> String {
         match self {
             Self::Number(number) => number.to_string(),
-            Self::Text(text) => text.clone(),
+            Self::Text(text) => text.replace(char::is_control, " "),
             Self::Is(is) => if *is { "yes" } else { "no" }.to_owned(),
             Self::Rows(table) => table.rows.len().to_string(),
+            Self::Fields(fields) => {
+                let field = |(name, cell): &(_, Self)| format!("{name}={}", cell.to_text());
+                fields.iter().map(field).collect::<Vec<_>>().join(" ")
+            }
+            Self::Nothing => "-".to_owned(),
         }
     }
 
-    fn to_json(&self) -> String {
+    /// A line of JSON.
+    pub fn to_json(&self) -> String {
+        json(self, Spaced) + "\n"
+    }
+
+    /// The same without blanks.
+    pub(crate) fn to_compact_json(&self) -> String {
+        json(self, CompactFormatter) + "\n"
+    }
+}
+
+impl Serialize for Cell {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Number(number) => number.to_string(),
-            Self::Is(is) => is.to_string(),
-            Self::Rows(table) => {
-                let objects: Vec<String> = table.objects().collect();
-                format!("[{}]", objects.join(", "))
-            }
-            Self::Text(text) => {
-                let mut quoted = String::from("\"");
-                for character in text.chars() {
-                    match character {
-                        '"' | '\\' => quoted.extend(['\\', character]),
-                        control if control < ' ' => {
-                            let _ = write!(quoted, "\\u{:04x}", u32::from(control));
-                        }
-                        other => quoted.push(other),
-                    }
-                }
-                quoted + "\""
-            }
+            Self::Number(number) => to.serialize_i64(*number),
+            Self::Text(text) => to.serialize_str(text),
+            Self::Is(is) => to.serialize_bool(*is),
+            Self::Rows(table) => to.collect_seq(table.objects()),
+            Self::Fields(fields) => to.collect_map(fields.iter().map(|(name, cell)| (name, cell))),
+            Self::Nothing => to.serialize_none(),
         }
+    }
+}
+
+/// A row with the names of its columns.
+struct Object<'a>(&'a [&'a str], &'a [Cell]);
+
+impl Serialize for Object<'_> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_map(self.0.iter().zip(self.1))
+    }
+}
+
+fn json(value: &impl Serialize, formatter: impl Formatter) -> String {
+    let mut bytes = Vec::new();
+    // All keys are texts, and writing into memory does not fail.
+    let _ = value.serialize(&mut serde_json::Serializer::with_formatter(
+        &mut bytes, formatter,
+    ));
+    String::from_utf8(bytes).unwrap_or_default()
+}
+
+/// One line, with a blank after each comma and colon.
+struct Spaced;
+
+impl Formatter for Spaced {
+    fn begin_array_value<W: ?Sized + io::Write>(
+        &mut self,
+        to: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
+        to.write_all(if first { b"" } else { b", " })
+    }
+
+    fn begin_object_key<W: ?Sized + io::Write>(
+        &mut self,
+        to: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
+        self.begin_array_value(to, first)
+    }
+
+    fn begin_object_value<W: ?Sized + io::Write>(&mut self, to: &mut W) -> io::Result<()> {
+        to.write_all(b": ")
     }
 }
 

@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::Args;
 use taranis_cluster::{
     node::NodeError,
-    operator::{Backup, Control, Member, Members as Answer, Table, recording_log},
+    operator::{Backup, Cell, Control, Member, Members as Answer, Table, recording_log},
 };
 
 use super::Node;
@@ -106,9 +106,11 @@ impl Leader {
             return Ok(ExitCode::FAILURE);
         };
         if self.members.json {
-            let member_id = answer.member_id;
-            let text = format!("{{\"leader\": {leader}, \"member\": {member_id}}}\n");
-            crate::VOICE.say(&text)?;
+            let fields = vec![
+                ("leader", Cell::Number(leader.into())),
+                ("member", Cell::Number(answer.member_id.into())),
+            ];
+            crate::VOICE.say(&Cell::Fields(fields).to_json())?;
         } else {
             crate::VOICE.say(&format!("{leader}\n"))?;
         }

@@ -3,7 +3,10 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::{node::NodeError, operator::Member};
+use taranis_cluster::{
+    node::NodeError,
+    operator::{Cell, Member},
+};
 
 use super::look::Members;
 
@@ -24,7 +27,8 @@ impl Transfer {
         let member = Member::find(&node.dir()?, node.cluster_id)?;
         let leader = member.transfer(self.to, &self.leader.control(), node.patience())?;
         if self.leader.json {
-            crate::VOICE.say(&format!("{{\"leader\": {leader}}}\n"))?;
+            let fields = vec![("leader", Cell::Number(leader.into()))];
+            crate::VOICE.say(&Cell::Fields(fields).to_json())?;
         } else {
             crate::VOICE.say(&format!("member {leader} leads\n"))?;
         }

@@ -1,0 +1,113 @@
+//! Whether the parts of a node do their work, from one sample of their driver's counters.
+
+use taranis_transport::{
+    counters::type_id,
+    tools::{
+        sample::{Reading, Sample},
+        stat::grouped,
+    },
+};
+
+use super::{
+    ACTIVE, SUSPENDED,
+    counters::{cluster_of, role_name},
+    state_name,
+};
+use crate::{backup::BackupState, election::Code};
+
+/// The state of a consensus module that takes a snapshot (08 §6.1).
+const SNAPSHOT: i64 = 3;
+
+/// How an archive, a member or a backup is, ours or Aeron's. Over a dead driver: how it was.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Condition {
+    /// `archive`, `member` or `backup`.
+    pub part: &'static str,
+    /// Whether it does its work.
+    pub is_healthy: bool,
+    /// Whether it is an elected leader.
+    pub leads: bool,
+    /// What it does, in a line.
+    pub state: String,
+}
+
+impl Condition {
+    /// Of all parts that are on a driver.
+    pub fn all_of(sample: &Sample) -> Vec<Self> {
+        let part = |counter: &Reading| {
+            // Keys begin with the id of cluster or archive.
+            let is_its = |it: &&Reading| cluster_of(&it.key) == cluster_of(&counter.key);
+            let value = |type_id| {
+                let its = sample.of_type(type_id).filter(is_its);
+                its.map(|it| it.value).fold(0, i64::saturating_add)
+            };
+            match counter.type_id {
+                type_id::ARCHIVE_CONTROL_SESSIONS => Some(Self::of_archive(counter.value, &value)),
+                type_id::CONSENSUS_MODULE_STATE => Some(Self::of_member(counter.value, &value)),
+                type_id::BACKUP_STATE => Some(Self::of_backup(counter.value, &value)),
+                _ => None,
+            }
+        };
+        let mut all: Vec<_> = sample.counters.iter().filter_map(part).collect();
+        all.sort_by_key(|it| it.part);
+        all
+    }
+
+    fn of_archive(sessions: i64, value: &dyn Fn(i32) -> i64) -> Self {
+        Self {
+            part: "archive",
+            is_healthy: true,
+            leads: false,
+            state: format!(
+                "recordings {}, replays {}, sessions {sessions}, errors {}",
+                value(type_id::RECORDING_SESSIONS),
+                value(type_id::REPLAY_SESSIONS),
+                value(type_id::ARCHIVE_ERRORS)
+            ),
+        }
+    }
+
+    fn of_member(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
+        let code = value(type_id::ELECTION_STATE);
+        let election = Code::ALL.iter().find(|it| **it as i64 == code);
+        let is_elected = election == Some(&Code::Closed);
+        let role = role_name(value(type_id::CLUSTER_NODE_ROLE));
+        let does = if is_elected {
+            format!("{role} {}", state_name(state))
+        } else {
+            format!("electing ({})", election.map_or("unknown", |it| it.name()))
+        };
+        let errors = value(type_id::CONSENSUS_MODULE_ERRORS)
+            .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));
+        Self {
+            part: "member",
+            is_healthy: is_elected && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
+            leads: is_elected && role == "LEADER",
+            state: format!(
+                "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}",
+                value(type_id::LEADERSHIP_TERM_ID),
+                grouped(value(type_id::COMMIT_POSITION)),
+                value(type_id::ELECTION_COUNT),
+                value(type_id::SNAPSHOT_COUNT)
+            ),
+        }
+    }
+
+    fn of_backup(state: i64, value: &dyn Fn(i32) -> i64) -> Self {
+        let name = usize::try_from(state)
+            .ok()
+            .and_then(|at| BackupState::NAMES.get(at));
+        Self {
+            part: "backup",
+            is_healthy: name == Some(&"BACKING_UP"),
+            leads: false,
+            state: format!(
+                "{}, log position {}, errors {}",
+                name.unwrap_or(&"unknown"),
+                grouped(value(type_id::BACKUP_LIVE_LOG_POSITION)),
+                value(type_id::BACKUP_ERRORS)
+            ),
+        }
+    }
+}
