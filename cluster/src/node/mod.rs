@@ -16,6 +16,7 @@ pub(crate) mod directories;
 pub(crate) mod environment;
 mod error;
 mod invoked;
+mod metrics;
 mod origins;
 mod parts;
 mod process;

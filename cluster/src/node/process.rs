@@ -9,7 +9,7 @@ use taranis_runtime::{
     settings,
 };
 
-use super::{agents::Agents, error::NodeError};
+use super::{agents::Agents, error::NodeError, metrics::is_endpoint};
 
 /// Which agents share a thread. Aeron's modes; its INVOKER, which belongs to programs that embed a driver, is [`Self::Shared`] here, as in
 /// `aeronmd`.
@@ -221,6 +221,9 @@ settings! {
         pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
         /// Through io_uring, through plain system calls, or io_uring where the kernel allows it.
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
+        /// Where a process with a driver serves all its counters to Prometheus, over HTTP and to whoever asks; empty: nowhere.
+        pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
+            allowed "host:port with a port from 1 to 65535, or nothing" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
     }
 }
 

@@ -27,6 +27,7 @@ use taranis_transport::{cnc::Heart, driver::directory};
 use super::{
     agents::Agents,
     error::NodeError,
+    metrics,
     parts::{BY_CLIENT, BY_PROGRAM, Parts},
     process::{Crew, Process},
 };
@@ -56,6 +57,8 @@ pub struct Running {
     /// The driver's, for its thread.
     heart: Option<Heart>,
     signals: Option<Signals>,
+    /// The thread that serves counters. Nothing stands on it, and its end ends nothing.
+    _metrics: Option<Runners>,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +111,10 @@ impl Parts {
                 directory.display()
             );
         }
+        let metrics = match &self.driver_directory {
+            Some((directory, _)) => metrics::serve(process, directory)?,
+            None => None,
+        };
         let mut running = Running {
             layers: (0..=ABOVE_DRIVER.len())
                 .map(|_| Layer::new(&bells, &pulse))
@@ -122,6 +129,7 @@ impl Parts {
             locks: Arc::new(self.locks),
             heart: self.heart,
             signals: self.signals,
+            _metrics: metrics,
         };
         for Crew { thread, agents } in crews {
             let (layer, invoker) = running.invoker(agents)?;

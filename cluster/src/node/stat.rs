@@ -34,22 +34,38 @@ pub fn show_counters(
     view: StatView,
     output: &mut dyn Write,
 ) -> Result<(), NodeError> {
-    loop {
-        let report = Stat::open(&Names::of_files_to_read(), aeron_dir)?.report(Now::read());
-        let clear = if view == StatView::Once { "" } else { CLEAR };
-        let written = write!(output, "{clear}{report}").and_then(|()| output.flush());
-        match written {
-            // As of `taranis stat | head`.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            Err(cause) => {
-                let what = "output".to_owned();
-                return Err(NodeError::System { what, cause });
+    view.show(output, &|| {
+        Ok(Stat::open(&Names::of_files_to_read(), aeron_dir)?.report(Now::read()))
+    })
+}
+
+impl StatView {
+    /// Writes any report that often.
+    ///
+    /// # Errors
+    /// The report's; [`NodeError::System`] when the output fails.
+    pub fn show(
+        self,
+        output: &mut dyn Write,
+        report: &dyn Fn() -> Result<String, NodeError>,
+    ) -> Result<(), NodeError> {
+        loop {
+            let report = report()?;
+            let clear = if self == Self::Once { "" } else { CLEAR };
+            let written = write!(output, "{clear}{report}").and_then(|()| output.flush());
+            match written {
+                // As of `taranis stat | head`.
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+                Err(cause) => {
+                    let what = "output".to_owned();
+                    return Err(NodeError::System { what, cause });
+                }
+                Ok(()) => {}
             }
-            Ok(()) => {}
+            let Self::Every(interval) = self else {
+                return Ok(());
+            };
+            thread::park_timeout(interval);
         }
-        let StatView::Every(interval) = view else {
-            return Ok(());
-        };
-        thread::park_timeout(interval);
     }
 }

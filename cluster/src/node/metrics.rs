@@ -1,0 +1,179 @@
+//! Serving a driver's counters to Prometheus.
+//!
+//! The server has a thread of its own in every layout, and shares nothing with the node but the memory of the counters, which it reads as
+//! any tool does. Its sockets never block, so one scraper that stalls holds up neither another one nor the end of the process.
+
+use std::{
+    collections::VecDeque,
+    io::{self, ErrorKind, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
+    num::NonZeroU16,
+    path::Path,
+};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    clock::Now,
+    cycle::{Cycle, Rng},
+    halt::Halt,
+    idle::IdleStrategy,
+    invoker::Invoker,
+    io::{BackendChoice, Backends},
+    mem::Names,
+    pin::Core,
+    runner::{Runners, ThreadPlan},
+};
+use taranis_transport::tools::{prometheus, stat::Stat};
+
+use super::{error::NodeError, process::Process};
+
+const NAME: &str = "metrics";
+/// Between two looks at the sockets.
+const PAUSE_NS: u64 = 20_000_000;
+/// One more takes the place of the oldest.
+const SCRAPES_MAX: usize = 16;
+/// For a request and its answer: Prometheus' own default.
+const PATIENCE_NS: i64 = 10_000_000_000;
+/// Most bytes of a request.
+const REQUEST_MAX: usize = 8_192;
+
+pub(super) fn is_endpoint(text: &str) -> bool {
+    let parts = text.rsplit_once(':');
+    parts.is_some_and(|(host, port)| {
+        !host.is_empty() && !host.contains('/') && port.parse::<NonZeroU16>().is_ok()
+    })
+}
+
+/// Serves where the settings say, if anywhere, until the result is dropped.
+pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runners>, NodeError> {
+    let Some(endpoint) = &process.metrics_endpoint else {
+        return Ok(None);
+    };
+    let refused = |cause| NodeError::System {
+        what: format!("process.metrics_endpoint=`{endpoint}`"),
+        cause,
+    };
+    let listener = TcpListener::bind(endpoint).map_err(refused)?;
+    listener.set_nonblocking(true).map_err(refused)?;
+    let names = Names::of_files_to_read();
+    let server = Server {
+        listener,
+        // Once: unmapping interrupts every core of the process.
+        stat: Stat::open(&names, aeron_dir)?,
+        scrapes: VecDeque::new(),
+    };
+    let halt = Halt::new();
+    let backend = Backends::choose(BackendChoice::Plain)?.maker(names, None)?;
+    let on_fault = Box::new(|name: &str, fault: &Fault| tracing::warn!("{name}: {fault}"));
+    let invoker = Invoker::new(
+        vec![Box::new(server)],
+        backend,
+        Rng::new(),
+        halt.clone(),
+        on_fault,
+    );
+    let plan = ThreadPlan {
+        name: NAME.to_owned(),
+        core: usize::try_from(process.chores_core).ok().map(Core),
+        idle: IdleStrategy::Sleeping { park_ns: PAUSE_NS },
+    };
+    // A runner's thread does not stay on the core of a caller that is pinned.
+    let mut runners = Runners::new(halt);
+    runners.start(plan, invoker).map_err(refused)?;
+    Ok(Some(runners))
+}
+
+struct Server {
+    listener: TcpListener,
+    stat: Stat,
+    scrapes: VecDeque<Scrape>,
+}
+
+impl Agent for Server {
+    fn name(&self) -> &str {
+        NAME
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let now = cycle.now;
+        for socket in self
+            .listener
+            .incoming()
+            .map_while(Result::ok)
+            .take(SCRAPES_MAX)
+        {
+            if self.scrapes.len() == SCRAPES_MAX {
+                self.scrapes.pop_front();
+            }
+            self.scrapes.extend(Scrape::begin(socket, now));
+        }
+        self.scrapes.retain_mut(|scrape| {
+            let waits = scrape
+                .go_on(&self.stat, now)
+                .is_err_and(|it| it.kind() == ErrorKind::WouldBlock);
+            waits && now.mono_ns < scrape.deadline_ns
+        });
+        // It pauses after every turn, however many ask.
+        Ok(Turn::Worked(0))
+    }
+}
+
+/// One connection, for one request.
+struct Scrape {
+    socket: TcpStream,
+    deadline_ns: i64,
+    request: Vec<u8>,
+    /// Empty until the request is whole.
+    answer: String,
+    sent: usize,
+}
+
+impl Scrape {
+    fn begin(socket: TcpStream, now: Now) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self {
+            socket,
+            deadline_ns: now.mono_ns + PATIENCE_NS,
+            request: Vec::new(),
+            answer: String::new(),
+            sent: 0,
+        })
+    }
+
+    /// To its end, or until the socket would block.
+    fn go_on(&mut self, stat: &Stat, now: Now) -> io::Result<()> {
+        while self.answer.is_empty() {
+            let mut bytes = [0; REQUEST_MAX];
+            let count = self.socket.read(&mut bytes[self.request.len()..])?;
+            self.request
+                .extend_from_slice(&bytes[self.request.len()..][..count]);
+            let request = String::from_utf8_lossy(&self.request);
+            if request.contains("\n\r\n") || request.contains("\n\n") {
+                self.answer = answer(&request, stat, now);
+            } else if count == 0 || self.request.len() == REQUEST_MAX {
+                return Ok(());
+            }
+        }
+        while self.sent < self.answer.len() {
+            self.sent += self.socket.write(&self.answer.as_bytes()[self.sent..])?;
+        }
+        Ok(())
+    }
+}
+
+fn answer(request: &str, stat: &Stat, now: Now) -> String {
+    let mut words = request.split([' ', '?']);
+    let (method, path) = (words.next(), words.next());
+    let allowed = || "allowed is GET /metrics\n".to_owned();
+    let (status, body) = match (method, path) {
+        (Some("GET" | "HEAD"), Some("/metrics")) => ("200 OK", prometheus::text(&stat.sample(now))),
+        (Some("GET" | "HEAD"), _) => ("404 Not Found", allowed()),
+        _ => ("405 Method Not Allowed", allowed()),
+    };
+    let length = body.len();
+    let body = if method == Some("HEAD") { "" } else { &body };
+    format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {length}\r\n\
+         Allow: GET, HEAD\r\nConnection: close\r\n\r\n{body}"
+    )
+}
