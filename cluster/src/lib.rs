@@ -89,3 +89,7 @@ pub mod term_ladder;
 #[cfg(test)]
 mod test_driver;
 pub mod walk;
+
+/// The `tracing` target of what an operator must know although nothing is wrong: who leads, who is waited for, what is tried again.
+/// Its events have the level `info`.
+pub const NOTICE: &str = "taranis_cluster::notice";

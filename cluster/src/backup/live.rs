@@ -283,7 +283,7 @@ impl Live {
                 self.hear(&mut theirs)?;
                 if self.start(&mut theirs, &mut stream, hands)? {
                     let (member, log_position) = (self.source.member.id, stream.begin.from);
-                    tracing::info!(member, log_position, "follows the log of a member");
+                    tracing::info!(target: crate::NOTICE, member, log_position, "follows the log of a member");
                     Step::Follow(theirs, stream)
                 } else {
                     Step::Record(theirs, stream)

@@ -16,6 +16,7 @@ use super::{
     ladder_check::Check,
     log,
     node::Node,
+    notices::Notices,
     peers::{FromMember, Peers},
     retention::Retention,
     sessions::{Ingress, Post, Sessions, Time},
@@ -53,6 +54,7 @@ pub(super) struct Member {
     pub(super) has_ended: bool,
     pub(super) ingress: IngressStream,
     ingress_pacer: Pacer,
+    pub(super) notices: Notices,
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
     pub(super) common: Common,
@@ -126,6 +128,7 @@ impl Member {
             has_ended: false,
             ingress: IngressStream::None,
             ingress_pacer: Pacer::new(INGRESS_PAUSES_NS.0, INGRESS_PAUSES_NS.1),
+            notices: Notices::new(parts.settings.member_id, &parts.settings.members, now_ns),
             files: parts.files,
             settings: parts.settings,
             common,
@@ -323,9 +326,10 @@ impl Member {
         }
         let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
         let is_there = |member| self.common.is_heard_since(member, since_ns);
+        self.notices.look(now_ns, is_there);
         let Self { node, peers, .. } = self;
         let (aeron, report) = (&node.aeron, &mut node.faults);
-        peers.connect(aeron, now_ns, is_there, report);
+        peers.connect(aeron, now_ns, is_there, report, &mut self.notices);
         peers.send_again(&node.catchup_endpoint)?;
         node.log.settle_changes(report);
         node.log.reach_followers(now_ns, is_there, report);
@@ -537,6 +541,8 @@ impl Member {
 
     fn refuse_ingress(&mut self, error: ModuleError) {
         self.node.report(error);
+        self.notices
+            .on_retry(self.node.now.mono_ns, "listening for clients");
         self.ingress = IngressStream::Refused;
         self.ingress_pacer.failed(self.node.now.mono_ns);
     }

@@ -56,6 +56,7 @@ mod log;
 mod lost_log;
 mod member;
 mod node;
+mod notices;
 pub(crate) mod orders;
 mod peers;
 mod perform;

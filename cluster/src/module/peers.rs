@@ -9,8 +9,8 @@ use taranis_transport::{
 };
 
 use super::{
-    channels, context::ModuleContext, error::ModuleError, healing::AboutSnapshots, retry::Retry,
-    termination::Ending,
+    channels, context::ModuleContext, error::ModuleError, healing::AboutSnapshots,
+    notices::Notices, retry::Retry, termination::Ending,
 };
 use crate::{
     codecs::{ConsensusMessage, consensus, digest::ServiceDigest},
@@ -138,11 +138,13 @@ impl Peers {
         now_ns: i64,
         is_there: impl Fn(i32) -> bool,
         report: &mut Vec<ModuleError>,
+        notices: &mut Notices,
     ) {
         for peer in &mut self.peers {
             let is_there = is_there(peer.id);
             if let Err(error) = peer.connect((aeron, self.stream_id), now_ns, is_there) {
                 report.push(error);
+                notices.on_retry(now_ns, &format!("its stream to member {}", peer.id));
             }
         }
     }

@@ -23,7 +23,10 @@ use crate::{
 impl Member {
     pub(super) fn perform(&mut self, effect: Effect) -> Result<(), ModuleError> {
         match effect {
-            Effect::Enter { from, to, reason } => self.enter(from, to, reason.text()),
+            Effect::Enter { from, to, reason } => {
+                self.notices.on_enter(self.node.now.mono_ns, to, reason);
+                self.enter(from, to, reason.text());
+            }
             Effect::SetRole(role) => self.set_role(role),
             Effect::Send { to, message } => {
                 let endpoint = &self.node.catchup_endpoint;
@@ -282,6 +285,7 @@ impl Member {
 
     fn complete(&mut self, leader: i32, leadership_term_id: i64) {
         self.counters.set_term(leadership_term_id);
+        self.notices.on_elected(leader, leadership_term_id);
         self.has_settled = true;
         self.show_state();
         self.begin_to_tidy();
