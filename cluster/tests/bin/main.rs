@@ -16,5 +16,7 @@ mod harness;
 mod java_modules;
 mod layouts;
 mod node;
+mod operating;
 mod refusals;
 mod stat;
+mod watching;

@@ -6,7 +6,7 @@ use taranis_runtime::testing::FreshDir;
 
 use crate::harness::{DriverProcess, output, taranis, text, until};
 
-const MEMBERS: &str = "0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0";
+pub(crate) const MEMBERS: &str = "0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0,127.0.0.1:0";
 
 pub(crate) fn config(disk: &FreshDir) -> String {
     let file = disk.join("node.toml");
@@ -134,7 +134,10 @@ fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
         let (status, out, err) = node.ended();
         assert_eq!(status.code(), Some(0), "{out} {err}");
         assert!(out.ends_with("node ended: signals SIGTERM\n"), "{out}");
-        assert_eq!(err, "", "whoever uses the driver ends before it does");
+        assert!(
+            err.lines().all(|line| line.contains(" INFO member 0 ")),
+            "whoever uses the driver ends before it does: {err}"
+        );
     }
 }
 

@@ -26,7 +26,7 @@ fn a_bad_flag_is_named() {
     refused(&["driver", "--what"], "\ntry: taranis driver --help\n");
     refused(
         &[],
-        "[subcommands: archive, backup, cluster, demo, driver, errors, node, sim, stat, help]",
+        "[subcommands: archive, backlog, backup, cluster, completions, demo, driver, errors, health, log, man, node, sim, stat, streams, top, help]",
     );
 }
 

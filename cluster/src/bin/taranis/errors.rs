@@ -1,21 +1,47 @@
 //! `taranis errors`
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Args;
-use taranis_cluster::node::NodeError;
-use taranis_runtime::mem::Names;
-use taranis_transport::tools::errors::report;
+use taranis_cluster::{
+    node::NodeError,
+    operator::{Cell, Table},
+};
+use taranis_runtime::{
+    clock::Now,
+    config::{Nanos, Setting},
+    mem::{
+        Names,
+        error_log::ErrorLogReader,
+        mark_file::{Kind, MarkFileReader},
+    },
+};
+use taranis_transport::tools::errors::{DistinctError, text};
 
-use crate::stat::driver_dir;
+use crate::stat::{Place, has, printable};
 
 /// Show what went wrong in a driver, also in one that has ended: each error once, with how often and when it was seen.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis errors --dir /dev/shm/aeron-mine")]
 pub(crate) struct Errors {
-    /// The driver's directory; that of AERON_DIR, or /dev/shm/aeron-$USER, unless given.
+    #[command(flatten)]
+    place: Place,
+    /// Errors in the mark files of this archive.dir or cluster.dir; the driver's then only with --dir.
     #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
+    marks: Vec<PathBuf>,
+    /// Only those seen within this time, as 30s or 10min.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    since: Option<Nanos>,
+    /// Only those with this in their text, in capitals or not.
+    #[arg(long, value_name = "TEXT")]
+    text: Option<String>,
+    /// As JSON.
+    #[arg(long)]
+    json: bool,
     /// End with status 1 if there are any.
     #[arg(long)]
     check: bool,
@@ -23,8 +49,87 @@ pub(crate) struct Errors {
 
 impl Errors {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let (count, text) = report(&Names::of_files_to_read(), &driver_dir(self.dir)?)?;
-        crate::VOICE.say(&text)?;
-        Ok(ExitCode::from(u8::from(self.check && count > 0)))
+        let mut errors = Vec::new();
+        if self.marks.is_empty() || self.place.dir.is_some() {
+            errors = self.place.open()?.errors();
+        }
+        errors.extend(of_marks(&self.marks)?);
+        let since_ms = self
+            .since
+            .map(|since| Now::read().epoch_ms() - since.0 / 1_000_000);
+        errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
+        let status = u8::from(self.check && !errors.is_empty());
+        let report = if self.json {
+            table(errors).to_json()
+        } else {
+            printable(&text(&errors))
+        };
+        crate::VOICE.say(&report)?;
+        Ok(ExitCode::from(status))
     }
+}
+
+fn table(errors: Vec<DistinctError>) -> Table {
+    let mut table = Table::new(&["count", "first_ms", "last_ms", "text"]);
+    for it in errors {
+        let [count, first, last] = [it.count.into(), it.first_ms, it.last_ms].map(Cell::Number);
+        table.add(vec![count, first, last, Cell::Text(it.text)]);
+    }
+    table
+}
+
+/// A parser for `clap`. A bare number would be nanoseconds, which nobody means here.
+pub(crate) fn duration(text: &str) -> Result<Nanos, &'static str> {
+    let duration = <Nanos as Setting>::parse(text)
+        .filter(|it| it.0 >= 1_000_000 && text.ends_with(char::is_alphabetic));
+    duration.ok_or("allowed is 1ms or more, with its unit: 500ms, 30s, 10min")
+}
+
+/// The errors of archives, consensus modules, services and backups, each behind the name of its file.
+pub(crate) fn of_marks(dirs: &[PathBuf]) -> Result<Vec<DistinctError>, NodeError> {
+    let failed = |path: &Path, cause| NodeError::System {
+        what: path.display().to_string(),
+        cause,
+    };
+    let mut errors = Vec::new();
+    for dir in dirs {
+        for name in marks_in(dir).map_err(|cause| failed(dir, cause))? {
+            errors.extend(of_mark(dir, &name).map_err(|cause| failed(&dir.join(&name), cause))?);
+        }
+    }
+    Ok(errors)
+}
+
+fn marks_in(dir: &Path) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let is_mark = |name: &String| {
+        name == "archive-mark.dat" || name.starts_with("cluster-mark") && name.ends_with(".dat")
+    };
+    let mut names: Vec<_> = names.filter(is_mark).collect();
+    if names.is_empty() {
+        return Err(io::Error::other(
+            "there is no mark file; needed is a directory with archive-mark.dat or cluster-mark*.dat",
+        ));
+    }
+    names.sort();
+    Ok(names)
+}
+
+fn of_mark(dir: &Path, name: &str) -> io::Result<Vec<DistinctError>> {
+    let kind = if name.starts_with("archive") {
+        Kind::Archive
+    } else {
+        Kind::Cluster
+    };
+    let region = Names::of_files_to_read().open(&dir.join(name))?;
+    let log = MarkFileReader::open(region, kind)
+        .ok()
+        .and_then(|mark| mark.error_log());
+    let log =
+        log.ok_or_else(|| io::Error::other("it has no error log; needed is a whole mark file"))?;
+    let mut errors = DistinctError::all_of(&ErrorLogReader::new(log));
+    for error in &mut errors {
+        error.text = format!("{name}: {}", error.text);
+    }
+    Ok(errors)
 }

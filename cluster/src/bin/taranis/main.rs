@@ -13,11 +13,16 @@ mod cluster;
 mod demo;
 mod driver;
 mod errors;
+mod health;
 mod log;
+mod log_file;
+mod manual;
 mod node;
 mod settings;
 mod sim;
 mod stat;
+mod streams;
+mod top;
 
 use std::process::ExitCode;
 
@@ -38,9 +43,10 @@ const VOICE: Voice = Voice("taranis");
     after_help = "To see what it does: taranis demo --quick"
 )]
 struct Command {
-    /// How much the process tells of itself on standard error: error, warn, info, debug or trace.
-    #[arg(long, global = true, value_name = "LEVEL", default_value = "warn")]
-    log_level: LevelFilter,
+    /// How much the process tells of itself on standard error: error, warn, info, debug or trace. Unless given: warnings, who leads,
+    /// who is waited for, and what is tried again.
+    #[arg(long, global = true, value_name = "LEVEL")]
+    log_level: Option<LevelFilter>,
     #[command(subcommand)]
     subcommand: Sub,
 }
@@ -48,14 +54,21 @@ struct Command {
 #[derive(Debug, Subcommand)]
 enum Sub {
     Archive(archive::Archive),
+    Backlog(streams::Backlog),
     Backup(backup::Backup),
     Cluster(cluster::Cluster),
+    Completions(manual::Completions),
     Demo(demo::Demo),
     Driver(driver::Driver),
     Errors(errors::Errors),
+    Health(health::Health),
+    Log(log_file::Log),
+    Man(manual::Man),
     Node(node::Node),
     Sim(sim::Sim),
     Stat(stat::Stat),
+    Streams(streams::Streams),
+    Top(top::Top),
 }
 
 fn main() -> ExitCode {
@@ -63,11 +76,15 @@ fn main() -> ExitCode {
         Ok(command) => command,
         Err(error) => return VOICE.refuse(&error),
     };
-    let log = log::begin(command.log_level);
+    // The elections of a simulation are no operator's.
+    let quiet = matches!(command.subcommand, Sub::Sim(_)).then_some(LevelFilter::WARN);
+    let log = log::begin(command.log_level.or(quiet));
     let done = match command.subcommand {
         Sub::Archive(archive) => archive.run(),
+        Sub::Backlog(backlog) => backlog.run(),
         Sub::Backup(backup) => backup.run(),
         Sub::Cluster(cluster) => cluster.run(),
+        Sub::Completions(completions) => completions.run(),
         Sub::Demo(demo) => {
             let done = demo.run();
             drop(log);
@@ -75,9 +92,14 @@ fn main() -> ExitCode {
         }
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
+        Sub::Health(health) => health.run(),
+        Sub::Log(file) => file.run(),
+        Sub::Man(man) => man.run(),
         Sub::Node(node) => node.run(),
         Sub::Sim(sim) => sim.run(),
-        Sub::Stat(stat) => stat.run().map(|()| ExitCode::SUCCESS),
+        Sub::Stat(stat) => stat.run(),
+        Sub::Streams(streams) => streams.run(),
+        Sub::Top(top) => top.run(),
     };
     // What was logged comes before what is said last.
     drop(log);

@@ -37,7 +37,7 @@ impl Node {
                 crate::VOICE.mention(&format!("node ended: {by} {why}\n"));
                 return Ok(ExitCode::SUCCESS);
             }
-            tracing::info!("node begins anew: {} {}", reason.by, reason.why);
+            tracing::info!(target: taranis_cluster::NOTICE, "node begins anew: {} {}", reason.by, reason.why);
         }
     }
 }

@@ -1,0 +1,64 @@
+//! `taranis health`
+
+use std::process::ExitCode;
+
+use clap::Args;
+use taranis_cluster::{
+    node::NodeError,
+    operator::{Cell, Condition, Table},
+};
+use taranis_transport::tools::sample::Life;
+
+use crate::stat::{Place, sure_sample};
+
+/// End with status 0 if a driver lives and all parts on it do their work, and say how each is.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis health --dir /dev/shm/aeron-0 --expect member")]
+pub(crate) struct Health {
+    #[command(flatten)]
+    place: Place,
+    /// What has to be there. A part that has not started yet, or has ended, is not missed otherwise.
+    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = ["archive", "member", "leader", "backup"])]
+    expect: Vec<String>,
+    /// As JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Health {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        let sample = sure_sample(&self.place.open()?);
+        let lives = sample.life == Life::Alive;
+        let parts = Condition::all_of(&sample);
+        let mut table = Table::new(&["part", "healthy", "state"]);
+        let mut are_healthy = true;
+        let mut add = |part: &str, is_healthy: bool, state: &str| {
+            are_healthy &= is_healthy;
+            table.add(vec![
+                Cell::Text(part.to_owned()),
+                Cell::Is(is_healthy),
+                Cell::Text(state.to_owned()),
+            ]);
+        };
+        add(
+            "driver",
+            lives,
+            &format!("{}, pid {}", sample.life, sample.pid),
+        );
+        for it in &parts {
+            add(it.part, lives && it.is_healthy, &it.state);
+        }
+        for expected in &self.expect {
+            let is_it = |it: &Condition| it.part == expected || it.leads && expected == "leader";
+            if !parts.iter().any(is_it) {
+                add(expected, false, "there is none on this driver");
+            }
+        }
+        crate::VOICE.say(&if self.json {
+            table.to_json()
+        } else {
+            table.to_text()
+        })?;
+        Ok(ExitCode::from(u8::from(!are_healthy)))
+    }
+}

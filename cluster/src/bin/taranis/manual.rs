@@ -1,0 +1,55 @@
+//! `taranis completions`, `taranis man`: both are made from what `--help` is made from.
+
+use std::{fs, path::PathBuf, process::ExitCode};
+
+use clap::{Args, CommandFactory as _};
+use clap_complete::Shell;
+use taranis_cluster::{command_line::OutputError, node::NodeError};
+
+use crate::{Command, VOICE};
+
+/// Print the script by which a shell completes commands and flags.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: source <(taranis completions bash)")]
+pub(crate) struct Completions {
+    /// The shell.
+    shell: Shell,
+}
+
+/// Print the man page, or write one for each command.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis man --into /usr/local/share/man/man1")]
+pub(crate) struct Man {
+    /// Write all pages into this directory.
+    #[arg(long, value_name = "DIR")]
+    into: Option<PathBuf>,
+}
+
+impl Completions {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        // Into memory: the generator panics where a reader is gone.
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut Command::command(), VOICE.0, &mut script);
+        VOICE.say(&String::from_utf8_lossy(&script))?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Man {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        let command = Command::command().disable_help_subcommand(true);
+        if let Some(dir) = self.into {
+            let written =
+                fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(command, &dir));
+            let what = dir.display().to_string();
+            written.map_err(|cause| NodeError::System { what, cause })?;
+        } else {
+            let mut page = Vec::new();
+            clap_mangen::Man::new(command)
+                .render(&mut page)
+                .map_err(OutputError::from)?;
+            VOICE.say(&String::from_utf8_lossy(&page))?;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,120 @@
+//! `taranis top`
+//!
+//! ```text
+//!   two samples ──► Picture (a heading, panes) ──► View (which pane, order, filter, size) ──► lines ──► Terminal
+//! ```
+
+mod pane;
+mod picture;
+mod terminal;
+mod view;
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+    process::ExitCode,
+    thread,
+    time::Duration,
+};
+
+use clap::Args;
+use taranis_cluster::node::NodeError;
+use taranis_runtime::{clock::Now, config::Nanos, signals::Signals};
+use taranis_transport::tools::{
+    sample::{Life, Sample},
+    stat::Stat,
+};
+
+use crate::{
+    errors::{duration, of_marks},
+    stat::{Place, status_of, sure_sample},
+};
+use picture::Picture;
+use terminal::Terminal;
+use view::View;
+
+/// Between two looks at signals and at the window's size.
+const LOOK_NS: i64 = 100_000_000;
+
+/// Watch a driver or a whole node: streams with their rates and who holds them back, recordings, duty cycles, errors.
+///
+/// Keys: 1 to 5 or Tab choose what is shown, s sorts by the next column, r reverses, / filters, arrows scroll, q ends.
+/// Without a terminal it prints one picture.
+#[derive(Debug, Args)]
+#[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
+pub(crate) struct Top {
+    #[command(flatten)]
+    place: Place,
+    /// Also show the errors in the mark files of this archive.dir or cluster.dir.
+    #[arg(long, value_name = "DIR")]
+    marks: Vec<PathBuf>,
+    /// Between two pictures; rates are of this time.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
+    interval: Nanos,
+    /// Only rows with this in them, in capitals or not.
+    #[arg(long, value_name = "TEXT")]
+    filter: Option<String>,
+}
+
+impl Top {
+    pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        let stat = self.place.open()?;
+        let first = stat.sample(Now::read());
+        let view = View::new(self.filter.clone().unwrap_or_default());
+        if io::stdout().is_terminal() && io::stdin().is_terminal() {
+            let picture = self.picture(&stat, &first, &first)?;
+            // Its mapping would keep the memory of a driver that has ended.
+            drop(stat);
+            let what = "terminal".to_owned();
+            self.watch(view, picture, first)
+                .map_err(|cause| NodeError::System { what, cause })?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if first.life == Life::Alive {
+            thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
+        }
+        let second = sure_sample(&stat);
+        crate::VOICE.say(&view.page(&self.picture(&stat, &first, &second)?))?;
+        Ok(status_of(second.life))
+    }
+
+    fn watch(&self, mut view: View, mut picture: Picture, mut last: Sample) -> io::Result<()> {
+        let signals = Signals::take_over()?;
+        let mut terminal = Terminal::enter()?;
+        let (mut looked_ns, mut drawn_for) = (last.at.mono_ns, None);
+        while signals.raised().is_none() {
+            let now_ns = Now::read().mono_ns;
+            if now_ns - looked_ns >= self.interval.0 {
+                match self.look_again(&mut last) {
+                    Ok(next) => picture = next,
+                    Err(error) => picture.grow_stale(&error),
+                }
+                (looked_ns, drawn_for) = (now_ns, None);
+            }
+            let size = Terminal::size();
+            if drawn_for.replace(size) != Some(size) {
+                terminal.draw(&view.screen(&picture, size), size.0)?;
+            }
+            let wait_ns = LOOK_NS.min(self.interval.0 - (now_ns - looked_ns));
+            if let Some(key) = terminal.key(Duration::from_nanos(wait_ns.unsigned_abs())) {
+                if view.press(key, &picture).is_break() {
+                    break;
+                }
+                drawn_for = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the file anew, so that a driver which has started again is followed.
+    fn look_again(&self, last: &mut Sample) -> Result<Picture, NodeError> {
+        let stat = self.place.open()?;
+        let before = std::mem::replace(last, stat.sample(Now::read()));
+        self.picture(&stat, &before, last)
+    }
+
+    fn picture(&self, stat: &Stat, before: &Sample, now: &Sample) -> Result<Picture, NodeError> {
+        let errors = [stat.errors(), of_marks(&self.marks)?].concat();
+        Ok(Picture::new(before, now, errors))
+    }
+}

@@ -1,0 +1,125 @@
+//! Rows that can be sorted and filtered, and the lines they become.
+
+use std::{cmp::Reverse, fmt::Display};
+
+use taranis_transport::tools::stat::grouped;
+
+use crate::stat::has;
+
+/// Most characters of a column that is not the last.
+const WIDTH_MAX: usize = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Style {
+    Plain,
+    Alarm,
+    Bar,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    pub(super) text: String,
+    pub(super) style: Style,
+}
+
+impl Line {
+    pub(super) fn new(style: Style, text: &str) -> Self {
+        // Any client writes labels, and must not steer the terminal.
+        let text = text.trim_end().replace(char::is_control, " ");
+        Self { text, style }
+    }
+}
+
+/// A value of a row. Its order: the greatest number first, texts by the alphabet.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Field {
+    number: Reverse<Option<i64>>,
+    pub(super) text: String,
+}
+
+impl Field {
+    pub(super) fn text(text: impl Display) -> Self {
+        Self {
+            number: Reverse(None),
+            text: text.to_string(),
+        }
+    }
+
+    pub(super) fn number(number: Option<i64>, show: impl Fn(i64) -> String) -> Self {
+        Self {
+            number: Reverse(Some(number.unwrap_or(i64::MIN))),
+            text: number.map_or_else(|| "-".to_owned(), show),
+        }
+    }
+
+    pub(super) fn count(count: impl Into<Option<i64>>) -> Self {
+        Self::number(count.into(), grouped)
+    }
+
+    pub(super) fn id(id: impl Into<i64>) -> Self {
+        Self::number(Some(id.into()), |id| id.to_string())
+    }
+}
+
+/// In which order rows are shown.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Order {
+    /// As they come, unless there is one.
+    pub(super) column: Option<usize>,
+    pub(super) is_reversed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Pane {
+    pub(super) name: &'static str,
+    pub(super) heads: &'static [&'static str],
+    pub(super) rows: Vec<Vec<Field>>,
+}
+
+impl Pane {
+    /// The line of its heads, then one for each row that has `filter` in it.
+    pub(super) fn lines(&self, order: Order, filter: &str) -> Vec<Line> {
+        let is_wanted = |row: &&Vec<Field>| row.iter().any(|it| has(&it.text, Some(filter)));
+        let mut rows: Vec<_> = self.rows.iter().filter(is_wanted).collect();
+        if let Some(column) = order.column {
+            rows.sort_by_key(|row| &row[column]);
+        }
+        if order.is_reversed {
+            rows.reverse();
+        }
+        let mut lines = vec![String::new(); 1 + rows.len()];
+        for (column, head) in self.heads.iter().enumerate() {
+            let mark = if order.column == Some(column) {
+                "*"
+            } else {
+                ""
+            };
+            let head = format!("{mark}{head}");
+            let texts = [&head]
+                .into_iter()
+                .chain(rows.iter().map(|row| &row[column].text));
+            let width = texts
+                .clone()
+                .map(|text| text.chars().count())
+                .max()
+                .unwrap_or(0)
+                .min(WIDTH_MAX);
+            let has_numbers = rows.iter().any(|row| row[column].number.0.is_some());
+            for (line, text) in lines.iter_mut().zip(texts) {
+                line.push_str(&if has_numbers {
+                    format!("{text:>width$}  ")
+                } else if column + 1 < self.heads.len() {
+                    format!("{text:width$.width$}  ")
+                } else {
+                    text.clone()
+                });
+            }
+        }
+        let style = |at| if at == 0 { Style::Bar } else { Style::Plain };
+        lines
+            .iter()
+            .enumerate()
+            .map(|(at, text)| Line::new(style(at), text))
+            .collect()
+    }
+}
