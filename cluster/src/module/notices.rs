@@ -153,7 +153,7 @@ mod tests {
             let now_ns = second * SECOND_NS;
             match second {
                 0 => notices.on_enter(now_ns, Code::Canvass, Reason::Cleaned),
-                35..39 => {
+                35..38 => {
                     notices.on_enter(now_ns, Code::CandidateBallot, Reason::Standing);
                     notices.on_enter(now_ns, Code::Canvass, Reason::BallotTimeout);
                 }
