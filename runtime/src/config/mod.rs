@@ -12,7 +12,7 @@ mod toml_file;
 
 pub use env::{apply_env, system_environment, system_variables};
 pub use nearest::nearest;
-pub use quantity::{Bytes, Nanos, parse_bytes, parse_duration};
+pub use quantity::{BadQuantity, Bytes, Nanos, parse_bytes, parse_duration};
 pub use table::{Row, Setting, Settings};
 pub use toml_file::{Taken, TomlFile};
 

@@ -1,5 +1,7 @@
 //! Sizes and durations as Aeron writes them (spec 01 §14).
 
+use std::{num::TryFromIntError, str::FromStr, time::Duration};
+
 /// A number of bytes: decimal digits with an optional `k`, `m` or `g` (binary) behind them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bytes(pub u64);
@@ -47,6 +49,7 @@ impl Bytes {
             "k" | "kb" | "kib" => 10,
             "m" | "mb" | "mib" => 20,
             "g" | "gb" | "gib" => 30,
+            "t" | "tb" | "tib" => 40,
             _ => return None,
         };
         number.times(1 << shift).map(Self)
@@ -66,18 +69,74 @@ impl Nanos {
                     .map(Self)
                     .filter(|it| it.0 == 0 || it.0 >= 1_000);
             }
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
+            "ns" | "nsec" | "nanos" | "nanosecond" | "nanoseconds" => 1,
+            "us" | "µs" | "μs" | "usec" | "micros" | "microsecond" | "microseconds" => 1_000,
+            "ms" | "msec" | "millis" | "millisecond" | "milliseconds" => 1_000_000,
             "s" | "sec" | "secs" | "second" | "seconds" => 1_000_000_000,
             "m" | "min" | "mins" | "minute" | "minutes" => 60_000_000_000,
-            "h" | "hour" | "hours" => 3_600_000_000_000,
+            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000_000_000,
+            "d" | "day" | "days" => 86_400_000_000_000,
             _ => return None,
         };
         number.times(unit)?.try_into().ok().map(Self)
     }
 
     pub(super) const UNITS: &str = "durations are written as 100us, 500ms, 10s, 2min or 1h";
+}
+
+/// A text that is no size, or no duration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{text}` is refused; {units}")]
+pub struct BadQuantity {
+    text: String,
+    units: &'static str,
+}
+
+impl BadQuantity {
+    fn new(text: &str, units: &'static str) -> Self {
+        Self {
+            text: text.to_owned(),
+            units,
+        }
+    }
+}
+
+impl FromStr for Bytes {
+    type Err = BadQuantity;
+
+    fn from_str(text: &str) -> Result<Self, BadQuantity> {
+        Self::spelled(text).ok_or_else(|| BadQuantity::new(text, Self::UNITS))
+    }
+}
+
+impl FromStr for Nanos {
+    type Err = BadQuantity;
+
+    fn from_str(text: &str) -> Result<Self, BadQuantity> {
+        Self::spelled(text).ok_or_else(|| BadQuantity::new(text, Self::UNITS))
+    }
+}
+
+impl From<u64> for Bytes {
+    fn from(bytes: u64) -> Self {
+        Self(bytes)
+    }
+}
+
+/// One too long for 64 bits is the longest there is.
+impl From<Duration> for Nanos {
+    fn from(duration: Duration) -> Self {
+        Self(duration.as_nanos().try_into().unwrap_or(i64::MAX))
+    }
+}
+
+/// Fails for a negative one.
+impl TryFrom<Nanos> for Duration {
+    type Error = TryFromIntError;
+
+    fn try_from(nanos: Nanos) -> Result<Self, TryFromIntError> {
+        nanos.0.try_into().map(Self::from_nanos)
+    }
 }
 
 /// Digits with an optional fraction.
@@ -224,5 +283,19 @@ mod tests {
         for bad in ["", "m", "-1k", "1.0001k", "1,024", "64q", "99999999999g"] {
             assert_eq!(Bytes::spelled(bad), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn they_convert_as_the_standard_types_do() {
+        assert_eq!("16MB".parse(), Ok(Bytes::from(16 << 20)));
+        assert_eq!(
+            "250 millis".parse(),
+            Ok(Nanos::from(Duration::from_millis(250)))
+        );
+        assert_eq!(Nanos::from(Duration::MAX), Nanos(i64::MAX));
+        assert_eq!(Nanos(7).try_into(), Ok(Duration::from_nanos(7)));
+        assert!(Duration::try_from(Nanos(-1)).is_err());
+        let refused = "5".parse::<Nanos>().unwrap_err().to_string();
+        assert_eq!(refused, format!("`5` is refused; {}", Nanos::UNITS));
     }
 }

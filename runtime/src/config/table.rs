@@ -52,6 +52,11 @@ pub trait Setting: Sized {
     fn fault(_text: &str) -> Option<String> {
         None
     }
+
+    /// Whether a text, though a value, is refused for want of a unit by the setting that has this variable.
+    fn lacks_unit(_text: &str, _env: Option<&str>) -> bool {
+        false
+    }
 }
 
 macro_rules! setting_by_from_str {
@@ -111,9 +116,14 @@ impl Setting for Nanos {
     }
 
     fn fault(text: &str) -> Option<String> {
-        Self::spelled(text)
-            .is_none()
-            .then(|| Self::UNITS.to_owned())
+        let is_misspelt = Self::spelled(text).is_none() || Self::lacks_unit(text, None);
+        is_misspelt.then(|| Self::UNITS.to_owned())
+    }
+
+    /// Aeron's settings take bare nanoseconds. Our own don't where the number may as well mean seconds or milliseconds.
+    fn lacks_unit(text: &str, env: Option<&str>) -> bool {
+        let is_aerons = env.is_some_and(|name| name.starts_with("AERON_"));
+        !is_aerons && matches!(text.trim().parse(), Ok(1..100_000_000_u32))
     }
 }
 
@@ -170,6 +180,10 @@ impl<T: Setting> Setting for Option<T> {
 
     fn fault(text: &str) -> Option<String> {
         T::fault(text)
+    }
+
+    fn lacks_unit(text: &str, env: Option<&str>) -> bool {
+        T::lacks_unit(text, env)
     }
 }
 
@@ -238,6 +252,9 @@ macro_rules! settings {
                 match key {
                     $(stringify!($field) => {
                         let value = <$type as $crate::config::Setting>::parse(text).ok_or($allowed)?;
+                        if <$type as $crate::config::Setting>::lacks_unit(text, $crate::settings!(@env $env)) {
+                            return Err($allowed);
+                        }
                         $(
                             let check: fn(&$type) -> bool = $check;
                             if !check(&value) {
@@ -283,6 +300,10 @@ mod tests {
             pub length: Bytes = "64k", env "AERON_LENGTH", allowed "64k to 1g" if |v: &Bytes| v.0 >= 65_536;
             /// A path or none.
             pub directory: Option<std::path::PathBuf> = "", env none, allowed "a path";
+            /// A duration of Aeron's.
+            pub linger: Nanos = "5s", env "AERON_LINGER", allowed "a duration";
+            /// One of ours.
+            pub interval: Option<Nanos> = "", env "TARANIS_INTERVAL", allowed "a duration";
         }
     }
 
@@ -303,5 +324,23 @@ mod tests {
         assert_eq!(sample.set("length", "1k"), Err("64k to 1g"));
         assert_eq!(sample.set("lengt", "64k"), Err("a key of the table"));
         assert_eq!(Sample::rows()[0].sentence.trim(), "A size.");
+    }
+
+    #[test]
+    fn a_bare_number_that_may_mean_seconds_is_taken_only_where_aeron_takes_it() {
+        let mut sample = Sample::default();
+        sample.set("linger", "3600").unwrap();
+        assert_eq!(sample.linger, Nanos(3_600));
+        for (key, bare) in [
+            ("linger", "5"),
+            ("interval", "3600"),
+            ("interval", "86400000"),
+        ] {
+            assert_eq!(sample.set(key, bare), Err("a duration"));
+            assert_eq!(sample.fault(key, bare).unwrap(), Nanos::UNITS);
+        }
+        for clear in ["0", "3600ns", "1 day", "60000000000"] {
+            sample.set("interval", clear).unwrap();
+        }
     }
 }

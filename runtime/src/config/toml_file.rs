@@ -38,7 +38,7 @@ impl<'t> TomlFile<'t> {
             let at = error.span().map_or(0, |span| span.start);
             ConfigError::Syntax {
                 file: format!("{name}:{}", line_at(text, at)),
-                problem: error.message().replace('\n', "; "),
+                problem: error.message().replace('\n', "; ") + &likely_cause(text, at),
             }
         })?;
         let root = root.into_inner();
@@ -146,11 +146,40 @@ fn line_at(text: &str, at: usize) -> usize {
     before.filter(|byte| **byte == b'\n').count() + 1
 }
 
+/// What editors and people do to the line of that byte, and the parser does not name. The line itself is not shown: it may hold a password.
+fn likely_cause(text: &str, at: usize) -> String {
+    let line = text.lines().nth(line_at(text, at) - 1).unwrap_or_default();
+    let line = line
+        .trim_start_matches('\u{feff}')
+        .split('#')
+        .next()
+        .unwrap_or_default();
+    if line.starts_with("```") {
+        return "; the line is a fence of Markdown, and has to go".to_owned();
+    }
+    let is_odd = |c: &char| !c.is_ascii() && !c.is_alphanumeric();
+    if let Some(odd) = line.chars().find(is_odd) {
+        let code = u32::from(odd);
+        return format!(
+            "; the line has `{odd}` (U+{code:04X}): quotes, blanks and signs must be plain ones"
+        );
+    }
+    let value = line.split_once('=').map_or("", |(_, value)| value.trim());
+    if value.starts_with(|c: char| c.is_ascii_digit()) && value.parse::<f64>().is_err() {
+        return "; what is more than a plain number stands in quotes, as \"16m\" or \"10s\""
+            .to_owned();
+    }
+    String::new()
+}
+
 /// The text form of a scalar, or of a list of scalars (joined by commas).
 fn text_of(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
-        DeValue::Integer(number) => Some(number.to_string()),
+        DeValue::Integer(number) => {
+            let value = i128::from_str_radix(number.as_str(), number.radix());
+            Some(value.map_or_else(|_| number.to_string(), |value| value.to_string()))
+        }
         DeValue::Float(number) => Some(number.to_string()),
         DeValue::Boolean(on) => Some(on.to_string()),
         DeValue::Array(items) => {
@@ -212,5 +241,44 @@ mod tests {
             ]
         );
         assert!(TomlFile::parse("a.toml", "[node\n").is_err());
+    }
+
+    #[test]
+    fn a_file_is_read_as_editors_and_people_save_it() {
+        for text in [
+            "\u{feff}[node]\r\nlength = 4096\r\n",
+            "[ node ]\n\tlength\t=\t'4 KB'",
+            "node.length = 4_096",
+            "node.length = +4096",
+            "node.length = 0x1000",
+            "node.length = 4096.0",
+        ] {
+            let mut sample = Sample::default();
+            let mut file = TomlFile::parse("a.toml", text).unwrap();
+            file.take("node", &mut sample);
+            assert_eq!(
+                (file.finish(), sample.length),
+                (vec![], Bytes(4096)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_no_toml_is_refused_with_its_likely_cause() {
+        for (line, cause) in [
+            ("length = “4k”", "U+201C"),
+            ("length\u{a0}= 4096", "U+00A0"),
+            ("```toml", "Markdown"),
+            ("length = 4k", "stands in quotes"),
+            ("length = 4 KB", "stands in quotes"),
+        ] {
+            let text = format!("[node]\n{line}\n");
+            let refused = TomlFile::parse("a.toml", &text).err().unwrap().to_string();
+            assert!(
+                refused.starts_with("a.toml:2: ") && refused.contains(cause),
+                "{refused}"
+            );
+        }
     }
 }

@@ -1,6 +1,9 @@
 //! Settings of a client (spec 05 §1.1, §1.2).
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use taranis_runtime::{
     config::{self, Nanos, Setting, Settings as _},
@@ -27,9 +30,22 @@ impl Millis {
     }
 }
 
+/// Rounds up, so that no time-out becomes none.
+impl From<Duration> for Millis {
+    fn from(duration: Duration) -> Self {
+        let ms = duration.as_nanos().div_ceil(NS_PER_MS as u128);
+        Self(ms.try_into().unwrap_or(i64::MAX))
+    }
+}
+
+/// Also with a unit, as other durations.
 impl Setting for Millis {
     fn parse(text: &str) -> Option<Self> {
-        text.parse().ok().map(Self)
+        if let Ok(bare) = text.trim().parse() {
+            return Some(Self(bare));
+        }
+        let Nanos(ns) = text.parse().ok()?;
+        (ns % NS_PER_MS == 0).then_some(Self(ns / NS_PER_MS))
     }
 
     fn show(&self) -> String {
@@ -157,7 +173,7 @@ mod tests {
     #[test]
     fn every_fault_is_named_at_once() {
         let error = Context::from_env(|name| match name {
-            "AERON_DRIVER_TIMEOUT" => Some("10s".into()),
+            "AERON_DRIVER_TIMEOUT" => Some("soon".into()),
             "AERON_CLIENT_IDLE_SLEEP_DURATION" => Some("-1".into()),
             _ => None,
         })
@@ -166,7 +182,7 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .starts_with("AERON_DRIVER_TIMEOUT: `10s` is refused"),
+                .starts_with("AERON_DRIVER_TIMEOUT: `soon` is refused"),
             "{error}"
         );
 
@@ -203,5 +219,12 @@ mod tests {
         assert!(context.check_against(NS_PER_S).is_err());
         let both = context.check_against(500 * NS_PER_MS).unwrap_err();
         assert_eq!(both.faults.len(), 2);
+    }
+
+    #[test]
+    fn milliseconds_may_have_a_unit_or_come_of_a_duration() {
+        assert_eq!(Millis::parse("10 s"), Some(Millis(10_000)));
+        assert_eq!(Millis::parse("10us"), None);
+        assert_eq!(Millis::from(Duration::from_micros(10)), Millis(1));
     }
 }
