@@ -2,7 +2,7 @@
 //!
 //! They are pure state machines: [`IdleStrategy::idle`] says what to do, and the thread's loop does it.
 
-use std::mem;
+use std::{hint, mem, thread, time::Duration};
 
 use crate::invoker::Cycled;
 
@@ -95,6 +95,17 @@ impl IdleStrategy {
             Self::Yielding => Pause::Yield,
             Self::Sleeping { park_ns } => Pause::Park(*park_ns),
             Self::Backoff(backoff) => backoff.step(),
+        }
+    }
+
+    /// Does what [`Self::idle`] says, on the calling thread: for an application's own loop, never for an agent.
+    #[inline]
+    pub fn pause(&mut self, work: usize) {
+        match self.idle(work) {
+            Pause::None => {}
+            Pause::Spin => hint::spin_loop(),
+            Pause::Yield => thread::yield_now(),
+            Pause::Park(ns) => thread::park_timeout(Duration::from_nanos(ns)),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The archive client for applications that may wait.
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, idle::IdleStrategy};
 use taranis_transport::{
-    client::{Client, Subscription},
+    client::{Client, HeldClient, Subscription},
     security::CredentialsSupplier,
 };
 
@@ -14,10 +14,11 @@ use super::{
     session::{Incoming, Response, Session, Signal},
 };
 use crate::codecs::{ControlResponseCode, SourceLocation};
+use crate::recorder::RecPos;
 
 /// A session whose requests wait for their answers. The Aeron client must have a thread of its own, or be invoked here.
 pub struct Archive<'c> {
-    client: &'c mut Client,
+    client: HeldClient<'c>,
     session: Session,
     timeout_ns: i64,
     signals: Vec<Signal>,
@@ -51,6 +52,7 @@ impl<'c> Archive<'c> {
     pub fn connect(client: &'c mut Client, context: ArchiveContext) -> Result<Self, ArchiveError> {
         let timeout_ns = context.message_timeout.0;
         let connect = Connect::new(context, client.aeron(), Now::read())?;
+        let client = HeldClient::borrowed(client, IdleStrategy::BACKOFF);
         Self::open(client, connect, timeout_ns)
     }
 
@@ -65,11 +67,24 @@ impl<'c> Archive<'c> {
     ) -> Result<Self, ArchiveError> {
         let timeout_ns = context.message_timeout.0;
         let connect = Connect::new(context, client.aeron(), Now::read())?;
+        let client = HeldClient::borrowed(client, IdleStrategy::BACKOFF);
         Self::open(client, connect.with_supplier(credentials), timeout_ns)
     }
 
+    /// Connects over a client that it keeps: a [`Client`], or a share of a [`SharedClient`](taranis_transport::client::SharedClient).
+    /// It borrows nothing, so it is an `Archive<'static>`.
+    ///
+    /// # Errors
+    /// As [`Connect::poll`].
+    pub fn over(client: impl Into<Client>, context: ArchiveContext) -> Result<Self, ArchiveError> {
+        let client = HeldClient::owned(client.into(), IdleStrategy::BACKOFF);
+        let timeout_ns = context.message_timeout.0;
+        let connect = Connect::new(context, client.aeron(), Now::read())?;
+        Self::open(client, connect, timeout_ns)
+    }
+
     fn open(
-        client: &'c mut Client,
+        mut client: HeldClient<'c>,
         mut connect: Connect,
         timeout_ns: i64,
     ) -> Result<Self, ArchiveError> {
@@ -83,7 +98,27 @@ impl<'c> Archive<'c> {
                     signals: Vec::new(),
                 });
             }
-            pause(client);
+            client.idle(0);
+        }
+    }
+
+    /// Waits until a publication's session is recorded up to a position; gives the recording id. The archive must be on this client's driver.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Timeout`] when no active recording comes that far within the message timeout.
+    pub fn await_recorded(&mut self, session_id: i32, position: i64) -> Result<i64, ArchiveError> {
+        let (archive_id, deadline_ns) = (self.session.archive_id(), self.deadline());
+        loop {
+            let counters = self.client.aeron().counters();
+            if let Some((recording_id, counter)) =
+                RecPos::find_by_session(counters, archive_id, session_id)
+                && counter
+                    .recorded()
+                    .is_some_and(|at| at.position() >= position)
+            {
+                return Ok(recording_id);
+            }
+            self.idle(0, "waiting for a recording's position", deadline_ns)?;
         }
     }
 
@@ -264,7 +299,9 @@ impl<'c> Archive<'c> {
         self.session.close();
     }
 
-    fn deadline(&self) -> i64 {
+    /// Of a wait that begins.
+    fn deadline(&mut self) -> i64 {
+        self.client.expect_answer();
         Now::read().mono_ns.saturating_add(self.timeout_ns)
     }
 
@@ -275,6 +312,7 @@ impl<'c> Archive<'c> {
         deadline_ns: i64,
     ) -> Result<(), ArchiveError> {
         if polled > 0 {
+            self.client.expect_answer();
             return Ok(());
         }
         if !self.session.is_connected() {
@@ -286,7 +324,7 @@ impl<'c> Archive<'c> {
                 timeout_ms: self.timeout_ns / 1_000_000,
             });
         }
-        pause(self.client);
+        self.client.idle(0);
         Ok(())
     }
 }
@@ -309,12 +347,5 @@ impl From<&super::session::Descriptor<'_>> for Recording {
             original_channel: one.original_channel.to_owned(),
             source_identity: one.source_identity.to_owned(),
         }
-    }
-}
-
-/// Lets the client's agents work, or the other threads.
-fn pause(client: &mut Client) {
-    if client.invoke() == 0 {
-        std::thread::yield_now();
     }
 }

@@ -78,6 +78,7 @@ impl Connect {
     /// # Errors
     /// When the Aeron client is closed, or a channel can't be parsed.
     pub fn new(context: ArchiveContext, aeron: &Aeron, now: Now) -> Result<Self, ArchiveError> {
+        let context = context.concluded()?;
         ChannelUri::parse(&context.control_channel)?;
         ChannelUri::parse(&context.control_response_channel)?;
         let pending = aeron.async_next_session_id(context.control_stream_id)?;

@@ -6,14 +6,18 @@ use taranis_runtime::{
 };
 use taranis_transport::security::Secret;
 
+use super::error::ArchiveError;
+
+const IPC: &str = "aeron:ipc";
+
 settings! {
     /// Settings of an archive client; names and defaults are Aeron's.
     pub struct ArchiveContext {
-        /// Channel of the archive's control requests.
+        /// Channel of the archive's control requests; with both channels empty, the archive is on the client's own driver.
         pub control_channel: String = "", env "AERON_ARCHIVE_CONTROL_CHANNEL", allowed "a channel";
         /// Stream of the archive's control requests.
         pub control_stream_id: i32 = "10", env "AERON_ARCHIVE_CONTROL_STREAM_ID", allowed "a 32-bit number";
-        /// Channel on which the archive answers.
+        /// Channel on which the archive answers; may be empty over IPC.
         pub control_response_channel: String = "", env "AERON_ARCHIVE_CONTROL_RESPONSE_CHANNEL",
             allowed "a channel";
         /// Stream on which the archive answers.
@@ -36,5 +40,35 @@ settings! {
         /// Shown by the archive beside the session.
         pub client_name: String = "", env "AERON_ARCHIVE_CLIENT_NAME",
             allowed "up to 100 characters" if |v: &String| v.len() <= 100;
+    }
+}
+
+impl ArchiveContext {
+    /// With the channels that go without saying on one driver.
+    pub(super) fn concluded(mut self) -> Result<Self, ArchiveError> {
+        let not_set = |key, allowed| Err(ArchiveError::NotSet { key, allowed });
+        match (&*self.control_channel, &*self.control_response_channel) {
+            ("", "") => {
+                self.control_channel = IPC.to_owned();
+                self.control_response_channel = IPC.to_owned();
+            }
+            ("", _) => {
+                return not_set(
+                    "control_channel",
+                    "the archive's channel, as aeron:udp?endpoint=HOST:8010",
+                );
+            }
+            (control, "") if control.starts_with(IPC) => {
+                self.control_response_channel = IPC.to_owned()
+            }
+            (_, "") => {
+                return not_set(
+                    "control_response_channel",
+                    "a channel to this machine, as aeron:udp?endpoint=HOST:0",
+                );
+            }
+            _ => {}
+        }
+        Ok(self)
     }
 }

@@ -13,6 +13,14 @@ pub enum ArchiveError {
     /// The Aeron client under it.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A setting that is needed, and empty.
+    #[error("{key} is not set; allowed is {allowed}")]
+    NotSet {
+        /// Its field of the context.
+        key: &'static str,
+        /// What it may be.
+        allowed: &'static str,
+    },
     /// A channel that can't be parsed.
     #[error(transparent)]
     Channel(#[from] UriError),

@@ -12,6 +12,7 @@ mod archive;
 mod connect;
 mod context;
 mod error;
+mod replay_bounds;
 mod request;
 mod session;
 
@@ -19,5 +20,6 @@ pub use archive::{Archive, Recording};
 pub use connect::Connect;
 pub use context::ArchiveContext;
 pub use error::ArchiveError;
+pub use replay_bounds::{ReplayFrom, ReplayLength};
 pub use request::{Replay, Replication, ReplicationOptions};
 pub use session::{Descriptor, Incoming, Response, Session, Signal};

@@ -2,16 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use taranis_runtime::{
-    agent::Turn,
-    clock::Now,
-    halt::Halt,
-    idle::IdleStrategy,
-    invoker::Invoker,
-    io::plain::PlainBackend,
-    mem::Names,
-    runner::{Runners, ThreadPlan},
-};
+use taranis_runtime::{agent::Turn, clock::Now, mem::Names, runner::ThreadPlan};
 
 use super::{
     aeron::{Aeron, Connect},
@@ -23,6 +14,7 @@ use super::{
     image::ImageHandlers,
     pending::Pending,
     publication::Publication,
+    shared::SharedClient,
     subscription::Subscription,
 };
 
@@ -57,7 +49,7 @@ pub struct Client {
 /// Who gives the conductor its turns.
 #[derive(Debug)]
 enum Turns {
-    Thread(Runners),
+    Thread { _kept: SharedClient },
     Owner(Box<Owned>),
 }
 
@@ -74,14 +66,7 @@ impl Client {
     /// # Errors
     /// When there is no driver, the settings can't be used, or the system refuses the thread.
     pub fn launch(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
-        let plan = ThreadPlan {
-            name: "aeron-client".into(),
-            core: None,
-            idle: IdleStrategy::Sleeping {
-                park_ns: context.idle_sleep.0.unsigned_abs(),
-            },
-        };
-        Self::launch_on(plan, context, handlers)
+        SharedClient::launch(context, handlers).map(Self::from)
     }
 
     /// As [`Client::launch`], on a thread of that name, core and idle strategy.
@@ -93,22 +78,7 @@ impl Client {
         context: Context,
         handlers: Handlers,
     ) -> Result<Self, ClientError> {
-        let names = Names::of_files();
-        let (aeron, conductor) = connect(context, handlers, &names)?;
-        let halt = Halt::new();
-        let invoker = Invoker::new(
-            vec![Box::new(conductor)],
-            Box::new(move || Box::new(PlainBackend::new(names, None))),
-            fastrand::Rng::new(),
-            halt.clone(),
-            Box::new(|agent, fault| tracing::error!("{agent}: {fault}")),
-        );
-        let mut runners = Runners::new(halt);
-        runners.start(plan, invoker).map_err(ClientError::Thread)?;
-        Ok(Self {
-            aeron,
-            turns: Turns::Thread(runners),
-        })
+        SharedClient::launch_on(plan, context, handlers).map(Self::from)
     }
 
     /// Connects as [`Client::launch`] does, but starts no thread: the conductor gets its turns from [`Client::invoke`] and
@@ -134,7 +104,7 @@ impl Client {
     /// driver. Returns the work done.
     pub fn invoke(&mut self) -> usize {
         match &mut self.turns {
-            Turns::Thread(_) => 0,
+            Turns::Thread { .. } => 0,
             Turns::Owner(owned) => owned.turn().work(),
         }
     }
@@ -223,26 +193,33 @@ impl Client {
     }
 
     /// Closes the client, and waits until the conductor has, unless it is the conductor that calls (in a handler).
-    pub fn close(mut self) {
-        self.shut();
-    }
-
-    fn shut(&mut self) {
-        self.aeron.close();
-        match &mut self.turns {
-            Turns::Thread(runners) => {
-                let halt = Halt::new();
-                // The conductor ends by itself, and with it its thread.
-                let _ = std::mem::replace(runners, Runners::new(halt)).join();
-            }
-            Turns::Owner(owned) => while owned.turn() != Turn::Finished {},
-        }
+    /// One that was made of a [`SharedClient`] only gives up its share.
+    pub fn close(self) {
+        drop(self);
     }
 }
 
 impl Drop for Client {
     fn drop(&mut self) {
-        self.shut();
+        if let Turns::Owner(owned) = &mut self.turns {
+            self.aeron.close();
+            while owned.turn() != Turn::Finished {}
+        }
+    }
+}
+
+impl From<SharedClient> for Client {
+    fn from(shared: SharedClient) -> Self {
+        Self {
+            aeron: shared.aeron().clone(),
+            turns: Turns::Thread { _kept: shared },
+        }
+    }
+}
+
+impl From<&SharedClient> for Client {
+    fn from(shared: &SharedClient) -> Self {
+        shared.clone().into()
     }
 }
 
@@ -252,7 +229,7 @@ impl Owned {
     }
 }
 
-fn connect(
+pub(super) fn connect(
     context: Context,
     handlers: Handlers,
     names: &Names,

@@ -11,7 +11,7 @@
 //!
 //! Read [`Aeron`] first, then [`Publication`] and [`Subscription`]. [`Connect`] gives an [`Aeron`] for asking and a
 //! [`ClientConductor`], the agent that must be given a thread, or turns. An agent that needs a client polls its [`Pending`]s;
-//! an application may wait for them, through a [`Client`].
+//! an application may wait for them, through a [`Client`] or the clones of a [`SharedClient`].
 //!
 //! Every handle may be dropped in any order, on any thread, whether the driver lives or not. The memory behind a handle lives
 //! as long as the handle. A closed handle answers that it is closed; it never leads to memory that is gone.
@@ -32,8 +32,10 @@ mod loader;
 mod pending;
 mod publication;
 mod publication_facts;
+mod shared;
 mod status;
 mod subscription;
+mod waiting;
 
 pub use aeron::{Aeron, Connect};
 pub use application::Client;
@@ -50,7 +52,9 @@ pub use loader::Loader;
 pub use pending::Pending;
 pub use publication::Publication;
 pub use publication_facts::PublicationFacts;
+pub use shared::SharedClient;
 pub use status::ChannelStatus;
 pub use subscription::{ImageChange, Subscription};
+pub use waiting::HeldClient;
 
 pub use crate::log::{Action, Assembler, Claim, Fragment, Header, ImageAssembler, Refused};

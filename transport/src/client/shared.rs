@@ -1,0 +1,154 @@
+//! A client that threads, archive clients and cluster clients share.
+
+use std::{mem, sync::Arc};
+
+use taranis_runtime::{
+    config::system_environment,
+    halt::Halt,
+    idle::IdleStrategy,
+    invoker::Invoker,
+    io::plain::PlainBackend,
+    mem::Names,
+    runner::{Runners, ThreadPlan},
+};
+
+use super::{
+    Aeron, Client, ClientError, Context, Counter, ExclusivePublication, Handlers, ImageHandlers,
+    Publication, Subscription, application::connect,
+};
+
+/// A [`Client`] with a thread of its own that can be cloned, and called from any thread. It closes, with everything it gave out, when
+/// the last clone is dropped.
+#[derive(Clone, Debug)]
+#[must_use = "it closes as soon as the last clone is dropped"]
+pub struct SharedClient(Arc<Conducted>);
+
+#[derive(Debug)]
+struct Conducted {
+    aeron: Aeron,
+    runners: Runners,
+}
+
+impl SharedClient {
+    /// Connects as the process's `AERON_*` variables say; without any, to the driver in `/dev/shm/aeron-$USER`.
+    ///
+    /// # Errors
+    /// As [`Client::launch`].
+    pub fn from_env() -> Result<Self, ClientError> {
+        Self::launch(Context::from_env(system_environment)?, Handlers::default())
+    }
+
+    /// Connects as [`Client::launch`] does.
+    ///
+    /// # Errors
+    /// As [`Client::launch`].
+    pub fn launch(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
+        let plan = ThreadPlan {
+            name: "aeron-client".into(),
+            core: None,
+            idle: IdleStrategy::Sleeping {
+                park_ns: context.idle_sleep.0.unsigned_abs(),
+            },
+        };
+        Self::launch_on(plan, context, handlers)
+    }
+
+    /// The same on a thread of that name, core and idle strategy.
+    ///
+    /// # Errors
+    /// As [`Client::launch`].
+    pub fn launch_on(
+        plan: ThreadPlan,
+        context: Context,
+        handlers: Handlers,
+    ) -> Result<Self, ClientError> {
+        let names = Names::of_files();
+        let (aeron, conductor) = connect(context, handlers, &names)?;
+        let halt = Halt::new();
+        let invoker = Invoker::new(
+            vec![Box::new(conductor)],
+            Box::new(move || Box::new(PlainBackend::new(names, None))),
+            fastrand::Rng::new(),
+            halt.clone(),
+            Box::new(|agent, fault| tracing::error!("{agent}: {fault}")),
+        );
+        let mut runners = Runners::new(halt);
+        runners.start(plan, invoker).map_err(ClientError::Thread)?;
+        Ok(Self(Arc::new(Conducted { aeron, runners })))
+    }
+
+    /// For asking without waiting.
+    pub fn aeron(&self) -> &Aeron {
+        &self.0.aeron
+    }
+
+    /// Adds a publication that may be shared.
+    ///
+    /// # Errors
+    /// As [`Client::add_publication`].
+    pub fn add_publication(
+        &self,
+        channel: &str,
+        stream_id: i32,
+    ) -> Result<Publication, ClientError> {
+        Client::from(self).add_publication(channel, stream_id)
+    }
+
+    /// Adds a publication for one writer.
+    ///
+    /// # Errors
+    /// As [`Client::add_exclusive_publication`].
+    pub fn add_exclusive_publication(
+        &self,
+        channel: &str,
+        stream_id: i32,
+    ) -> Result<ExclusivePublication, ClientError> {
+        Client::from(self).add_exclusive_publication(channel, stream_id)
+    }
+
+    /// Adds a subscription.
+    ///
+    /// # Errors
+    /// As [`Client::add_subscription`].
+    pub fn add_subscription(
+        &self,
+        channel: &str,
+        stream_id: i32,
+    ) -> Result<Subscription, ClientError> {
+        Client::from(self).add_subscription(channel, stream_id)
+    }
+
+    /// Adds a subscription with handlers for its images.
+    ///
+    /// # Errors
+    /// As [`Client::add_subscription_with`].
+    pub fn add_subscription_with(
+        &self,
+        channel: &str,
+        stream_id: i32,
+        handlers: ImageHandlers,
+    ) -> Result<Subscription, ClientError> {
+        Client::from(self).add_subscription_with(channel, stream_id, handlers)
+    }
+
+    /// Adds a counter.
+    ///
+    /// # Errors
+    /// As [`Client::add_counter`].
+    pub fn add_counter(
+        &self,
+        type_id: i32,
+        key: &[u8],
+        label: &str,
+    ) -> Result<Counter, ClientError> {
+        Client::from(self).add_counter(type_id, key, label)
+    }
+}
+
+impl Drop for Conducted {
+    fn drop(&mut self) {
+        self.aeron.close();
+        // The conductor ends by itself, and with it its thread.
+        let _ = mem::replace(&mut self.runners, Runners::new(Halt::new())).join();
+    }
+}
