@@ -43,7 +43,7 @@ pub struct Member {
 pub struct Members(Vec<Member>);
 
 impl Members {
-    /// In words, what [`Self::parse`] takes.
+    /// In words, what [`FromStr`] takes.
     pub const ALLOWED: &str = "members `id,ingress,consensus,log,catchup,archive`, joined by `|`: ids from 0, none twice, endpoints host:port";
 
     /// The members, in the order given; `None` when there is none, an id is no number from 0 or is there twice, or an endpoint
@@ -54,6 +54,7 @@ impl Members {
 
     /// Reads Aeron's form: `0,ingress,consensus,log,catchup,archive|1,…`. What is wrong with a text that is none, its
     /// [`FromStr`] tells.
+    #[deprecated(note = "a slip becomes `None`; `text.parse::<Members>()` says what is wrong")]
     pub fn parse(text: &str) -> Option<Self> {
         text.parse().ok()
     }
@@ -140,7 +141,7 @@ impl fmt::Display for Members {
 
 impl Setting for Members {
     fn parse(text: &str) -> Option<Self> {
-        Self::parse(text)
+        text.parse().ok()
     }
 
     fn show(&self) -> String {
@@ -220,7 +221,7 @@ mod tests {
     /// 08 §3.4, §3.5
     #[test]
     fn aerons_form_goes_there_and_back() {
-        let members = Members::parse(THREE).unwrap();
+        let members = Members::from_str(THREE).unwrap();
         assert_eq!(members.to_string(), THREE);
         assert_eq!(members.ingress_endpoints(), "0=a:1,1=b:1,7=[::1]:1");
         assert_eq!(members.get(7).unwrap().archive, "c:5");
@@ -229,13 +230,13 @@ mod tests {
             Some("c:7")
         );
         assert!(members.get(2).is_none());
-        let trailing = Members::parse("0,a:1,a:2,a:3,a:0,a:5,,|").unwrap();
+        let trailing = Members::from_str("0,a:1,a:2,a:3,a:0,a:5,,|").unwrap();
         assert_eq!(trailing.to_string(), "0,a:1,a:2,a:3,a:0,a:5");
     }
 
     #[test]
     fn blanks_between_values_are_nobodys_fault() {
-        let spread = Members::parse(" 0, a:1, a:2, a:3, a:0, a:5 | 1, b:1, b:2, b:3, b:0, b:5 ");
+        let spread = Members::from_str(" 0, a:1, a:2, a:3, a:0, a:5 | 1, b:1, b:2, b:3, b:0, b:5 ");
         let dense = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5";
         assert_eq!(spread.unwrap().to_string(), dense);
     }
@@ -282,7 +283,7 @@ mod tests {
         ] {
             let refused = bad.parse::<Members>().unwrap_err();
             assert_eq!(refused.to_string(), fault);
-            assert_eq!(Members::parse(bad), None);
+            assert_eq!(<Members as Setting>::parse(bad), None);
         }
     }
 }

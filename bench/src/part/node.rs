@@ -82,7 +82,7 @@ fn settings(
     let cluster = &mut settings.cluster.context;
     cluster.dir = dir.join("cluster");
     cluster.member_id = membership.member;
-    cluster.members = Some(Members::parse(members).ok_or_else(refused)?);
+    cluster.members = Some(members.parse::<Members>().map_err(|_| refused())?);
     cluster.ingress_channel = "aeron:udp?term-length=1m".to_owned();
     cluster.log_channel = "aeron:udp?term-length=4m".to_owned();
     cluster.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_owned();

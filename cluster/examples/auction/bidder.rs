@@ -1,78 +1,39 @@
-//! A client that bids, one bid after the other, each a little more than the best price it knows.
+//! A client that bids, one bid after the other.
 
 use std::error::Error;
 
-use taranis_cluster::client::{AeronCluster, ClusterContext, Egress};
-use taranis_transport::client::{Client, Context, Handlers};
+use taranis_cluster::client::AeronCluster;
 
-use super::auction::bid::{Answer, Bid, SESSIONS_OWN};
+use super::auction::bid::{Answer, Bid};
 
-/// Bids `bids` times and prints what came of it. A bid that is not answered before there is a new leader is sent again.
+/// Bids `price` first, then one more than the best price, and tells what came of each bid. Their numbers are the session's own, so one that
+/// is sent again to a new leader counts once.
 pub(crate) fn run(
-    aeron_dir: &str,
-    ingress_endpoints: &str,
+    mut cluster: AeronCluster<'_>,
     customer_id: i64,
-    bids: i64,
+    mut price: i64,
+    bids: u32,
+    mut tell: impl FnMut(&str),
 ) -> Result<(), Box<dyn Error>> {
-    let mut client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
-    let context = ClusterContext {
-        ingress_channel: "aeron:udp?term-length=64k".to_owned(),
-        ingress_endpoints: ingress_endpoints.to_owned(),
-        egress_channel: "aeron:udp?endpoint=localhost:0".to_owned(),
-        ..ClusterContext::default()
-    };
-    let mut cluster = AeronCluster::connect(&mut client, context)?;
-    // A cluster gives no session id twice.
-    let first_id = cluster.session().cluster_session_id() * SESSIONS_OWN;
-    let mut best_price = 0;
-    for number in 1..=bids {
+    for id in 1..=i64::from(bids) {
         let bid = Bid {
-            id: first_id + number,
+            id,
             customer_id,
-            price: best_price + number % 3,
+            price,
         };
-        let answer = bid_until_answered(&mut cluster, &bid)?;
-        best_price = answer.best_price;
-        println!("{answer:?}");
+        let answer = Answer::decode(cluster.request(&bid.encode(0))?);
+        let answer = answer.ok_or("the answer is too short: this service is not our auction")?;
+        let verdict = if answer.is_accepted {
+            "accepted"
+        } else {
+            "too low"
+        };
+        tell(&format!(
+            "bid {}: {price} is {verdict}; customer {} leads with {}\n",
+            answer.number, answer.winner, answer.best_price
+        ));
+        price = answer.best_price.saturating_add(1);
     }
     cluster.close();
     Ok(())
-}
-
-fn bid_until_answered(cluster: &mut AeronCluster<'_>, bid: &Bid) -> Result<Answer, Box<dyn Error>> {
-    let bytes = bid.encode(0);
-    let mut state = Waiting {
-        bid_id: bid.id,
-        is_to_be_sent: true,
-        answer: None,
-    };
-    loop {
-        if let Some(answer) = state.answer {
-            return Ok(answer);
-        }
-        if std::mem::take(&mut state.is_to_be_sent) {
-            cluster.offer(&bytes, |egress| state.take(egress))?;
-        }
-        cluster.poll(|egress| state.take(egress))?;
-    }
-}
-
-/// What a bid waits for.
-struct Waiting {
-    bid_id: i64,
-    is_to_be_sent: bool,
-    answer: Option<Answer>,
-}
-
-impl Waiting {
-    fn take(&mut self, egress: Egress<'_>) {
-        match egress {
-            Egress::Message { payload, .. } => {
-                let answer = Answer::decode(payload).filter(|one| one.bid_id == self.bid_id);
-                self.answer = self.answer.or(answer);
-            }
-            Egress::NewLeader { .. } => self.is_to_be_sent = true,
-            Egress::Session { .. } => {}
-        }
-    }
 }

@@ -18,8 +18,12 @@ mod bidder;
 
 use std::{error::Error, process::ExitCode};
 
-use taranis_cluster::node::{Flag, NodeSettings, Parts};
+use taranis_cluster::{
+    client::{AeronCluster, ClusterContext},
+    node::{Flag, NodeSettings, Parts},
+};
 use taranis_runtime::config::system_environment;
+use taranis_transport::client::{Client, Context, Handlers};
 
 fn main() -> ExitCode {
     if let Err(error) = run() {
@@ -35,7 +39,10 @@ fn run() -> Result<(), Box<dyn Error>> {
     match *arguments {
         ["serve", aeron_dir, cluster_dir] => serve(aeron_dir, cluster_dir),
         ["bid", aeron_dir, endpoints, customer_id, bids] => {
-            bidder::run(aeron_dir, endpoints, customer_id.parse()?, bids.parse()?)
+            let (customer_id, bids) = (customer_id.parse()?, bids.parse()?);
+            let client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
+            let cluster = AeronCluster::over(client, ClusterContext::new(endpoints).with_env()?)?;
+            bidder::run(cluster, customer_id, 1, bids, |line| print!("{line}"))
         }
         _ => Err("serve <aeron directory> <cluster directory>, or \
                   bid <aeron directory> <endpoints> <customer id> <number of bids>"

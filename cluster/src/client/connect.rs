@@ -20,7 +20,7 @@ use crate::codecs::{
 };
 
 /// Version of the client protocol, 0.3.0 (08 §1.3).
-const PROTOCOL_VERSION: i32 = 3 << 8;
+pub(crate) const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Fragments taken in one poll.
 const FRAGMENT_LIMIT: usize = 10;
 /// Heartbeat time-out of a cluster that does not tell its own.
@@ -103,11 +103,10 @@ impl Connect {
     /// Begins to connect.
     ///
     /// # Errors
-    /// When a channel or the endpoints can't be parsed.
+    /// When a channel or the endpoints can't be parsed, or are needed and not set.
     pub fn new(context: ClusterContext, now: Now) -> Result<Self, ClusterError> {
-        ChannelUri::parse(&context.ingress_channel)?;
-        ChannelUri::parse(&context.egress_channel)?;
         let endpoints = Endpoints::parse(&context.ingress_endpoints)?;
+        let context = context.concluded(&endpoints)?;
         let deadline_ns = now.mono_ns.saturating_add(context.message_timeout.0);
         Ok(Self {
             context,

@@ -1,6 +1,6 @@
 //! Where each member takes ingress (08 §3.5).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
 
 use taranis_transport::uri::{ChannelUri, keys};
 
@@ -23,17 +23,22 @@ impl Endpoints {
             rule,
         };
         let mut members = BTreeMap::new();
-        for entry in text.split(',').filter(|entry| !entry.is_empty()) {
+        for entry in text
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+        {
             let (id, endpoint) = entry
                 .split_once('=')
                 .ok_or_else(|| refuse("each entry is `id=host:port`"))?;
             let id = id
+                .trim()
                 .parse()
                 .map_err(|_| refuse("a member id is a 32-bit number"))?;
             if endpoint.is_empty() {
                 return Err(refuse("an endpoint is `host:port`"));
             }
-            members.insert(id, endpoint.to_owned());
+            members.insert(id, endpoint.trim().to_owned());
         }
         Ok(Self { members })
     }
@@ -46,6 +51,16 @@ impl Endpoints {
     /// Member ids in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = i32> {
         self.members.keys().copied()
+    }
+
+    /// The first member's host, if all are on this machine.
+    pub(super) fn loopback_host(&self) -> Option<&str> {
+        let is_here = |endpoint: &String| {
+            let address = endpoint.parse::<SocketAddr>();
+            endpoint.starts_with("localhost:") || address.is_ok_and(|it| it.ip().is_loopback())
+        };
+        let (host, _) = self.members.values().next()?.rsplit_once(':')?;
+        self.members.values().all(is_here).then_some(host)
     }
 
     /// The ingress channel of one member; the template itself without endpoints.
@@ -63,13 +78,29 @@ impl Endpoints {
     }
 }
 
+impl FromStr for Endpoints {
+    type Err = ClusterError;
+
+    fn from_str(text: &str) -> Result<Self, ClusterError> {
+        Self::parse(text)
+    }
+}
+
+impl fmt::Display for Endpoints {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries = self.members.iter().map(|(id, at)| format!("{id}={at}"));
+        f.write_str(&entries.collect::<Vec<_>>().join(","))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn members_have_channels_of_their_own() {
-        let endpoints = Endpoints::parse("0=a:1,2=b:2").unwrap();
+        let endpoints: Endpoints = "0=a:1, 2 = b:2 ".parse().unwrap();
+        assert_eq!(endpoints.to_string(), "0=a:1,2=b:2");
         assert_eq!(endpoints.ids().collect::<Vec<_>>(), [0, 2]);
         let channel = endpoints
             .channel_of("aeron:udp?term-length=64k", 2)

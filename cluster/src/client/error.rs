@@ -1,6 +1,6 @@
 //! What can go wrong between a client and its cluster.
 
-use taranis_runtime::sbe::Malformed;
+use taranis_runtime::{config::Nanos, sbe::Malformed};
 use taranis_transport::{
     client::{ClientError, Refused},
     uri::UriError,
@@ -13,6 +13,14 @@ pub enum ClusterError {
     /// The Aeron client under it.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A setting that is needed, and empty.
+    #[error("{key} is not set; allowed is {allowed}")]
+    NotSet {
+        /// Its field of the context.
+        key: &'static str,
+        /// What it may be.
+        allowed: &'static str,
+    },
     /// A channel that can't be parsed.
     #[error(transparent)]
     Channel(#[from] UriError),
@@ -46,6 +54,20 @@ pub enum ClusterError {
     Closed {
         /// Why.
         why: &'static str,
+    },
+    /// A request was not answered in time.
+    #[error(
+        "no answer within request_timeout={timeout}; the request may have been applied, or may still be"
+    )]
+    Unanswered {
+        /// The request timeout.
+        timeout: Nanos,
+    },
+    /// The service has applied a request, and can't send its answer.
+    #[error("the cluster can't answer: {detail}")]
+    Unanswerable {
+        /// The cluster's words.
+        detail: String,
     },
     /// An offer was not taken.
     #[error("not taken: {0}")]

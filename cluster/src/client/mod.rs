@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Read [`ClusterSession`] first. Nothing in it waits: an agent polls it in its turns. [`AeronCluster`] is for applications that
-//! may wait. An accepted offer is not a committed message: what is unanswered when the leader changes may be lost, and it
-//! is the application that sends it again.
+//! may wait. An accepted offer is not a committed message: what is unanswered when the leader changes may be lost.
+//! [`AeronCluster::request`] and [`Requester`] send it again; who offers does so itself.
 
 mod cluster;
 mod connect;
@@ -16,14 +16,17 @@ mod context;
 mod egress;
 mod endpoints;
 mod error;
+mod requester;
 mod session;
 #[cfg(test)]
 mod session_tests;
 
 pub use cluster::AeronCluster;
 pub use connect::Connect;
+pub(crate) use connect::PROTOCOL_VERSION;
 pub use context::ClusterContext;
 pub use egress::Egress;
 pub use endpoints::Endpoints;
 pub use error::ClusterError;
+pub use requester::Requester;
 pub use session::{ClusterSession, State};

@@ -179,6 +179,19 @@ impl ClusterSession {
         now: Now,
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<usize, ClusterError> {
+        self.poll_with_terms(now, |_, egress| handler(egress))
+    }
+
+    pub(super) fn context(&self) -> &ClusterContext {
+        &self.context
+    }
+
+    /// As [`Self::poll`], with the leadership term in which each thing was said.
+    pub(super) fn poll_with_terms(
+        &mut self,
+        now: Now,
+        mut handler: impl FnMut(i64, Egress<'_>),
+    ) -> Result<usize, ClusterError> {
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }
@@ -377,15 +390,18 @@ fn dispatch(
     egress: &EgressMessage<'_>,
     (known, image_id): (&Opened, i32),
     news: &mut News,
-    handler: &mut impl FnMut(Egress<'_>),
+    handler: &mut impl FnMut(i64, Egress<'_>),
 ) {
     let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
     match egress {
         EgressMessage::SessionMessage(message) if message.header.cluster_session_id == mine => {
-            handler(Egress::Message {
-                timestamp: message.header.timestamp,
-                payload: message.payload,
-            });
+            handler(
+                message.header.leadership_term_id,
+                Egress::Message {
+                    timestamp: message.header.timestamp,
+                    payload: message.payload,
+                },
+            );
         }
         EgressMessage::SessionEvent(event) if event.cluster_session_id == mine => {
             if event.code == EventCode::Closed {
@@ -395,11 +411,14 @@ fn dispatch(
                 news.change = Some(Change::Closed);
             }
             let (correlation_id, code, detail) = (event.correlation_id, event.code, event.detail);
-            handler(Egress::Session {
-                correlation_id,
-                code,
-                detail,
-            });
+            handler(
+                event.leadership_term_id,
+                Egress::Session {
+                    correlation_id,
+                    code,
+                    detail,
+                },
+            );
         }
         EgressMessage::NewLeaderEvent(event)
             if event.cluster_session_id == mine && event.leadership_term_id >= term =>
@@ -407,10 +426,13 @@ fn dispatch(
             news.change = Some(Change::NewLeader(new_leader(event, image_id)));
             let (leadership_term_id, leader_member_id) =
                 (event.leadership_term_id, event.leader_member_id);
-            handler(Egress::NewLeader {
+            handler(
                 leadership_term_id,
-                leader_member_id,
-            });
+                Egress::NewLeader {
+                    leadership_term_id,
+                    leader_member_id,
+                },
+            );
         }
         EgressMessage::SessionMessage(_)
         | EgressMessage::SessionEvent(_)

@@ -1,20 +1,27 @@
-//! A client that reads late what several leaders have told it (08 §4.5, 09 §7).
+//! A client that reads late what several leaders have told it (08 §4.5, 09 §7), and its requests to them.
 
 use std::iter;
 
-use taranis_runtime::{clock::Now, sbe::Message, testing::FreshDir};
-use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers};
+use taranis_runtime::{
+    clock::Now,
+    sbe::Message,
+    testing::{FreshDir, allocations},
+};
+use taranis_transport::client::{Aeron, ExclusivePublication, ImageHandlers, Subscription};
 
 use super::{
     context::ClusterContext,
     egress::Egress,
     endpoints::Endpoints,
+    error::ClusterError,
+    requester::Requester,
     session::{ClusterSession, Opened, State},
 };
 use crate::{
     codecs::{
-        EventCode,
+        EventCode, SessionMessageHeader,
         egress::{NewLeaderEvent, SessionEvent},
+        ingress::SessionKeepAlive,
     },
     test_driver::{TURNS_MAX, Turns},
 };
@@ -24,7 +31,7 @@ const EGRESS: i32 = 102;
 const ID: i64 = 9;
 
 struct World {
-    session: ClusterSession,
+    requester: Requester,
     aeron: Aeron,
     /// What members answer on.
     leaders: Vec<ExclusivePublication>,
@@ -64,7 +71,7 @@ impl World {
         let settings = (context, Endpoints::parse("").unwrap());
         let session = ClusterSession::new(aeron.clone(), settings, (ingress, egress), opened);
         Self {
-            session,
+            requester: session.into(),
             aeron,
             leaders,
             turns,
@@ -109,7 +116,7 @@ impl World {
         let mut told = Vec::new();
         loop {
             self.turns.turn();
-            let polled = self.session.poll(Now::read(), |egress| {
+            let polled = self.requester.session().poll(Now::read(), |egress| {
                 if let Egress::NewLeader {
                     leadership_term_id, ..
                 } = egress
@@ -130,7 +137,7 @@ fn an_end_that_comes_with_a_new_leader_is_not_lost() {
     world.lead(1, 5);
     world.close(1, 5);
     world.poll();
-    let state = world.session.state();
+    let state = world.requester.session().state();
     assert!(matches!(state, State::Closed { .. }), "{state:?}");
 }
 
@@ -146,16 +153,22 @@ fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
     let counter = || world.aeron.async_add_counter(1_999, &[], "one of many");
     let _requests: Vec<_> = iter::from_fn(|| counter().ok()).collect();
     for _ in 0..3 {
-        world.session.poll(Now::read(), |_| {}).unwrap();
+        world.requester.session().poll(Now::read(), |_| {}).unwrap();
     }
-    assert_eq!(world.session.state(), State::AwaitNewLeaderConnection);
+    assert_eq!(
+        world.requester.session().state(),
+        State::AwaitNewLeaderConnection
+    );
     for _ in 0..TURNS_MAX {
         world.poll();
-        if world.session.state() == State::Connected {
+        if world.requester.session().state() == State::Connected {
             return;
         }
     }
-    panic!("it never asks again: {:?}", world.session.state());
+    panic!(
+        "it never asks again: {:?}",
+        world.requester.session().state()
+    );
 }
 
 #[test]
@@ -165,7 +178,7 @@ fn of_two_new_leaders_the_later_one_is_followed_in_whatever_order_they_are_heard
         world.lead(first, 5);
         world.lead(second, 6);
         let told = world.poll();
-        let session = &world.session;
+        let session = world.requester.session();
         let followed = (session.leadership_term_id(), session.leader_member_id());
         assert_eq!(followed, (6, second as i32), "{told:?}");
         assert!(told.is_sorted(), "{told:?}");
@@ -180,6 +193,150 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
     world.poll();
     world.close(0, 4);
     world.poll();
-    let state = world.session.state();
+    let state = world.requester.session().state();
     assert!(!matches!(state, State::Closed { .. }), "{state:?}");
+}
+
+/// Requests, in a time that the test moves.
+struct Asking {
+    world: World,
+    ingress: Subscription,
+    now: Now,
+}
+
+impl Asking {
+    fn new(test: &str) -> Self {
+        let mut world = World::new(test, 2);
+        let ingress = world
+            .aeron
+            .async_add_subscription(IPC, 101, ImageHandlers::default());
+        let ingress = world.turns.wait(ingress.unwrap());
+        Self {
+            world,
+            ingress,
+            now: Now::read(),
+        }
+    }
+
+    fn ask(&mut self, term: i64, request: &str) {
+        self.world.requester.begin(request.as_bytes(), self.now);
+        self.await_ingress(&framed(term, request));
+    }
+
+    fn await_ingress(&mut self, expected: &[u8]) {
+        let mut has_come = false;
+        for _ in 0..TURNS_MAX {
+            self.world.turns.turn();
+            assert_eq!(self.poll().unwrap(), None);
+            self.ingress
+                .poll(10, |message| has_come |= message.payload == expected);
+            if has_come {
+                return;
+            }
+        }
+        panic!("never sent: {expected:?}");
+    }
+
+    /// Leader 0 has term 4.
+    fn answer(&mut self, leader: usize, text: &str) {
+        let bytes = framed(4 + leader as i64, text);
+        self.world.leaders[leader].offer(&bytes).unwrap();
+    }
+
+    fn poll(&mut self) -> Result<Option<&str>, ClusterError> {
+        let answer = self.world.requester.poll(self.now)?;
+        Ok(answer.map(|bytes| str::from_utf8(bytes).unwrap()))
+    }
+}
+
+fn framed(leadership_term_id: i64, text: &str) -> Vec<u8> {
+    let header = SessionMessageHeader {
+        leadership_term_id,
+        cluster_session_id: ID,
+        timestamp: 0,
+    };
+    [&header.to_vec(), text.as_bytes()].concat()
+}
+
+#[test]
+fn a_request_goes_to_the_new_leader_and_the_old_ones_answer_is_not_taken_for_the_next() {
+    let mut asking = Asking::new("request-again");
+    asking.ask(4, "one");
+    asking.world.lead(1, 5);
+    asking.await_ingress(&framed(5, "one"));
+    asking.answer(1, "ONE");
+    assert_eq!(asking.poll().unwrap(), Some("ONE"));
+    asking.ask(5, "two");
+    asking.answer(0, "ONE");
+    assert_eq!(asking.poll().unwrap(), None);
+    asking.answer(1, "TWO");
+    assert_eq!(asking.poll().unwrap(), Some("TWO"));
+}
+
+#[test]
+fn the_answer_to_a_request_that_timed_out_is_not_taken_for_the_next() {
+    let mut asking = Asking::new("request-late");
+    asking.ask(4, "one");
+    asking.now.mono_ns += 31_000_000_000;
+    assert!(matches!(
+        asking.poll(),
+        Err(ClusterError::Unanswered { .. })
+    ));
+    asking.ask(4, "two");
+    asking.answer(0, "ONE");
+    asking.answer(0, "TWO");
+    assert_eq!(asking.poll().unwrap(), Some("TWO"));
+}
+
+#[test]
+fn an_answer_is_found_among_other_messages_and_none_of_them_is_lost() {
+    let mut asking = Asking::new("request-matching");
+    asking.ask(4, "one");
+    for text in ["news ", "ONE", " more"] {
+        asking.answer(0, text);
+    }
+    let mut seen = Vec::new();
+    let answer = asking.world.requester.poll_matching(asking.now, |message| {
+        seen.extend_from_slice(message);
+        message == b"ONE"
+    });
+    assert_eq!(answer.unwrap().unwrap(), b"ONE");
+    assert_eq!(seen, b"news ONE more");
+}
+
+#[test]
+fn a_silent_requester_says_once_a_second_that_it_lives() {
+    let mut asking = Asking::new("request-alive");
+    asking.ask(4, "one");
+    let alive = SessionKeepAlive {
+        leadership_term_id: 4,
+        cluster_session_id: ID,
+    };
+    for expected in [0, 1, 0, 1] {
+        asking.now.mono_ns += 500_000_000;
+        asking.poll().unwrap();
+        let sent = asking
+            .ingress
+            .poll(10, |message| assert_eq!(message.payload, alive.to_vec()));
+        assert_eq!(sent, expected);
+    }
+}
+
+#[test]
+fn a_request_that_is_too_long_is_refused_and_later_ones_allocate_nothing() {
+    let mut asking = Asking::new("request-long");
+    asking.ask(4, "one");
+    asking.answer(0, "ONE");
+    asking.poll().unwrap();
+    asking.world.requester.begin(&[0; 9_000], asking.now);
+    let refused = asking.poll().unwrap_err().to_string();
+    assert!(refused.contains("9000 bytes: at most 8160"), "{refused}");
+    let answer = framed(4, "TWO");
+    let made = allocations(|| {
+        asking.world.requester.begin(b"two", asking.now);
+        assert_eq!(asking.poll().unwrap(), None);
+        asking.world.leaders[0].offer(&answer).unwrap();
+        assert_eq!(asking.poll().unwrap(), Some("TWO"));
+    });
+    assert_eq!(made, allocations(|| {}));
 }

@@ -32,14 +32,13 @@ pub(crate) const BEGINS_ANEW: &str =
 ///
 /// ```no_run
 /// use taranis_archive::client::ArchiveContext;
-/// use taranis_cluster::members::Members;
-/// use taranis_cluster::module::{ConsensusModule, ModuleContext, ModuleError, ModuleFiles};
+/// use taranis_cluster::module::{ConsensusModule, ModuleContext, ModuleFiles};
 /// # use taranis_runtime::io::Disk;
 /// # use taranis_transport::client::Aeron;
 ///
-/// # fn make(aeron: Aeron, disk: &mut dyn Disk) -> Result<(), ModuleError> {
+/// # fn make(aeron: Aeron, disk: &mut dyn Disk) -> Result<(), Box<dyn std::error::Error>> {
 /// let context = ModuleContext {
-///     members: Members::parse("0,host:9002,host:9003,host:9004,host:0,host:8010"),
+///     members: Some("0,host:9002,host:9003,host:9004,host:0,host:8010".parse()?),
 ///     ..ModuleContext::default()
 /// };
 /// let files = ModuleFiles::open(disk, &context.dir, 0)?;

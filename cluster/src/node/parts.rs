@@ -27,7 +27,7 @@ use super::{
     directories::{Held, hold},
     environment::Environment,
     error::NodeError,
-    settings::NodeSettings,
+    settings::{NodeSettings, Purpose},
 };
 use crate::service::{ClusteredService, ServiceContext};
 
@@ -40,6 +40,7 @@ pub(super) const BY_PROGRAM: &str = "program";
 ///
 /// Signals are taken over as soon as this exists, unless the program minds them itself; each part is reachable as soon as it
 /// was added, and answers once [`Self::run`] was called.
+#[must_use = "nothing runs before `run` or `invoke`"]
 pub struct Parts {
     pub(super) halt: Halt,
     pub(super) agents: Agents,
@@ -84,6 +85,22 @@ impl Parts {
     /// The same for a program of its own, which minds its signals itself.
     pub fn without_signals() -> Self {
         Self::within(Environment::of_system(), Halt::new())
+    }
+
+    /// All parts of a cluster's member, and the signals: driver, archive, consensus module and that service.
+    ///
+    /// # Errors
+    /// As [`NodeSettings::check`], [`Self::new`], and the adding of each part.
+    pub fn of_node(
+        settings: &NodeSettings,
+        service: impl ClusteredService + 'static,
+    ) -> Result<Self, NodeError> {
+        settings.check(Purpose::Node)?;
+        let mut parts = Self::new()?;
+        parts.add_driver(settings)?;
+        parts.add_archive(settings)?;
+        parts.add_member(settings, Some(Box::new(service)))?;
+        Ok(parts)
     }
 
     /// No part yet, in a process that knows no signals.

@@ -38,7 +38,16 @@ const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
 /// Between two looks whether the process is to end.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// A process that runs. Dropping it stops it.
+/// A process that runs. Dropping it stops it, so the compiler warns of one that is not kept:
+///
+/// ```compile_fail
+/// # use taranis_cluster::node::{NodeError, Parts, Process};
+/// #[deny(unused_must_use)]
+/// fn start(parts: Parts, process: &Process) -> Result<(), NodeError> {
+///     parts.run(process)?;
+///     Ok(())
+/// }
+/// ```
 #[must_use = "it stops as soon as it is dropped: call `wait`"]
 pub struct Running {
     /// Threads by their lowest agent, the highest first: so they are stopped, also when this is dropped.
@@ -206,6 +215,15 @@ impl Running {
         };
         let cause = self.cause().map(|ending| ending.reason);
         cause.or_else(|| is_over.then(by_itself))
+    }
+
+    /// Ends it in order, and cleans up.
+    ///
+    /// # Errors
+    /// As [`Self::wait`].
+    pub fn stop(self) -> Result<(), NodeError> {
+        self.ask_to_end("has stopped it");
+        self.wait().map(drop)
     }
 
     /// Waits for the end, and cleans up. Returns who asked for it: a signal, a client, or the

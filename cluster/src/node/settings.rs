@@ -1,22 +1,25 @@
 //! Settings of a process, from files, environment and flags.
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
+    str::FromStr,
 };
 
 use taranis_archive::conductor::ArchiveSettings;
 use taranis_runtime::{
-    config::{ConfigError, Settings, TomlFile, apply_env, nearest},
+    config::{
+        ConfigError, Settings, TomlFile, apply_env, nearest, system_environment, system_variables,
+    },
     user::default_aeron_dir,
 };
-use taranis_transport::driver::DriverSettings;
+use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
     archive_settings::ArchiveSection, cluster_settings::ClusterSettings, error::NodeError,
-    origins::Origins, process::Process, toml_text,
+    origins::Origins, process::Process, toml_text, variables::unused_variables,
 };
-use crate::{backup::BackupContext, module::ModuleContext};
+use crate::{backup::BackupContext, client::ClusterContext, module::ModuleContext};
 
 const PROCESS: &str = "process";
 const DRIVER: &str = "driver";
@@ -110,9 +113,38 @@ impl Flag {
     }
 }
 
+impl FromStr for Flag {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        Self::parse(text)
+    }
+}
+
 impl NodeSettings {
+    /// A program's own defaults, each `section.key=value`, and over them the process's variables. Those that nothing takes are named in a warning.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn from_env(defaults: &[&str]) -> Result<Self, NodeError> {
+        warn_of_unused_variables()?;
+        let mut settings = Self::default();
+        settings.driver.dir = Some(default_aeron_dir(system_environment));
+        let taken = defaults.iter().map(|text| {
+            let flag = Flag::parse(text)?;
+            let spelling = format!("{}.{}", flag.section, flag.key);
+            settings.take_flag(&Flag { spelling, ..flag })
+        });
+        let mut faults: Vec<_> = taken.filter_map(Result::err).collect();
+        faults.extend(settings.take_env(system_environment));
+        faults
+            .is_empty()
+            .then_some(settings)
+            .ok_or(NodeError::Settings(faults))
+    }
+
     /// Defaults, over them the files in their order, then the environment, then the flags in theirs. `lookup` is
-    /// [`system_environment`](taranis_runtime::config::system_environment), outside tests. Reads files: for start-up.
+    /// [`system_environment`], outside tests. Reads files: for start-up.
     ///
     /// # Errors
     /// [`NodeError::Settings`], with every fault of all of them.
@@ -275,7 +307,12 @@ impl NodeSettings {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) => {
-                let problem = format!("can't be read: {error}");
+                let problem = match error.kind() {
+                    io::ErrorKind::InvalidData => {
+                        "is not UTF-8, but UTF-16 or a code page; save it as UTF-8".to_owned()
+                    }
+                    _ => format!("can't be read: {error}"),
+                };
                 return vec![ConfigError::Syntax {
                     file: name,
                     problem,
@@ -327,6 +364,17 @@ impl NodeSettings {
         self.origins.take_flag(section, key, flag);
         Ok(())
     }
+}
+
+/// A program may have clients, too, whose variables are not a node's.
+fn warn_of_unused_variables() -> Result<(), NodeError> {
+    let of_clients = [Context::rows(), ClusterContext::rows()].concat();
+    let mut names = system_variables();
+    names.retain(|name| of_clients.iter().all(|row| row.env != Some(name)));
+    for variable in unused_variables(names)?.iter().filter(|it| !it.is_needless) {
+        tracing::warn!("{variable}");
+    }
+    Ok(())
 }
 
 /// Gives a setting a flag's value; returns its key.

@@ -172,6 +172,18 @@ pub enum ContainerError {
         /// Why.
         source: ClientError,
     },
+    /// An answer does not fit the client's egress; the client is told so, and the session stays.
+    #[error(
+        "an answer of {length} bytes to clusterSessionId={id} is too long; allowed are {max}, or more with a larger term-length of the egress channel"
+    )]
+    AnswerTooLong {
+        /// The session.
+        id: i64,
+        /// Bytes of the answer.
+        length: usize,
+        /// Those of the longest.
+        max: usize,
+    },
     /// The log can't be subscribed to; it is tried again.
     #[error("joining log {channel}: {source}")]
     JoinLog {

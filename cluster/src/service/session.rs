@@ -1,8 +1,8 @@
 //! Clients' sessions: the handle a service has, and the container's table of them (08 §5.3).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
-use taranis_runtime::{cycle::Stopping, sbe::Message as _};
+use taranis_runtime::{config::Nanos, cycle::Stopping, sbe::Message as _};
 use taranis_transport::{
     client::{Aeron, ClientError, Pending, Publication, Refused},
     command::ErrorCode,
@@ -12,7 +12,12 @@ use super::{
     cluster::Cluster,
     error::{ContainerError, NotSent},
 };
-use crate::codecs::{SessionMessageHeader, log::SessionOpenEvent, snapshot};
+use crate::{
+    client::PROTOCOL_VERSION,
+    codecs::{
+        EventCode, SessionMessageHeader, egress::SessionEvent, log::SessionOpenEvent, snapshot,
+    },
+};
 
 /// What an offer returns on a member that does not lead: nothing was sent, and nothing has to be.
 pub const MOCKED_OFFER: i64 = 1;
@@ -46,6 +51,8 @@ impl ClientSession {
     /// Offers until the client takes the message, and idles meanwhile; says whether it was sent. What a callback waits for, all clients wait for: so one that
     /// takes nothing for so long is closed, and one that is being closed is not waited for. Followers send nothing and say yes.
     ///
+    /// A message that is too long for the client's egress becomes an error with its length and the limit, for the client and in the node's error log.
+    ///
     /// # Errors
     /// [`Stopping`]: the callback must come back, with this error.
     pub fn offer_within(
@@ -54,23 +61,108 @@ impl ClientSession {
         patience: Duration,
         message: &[u8],
     ) -> Result<bool, Stopping> {
-        let patience_ns = i64::try_from(patience.as_nanos()).unwrap_or(i64::MAX);
+        match self.try_offer_within(cluster, patience, message)? {
+            Ok(()) => return Ok(true),
+            Err(NotSent::Refused(Refused::MessageTooLong { length, max })) => {
+                let id = self.id;
+                self.report(
+                    cluster,
+                    patience,
+                    ContainerError::AnswerTooLong { id, length, max },
+                )?;
+            }
+            Err(_) => {}
+        }
+        Ok(false)
+    }
+
+    /// The same for a service that deals itself with what was not sent, and nobody else is told: the inner result says why. Only a
+    /// leader gets an error there, so the service's state must not depend on it.
+    ///
+    /// # Errors
+    /// As [`Self::offer_within`].
+    pub fn try_offer_within(
+        self,
+        cluster: &mut Cluster<'_>,
+        patience: Duration,
+        message: &[u8],
+    ) -> Result<Result<(), NotSent>, Stopping> {
+        Ok(
+            match self.within(cluster, patience, |cluster| self.offer(cluster, message))? {
+                // The stream counts the session's header, too.
+                Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) => {
+                    let max = max.saturating_sub(SessionMessageHeader::LENGTH);
+                    Err(Refused::MessageTooLong {
+                        length: message.len(),
+                        max,
+                    }
+                    .into())
+                }
+                sent => sent,
+            },
+        )
+    }
+
+    /// Tells the client, and once a session the error log. It is not the callback's error: any client with short terms could stop the leader.
+    #[cold]
+    fn report(
+        self,
+        cluster: &mut Cluster<'_>,
+        patience: Duration,
+        error: ContainerError,
+    ) -> Result<(), Stopping> {
+        let event = SessionEvent {
+            cluster_session_id: self.id,
+            correlation_id: -1,
+            leadership_term_id: cluster.leadership_term_id(),
+            leader_member_id: cluster.member_id().unwrap_or(-1),
+            code: EventCode::Error,
+            version: PROTOCOL_VERSION,
+            leader_heartbeat_timeout_ns: None,
+            detail: &error.to_string(),
+        }
+        .to_vec();
+        let session = cluster.node.sessions.get_mut(self.id);
+        if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
+            cluster.node.faults.push(error);
+        }
+        let tell = |cluster: &mut Cluster<'_>| match cluster
+            .node
+            .sessions
+            .get(self.id)
+            .map(|session| &session.egress)
+        {
+            Some(Egress::Open(publication)) => Ok(publication.offer(&event)?),
+            _ => Err(Refused::NotConnected.into()),
+        };
+        // A client that takes not even this is gone, or was closed.
+        self.within(cluster, patience, tell).map(drop)
+    }
+
+    #[inline]
+    fn within(
+        self,
+        cluster: &mut Cluster<'_>,
+        patience: Duration,
+        send: impl Fn(&mut Cluster<'_>) -> Result<i64, NotSent>,
+    ) -> Result<Result<(), NotSent>, Stopping> {
         let mut until_ns = None;
         loop {
-            match self.offer(cluster, message) {
-                Ok(_) => return Ok(true),
-                Err(not_sent) if !not_sent.is_worth_a_retry() => return Ok(false),
-                Err(_) if self.is_closing(cluster) => return Ok(false),
-                Err(_) => {}
-            }
+            let not_sent = match send(cluster) {
+                Err(not_sent) if not_sent.is_worth_a_retry() && !self.is_closing(cluster) => {
+                    not_sent
+                }
+                done => return Ok(done.map(drop)),
+            };
             if until_ns.is_some_and(|until_ns| cluster.mono_ns() >= until_ns) {
                 // Where the module does not take that either, the next message asks again.
                 let _ = self.close(cluster);
-                return Ok(false);
+                return Ok(Err(not_sent));
             }
             cluster.idle()?;
             // The time before is that of the turn's begin, and the callback may have taken long since.
-            until_ns.get_or_insert_with(|| cluster.mono_ns().saturating_add(patience_ns));
+            until_ns
+                .get_or_insert_with(|| cluster.mono_ns().saturating_add(Nanos::from(patience).0));
         }
     }
 
@@ -124,6 +216,8 @@ pub(super) struct Session {
     response_channel: Box<str>,
     encoded_principal: Box<[u8]>,
     pub(super) is_closing: bool,
+    /// The error log has an answer that was too long for it.
+    was_reported: bool,
     egress: Egress,
 }
 
@@ -179,6 +273,7 @@ impl Sessions {
             response_channel: event.response_channel.into(),
             encoded_principal: event.encoded_principal.into(),
             is_closing: false,
+            was_reported: false,
             egress: Egress::None,
         }))
     }

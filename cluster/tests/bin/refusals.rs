@@ -26,7 +26,7 @@ fn a_bad_flag_is_named() {
     refused(&["driver", "--what"], "\ntry: taranis driver --help\n");
     refused(
         &[],
-        "[subcommands: archive, backlog, backup, cluster, completions, demo, driver, errors, health, log, man, node, sim, stat, streams, top, help]",
+        "[subcommands: archive, auction, backlog, backup, cluster, completions, demo, driver, errors, health, log, man, node, sim, stat, streams, top, help]",
     );
 }
 
@@ -80,6 +80,8 @@ fn a_bad_file_is_named_with_its_line() {
     );
     fs::write(&file, "[driver]\nmtu_length = =\n").unwrap();
     refused(&["driver", "--config", path], "node.toml:2: ");
+    fs::write(&file, b"\xff\xfe#\0").unwrap();
+    refused(&["driver", "--config", path], "save it as UTF-8");
 }
 
 #[test]

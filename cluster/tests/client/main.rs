@@ -100,6 +100,7 @@ fn a_java_cluster_answers_every_message_in_order() {
     println!(
         "peer-row: peer=java-cluster direction=ours-to-java-and-back transport=udp messages={MESSAGES} bytes={bytes}"
     );
+    assert_eq!(cluster.request(&message(7)).unwrap(), message(7));
     cluster.close();
 }
 

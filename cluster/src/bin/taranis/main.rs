@@ -9,6 +9,9 @@ mod archive;
 #[path = "../../../examples/auction/auction.rs"]
 mod auction;
 mod backup;
+mod bid;
+#[path = "../../../examples/auction/bidder.rs"]
+mod bidder;
 mod cluster;
 mod demo;
 mod driver;
@@ -54,6 +57,8 @@ struct Command {
 #[derive(Debug, Subcommand)]
 enum Sub {
     Archive(archive::Archive),
+    #[command(subcommand, arg_required_else_help = false)]
+    Auction(bid::Auction),
     Backlog(streams::Backlog),
     Backup(backup::Backup),
     Cluster(cluster::Cluster),
@@ -81,6 +86,7 @@ fn main() -> ExitCode {
     let log = log::begin(command.log_level.or(quiet));
     let done = match command.subcommand {
         Sub::Archive(archive) => archive.run(),
+        Sub::Auction(auction) => auction.run(),
         Sub::Backlog(backlog) => backlog.run(),
         Sub::Backup(backup) => backup.run(),
         Sub::Cluster(cluster) => cluster.run(),

@@ -47,7 +47,7 @@ impl World {
         let (mut turns, aeron) = Turns::start(&fresh);
         let (mut archive, session) = ScriptedArchive::start(&mut turns, &aeron);
         archive.stop_position = stop_position;
-        let members = Members::parse(MEMBERS).unwrap();
+        let members = MEMBERS.parse::<Members>().unwrap();
         let context = ModuleContext {
             members: Some(members.clone()),
             log_channel: "aeron:ipc?term-length=64k".to_owned(),

@@ -1,0 +1,225 @@
+//! Requests and their answers over a session, across changes of leader.
+//!
+//! Aeron's messages carry no correlation id, but they carry a leadership term. A leader takes only what is of its term, and its service
+//! answers in that term. So where a request went to two leaders, the term tells the one answer from the other.
+
+use std::mem;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::client::Refused;
+
+use super::{egress::Egress, error::ClusterError, session::ClusterSession};
+use crate::codecs::EventCode;
+
+/// One request at a time, for a loop of one's own: the form of [`AeronCluster::request`](super::AeronCluster::request) that never waits.
+///
+/// Polling sends the request, sends it again to each new leader, and keeps the session alive, also between requests. A request that
+/// was sent twice may be applied twice. Nothing is added to its bytes, and only the longest request and answer so far allocate.
+///
+/// ```no_run
+/// # use taranis_cluster::client::{ClusterError, ClusterSession, Requester};
+/// # use taranis_runtime::clock::Now;
+/// # fn ask(session: ClusterSession) -> Result<(), ClusterError> {
+/// let mut requester = Requester::from(session);
+/// requester.begin(b"colour", Now::read());
+/// loop {
+///     if let Some(answer) = requester.poll(Now::read())? {
+///         println!("{} bytes", answer.len());
+///         return Ok(());
+///     }
+///     // … the loop's other work
+/// }
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Requester {
+    session: ClusterSession,
+    request: Vec<u8>,
+    answers: Answers,
+    deadline_ns: i64,
+    keep_alive_ns: i64,
+}
+
+/// Says whether a message answers the request; without one, their order does.
+pub(super) type Matcher<'m> = Option<&'m mut dyn FnMut(&[u8]) -> bool>;
+
+/// Which message is the one that is waited for.
+#[derive(Debug, Default)]
+struct Answers {
+    stage: Stage,
+    /// In which the last request was sent.
+    term: i64,
+    /// Requests of that term without an answer, those that were given up too.
+    owed: usize,
+    last: Vec<u8>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Idle,
+    ToSend,
+    Sent,
+    Answered,
+    Unanswerable(String),
+}
+
+impl From<ClusterSession> for Requester {
+    fn from(session: ClusterSession) -> Self {
+        Self {
+            session,
+            request: Vec::new(),
+            answers: Answers::default(),
+            deadline_ns: 0,
+            keep_alive_ns: 0,
+        }
+    }
+}
+
+impl Requester {
+    /// Begins a request, which the next poll sends. One that is still under way is given up.
+    pub fn begin(&mut self, request: &[u8], now: Now) {
+        request.clone_into(&mut self.request);
+        self.answers.stage = Stage::ToSend;
+        self.deadline_ns = now
+            .mono_ns
+            .saturating_add(self.session.context().request_timeout.0);
+    }
+
+    /// Gives the answer once it is there. For a service that answers each request with one message, in order, and sends nothing else.
+    ///
+    /// # Errors
+    /// [`ClusterError::Unanswered`], [`ClusterError::Unanswerable`] and [`ClusterError::NotTaken`] end the request, and the session goes on.
+    /// Others are those of [`ClusterSession::poll`].
+    pub fn poll(&mut self, now: Now) -> Result<Option<&[u8]>, ClusterError> {
+        self.work(now, &mut None, |_| {})?;
+        Ok(self.conclude(now)?.then(|| self.answer()))
+    }
+
+    /// The same for any service: `is_answer` is shown every message, and knows the answer by what is in it.
+    ///
+    /// # Errors
+    /// As [`Self::poll`].
+    pub fn poll_matching(
+        &mut self,
+        now: Now,
+        mut is_answer: impl FnMut(&[u8]) -> bool,
+    ) -> Result<Option<&[u8]>, ClusterError> {
+        self.work(now, &mut Some(&mut is_answer), |_| {})?;
+        Ok(self.conclude(now)?.then(|| self.answer()))
+    }
+
+    /// The session under it. What is offered or polled there, [`Self::poll`] does not count.
+    pub fn session(&mut self) -> &mut ClusterSession {
+        &mut self.session
+    }
+
+    /// Ends the session.
+    pub fn close(self, now: Now) {
+        self.session.close(now);
+    }
+
+    pub(super) fn answer(&self) -> &[u8] {
+        &self.answers.last
+    }
+
+    /// Takes egress, and sends what is due; gives the number of fragments.
+    pub(super) fn work(
+        &mut self,
+        now: Now,
+        matcher: &mut Matcher<'_>,
+        mut handler: impl FnMut(Egress<'_>),
+    ) -> Result<usize, ClusterError> {
+        let polled = self.session.poll_with_terms(now, |term, egress| {
+            self.answers.on_egress(term, egress, matcher);
+            handler(egress);
+        })?;
+        if self.send(now)?
+            || now.mono_ns >= self.keep_alive_ns && self.session.keep_alive(now).is_ok()
+        {
+            let interval_ns = self.session.context().keep_alive_interval.0;
+            self.keep_alive_ns = now.mono_ns.saturating_add(interval_ns);
+        }
+        Ok(polled)
+    }
+
+    /// Whether the request is answered; that, or an error, is its end.
+    pub(super) fn conclude(&mut self, now: Now) -> Result<bool, ClusterError> {
+        match mem::take(&mut self.answers.stage) {
+            Stage::Answered => Ok(true),
+            Stage::Unanswerable(detail) => Err(ClusterError::Unanswerable { detail }),
+            Stage::ToSend | Stage::Sent if now.mono_ns > self.deadline_ns => {
+                let timeout = self.session.context().request_timeout;
+                Err(ClusterError::Unanswered { timeout })
+            }
+            stage => {
+                self.answers.stage = stage;
+                Ok(false)
+            }
+        }
+    }
+
+    /// Sends the request if this leader lacks it; says whether it did.
+    fn send(&mut self, now: Now) -> Result<bool, ClusterError> {
+        let (term, answers) = (self.session.leadership_term_id(), &mut self.answers);
+        let is_due =
+            answers.stage == Stage::ToSend || answers.stage == Stage::Sent && answers.term != term;
+        if !is_due {
+            return Ok(false);
+        }
+        match self.session.offer(&self.request, now) {
+            Ok(_) => {
+                answers.owed = if answers.term == term {
+                    answers.owed + 1
+                } else {
+                    1
+                };
+                (answers.stage, answers.term) = (Stage::Sent, term);
+                Ok(true)
+            }
+            Err(Refused::MessageTooLong { .. }) => {
+                answers.stage = Stage::Idle;
+                let (length, max) = (self.request.len(), self.session.max_message_length());
+                Err(ClusterError::NotTaken(Refused::MessageTooLong {
+                    length,
+                    max,
+                }))
+            }
+            // The session finds its leader, or the next poll says that it is over.
+            Err(_) => Ok(false),
+        }
+    }
+}
+
+impl Answers {
+    fn on_egress(&mut self, term: i64, egress: Egress<'_>, matcher: &mut Matcher<'_>) {
+        match egress {
+            Egress::Message { payload, .. } => {
+                let matches = matcher.as_mut().map(|is_answer| is_answer(payload));
+                if self.settles(term, matches) {
+                    payload.clone_into(&mut self.last);
+                    self.stage = Stage::Answered;
+                }
+            }
+            Egress::Session { code, detail, .. } => {
+                if code == EventCode::Error && self.settles(term, None) {
+                    self.stage = Stage::Unanswerable(detail.to_owned());
+                }
+            }
+            Egress::NewLeader { .. } => {}
+        }
+    }
+
+    /// Counts what the service has said; whether that is what the request waits for.
+    fn settles(&mut self, term: i64, matches: Option<bool>) -> bool {
+        if term != self.term {
+            return false;
+        }
+        self.owed = match matches {
+            Some(true) => 0,
+            Some(false) => return false,
+            None => self.owed.saturating_sub(1),
+        };
+        self.owed == 0 && self.stage == Stage::Sent
+    }
+}
