@@ -25,12 +25,12 @@ pub fn allowed_cores() -> &'static [Core] {
 
 /// The cores that the calling thread may run on at present.
 pub fn present_cores() -> Vec<Core> {
-    present_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
+    whole_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
 }
 
 thread_local! {
     /// The mask that the thread had before it was pinned.
-    static UNPINNED: Cell<Option<libc::cpu_set_t>> = const { Cell::new(None) };
+    static UNPINNED: Cell<Option<Mask>> = const { Cell::new(None) };
 }
 
 /// Binds the calling thread to one core. Those that [`Runners`](crate::runner::Runners) start from it are not bound with it.
@@ -38,8 +38,8 @@ thread_local! {
 /// # Errors
 /// [`CoreRefused`] when the process may not run there.
 pub fn pin_current_thread(core: Core) -> Result<(), CoreRefused> {
-    let before = unpinned_mask().or_else(|| present_mask().ok());
-    if core.0 < MASK_CORES && set_mask(&mask_of([core])).is_ok() {
+    let before = unpinned_mask().or_else(|| whole_mask().ok());
+    if bind(core) {
         UNPINNED.set(before);
         return Ok(());
     }
@@ -49,16 +49,30 @@ pub fn pin_current_thread(core: Core) -> Result<(), CoreRefused> {
     })
 }
 
+fn bind(core: Core) -> bool {
+    match core.0 {
+        id @ ..SET_CORES => core_affinity::set_for_current(core_affinity::CoreId { id }),
+        // `core_affinity` knows one set, and panics beyond it.
+        SET_CORES..MASK_CORES => set_mask(&mask_of([core])).is_ok(),
+        _ => false,
+    }
+}
+
 /// What the calling thread's mask would be, had it not been pinned; `None` when it was not, or not by [`pin_current_thread`].
-pub(crate) fn unpinned_mask() -> Option<libc::cpu_set_t> {
+pub(crate) fn unpinned_mask() -> Option<Mask> {
     UNPINNED.get()
 }
 
-/// The cores of the calling thread's mask, as the kernel has it.
+/// The first set of the calling thread's mask, for calls that take no more.
 pub(crate) fn present_mask() -> io::Result<libc::cpu_set_t> {
+    whole_mask().map(|[first, ..]| first)
+}
+
+/// The calling thread's mask, as the kernel has it.
+fn whole_mask() -> io::Result<Mask> {
     let mut mask = mask_of([]);
     // SAFETY: the kernel fills the mask, whose size it is told; 0 is the calling thread.
-    match unsafe { libc::sched_getaffinity(0, size_of::<libc::cpu_set_t>(), &raw mut mask) } {
+    match unsafe { libc::sched_getaffinity(0, size_of::<Mask>(), mask.as_mut_ptr()) } {
         0 => Ok(mask),
         _ => Err(io::Error::last_os_error()),
     }
@@ -76,32 +90,37 @@ fn ask_kernel() -> Vec<Core> {
 }
 
 /// Has the calling thread run on the cores of a mask.
-pub(crate) fn set_mask(mask: &libc::cpu_set_t) -> io::Result<()> {
+pub(crate) fn set_mask(mask: &Mask) -> io::Result<()> {
     // SAFETY: the kernel reads the mask, whose size it is told; 0 is the calling thread.
-    match unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), mask) } {
+    match unsafe { libc::sched_setaffinity(0, size_of::<Mask>(), mask.as_ptr()) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-fn mask_of(cores: impl IntoIterator<Item = Core>) -> libc::cpu_set_t {
+fn mask_of(cores: impl IntoIterator<Item = Core>) -> Mask {
     // SAFETY: all zeros are an empty set of cores.
-    let mut mask = unsafe { mem::zeroed() };
+    let mut mask: Mask = unsafe { mem::zeroed() };
     for core in cores {
         // SAFETY: no pointers; a core beyond the mask would be a panic.
-        unsafe { libc::CPU_SET(core.0, &mut mask) };
+        unsafe { libc::CPU_SET(core.0 % SET_CORES, &mut mask[core.0 / SET_CORES]) };
     }
     mask
 }
 
-fn cores_of(mask: &libc::cpu_set_t) -> Vec<Core> {
+fn cores_of(mask: &Mask) -> Vec<Core> {
     // SAFETY: no pointers; the mask has that many.
-    let is_set = |core: &Core| unsafe { libc::CPU_ISSET(core.0, mask) };
+    let is_set =
+        |core: &Core| unsafe { libc::CPU_ISSET(core.0 % SET_CORES, &mask[core.0 / SET_CORES]) };
     (0..MASK_CORES).map(Core).filter(is_set).collect()
 }
 
-/// Cores that a mask has room for.
-const MASK_CORES: usize = libc::CPU_SETSIZE as usize;
+/// Sets of cores in a row: the kernel fills no mask that is shorter than its machine.
+pub(crate) type Mask = [libc::cpu_set_t; MASK_CORES / SET_CORES];
+/// The most cores that Linux can be built for.
+const MASK_CORES: usize = 8_192;
+/// By its size, which `CPU_SETSIZE` is not with every C library.
+const SET_CORES: usize = 8 * size_of::<libc::cpu_set_t>();
 
 #[cfg(test)]
 mod tests {
@@ -127,10 +146,25 @@ mod tests {
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
     fn a_core_that_is_not_there_is_refused_with_those_that_are() {
-        for core in [MASK_CORES - 1, MASK_CORES] {
+        for core in [
+            SET_CORES - 1,
+            SET_CORES,
+            MASK_CORES - 1,
+            MASK_CORES,
+            usize::MAX,
+        ] {
+            if allowed_cores().contains(&Core(core)) {
+                continue;
+            }
             let refused = pin_current_thread(Core(core)).unwrap_err();
             assert_eq!(refused.core, core);
             assert!(!refused.allowed.is_empty());
         }
+    }
+
+    #[test]
+    fn a_mask_holds_more_than_1024_cores() {
+        let cores = [0, 1_023, 1_024, 4_100, 8_191].map(Core);
+        assert_eq!(cores_of(&mask_of(cores)), cores);
     }
 }

@@ -196,7 +196,7 @@ pub fn end_waits_on_time() {
 
 /// Has the calling thread run where its plan says, and its waits end on time; `unpinned` is what its starter's mask was before that was
 /// pinned.
-fn place(plan: &ThreadPlan, unpinned: Option<libc::cpu_set_t>) {
+fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
     end_waits_on_time();
     if let Some(mask) = unpinned {
         // Where that is refused, it stays with its starter, and it is said below.

@@ -5,6 +5,7 @@ use std::{
     process::ExitCode,
 };
 
+#[cfg(feature = "cli")]
 use clap::error::{ContextKind, Error, ErrorKind};
 
 /// Exit status for a flag, file, variable or setting that can't be taken.
@@ -40,6 +41,7 @@ impl Voice {
     }
 
     /// Help and version as they are; a wrong flag in one line, and in another what to try.
+    #[cfg(feature = "cli")]
     pub fn refuse(self, error: &Error) -> ExitCode {
         if matches!(
             error.kind(),
@@ -97,6 +99,7 @@ pub fn tell(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
 }
 
 /// What is wrong: the first paragraph of what the parser says, in one line.
+#[cfg(feature = "cli")]
 fn fault(error: &Error) -> String {
     let text = error.to_string();
     let lines: Vec<_> = text
@@ -108,6 +111,7 @@ fn fault(error: &Error) -> String {
 }
 
 /// The nearest known flag, value or command; else where to read on, unless the fault says what is allowed.
+#[cfg(feature = "cli")]
 fn cure(error: &Error) -> Option<String> {
     let suggested = [
         ContextKind::SuggestedArg,
@@ -127,6 +131,7 @@ fn cure(error: &Error) -> Option<String> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "cli")]
 mod tests {
     use clap::{Arg, ArgAction, Command};
 

@@ -1,0 +1,37 @@
+// A cluster of one that echoes. Its consensus module has no thread but this program's.
+use std::{error::Error, time::Duration};
+
+use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
+use taranis::node::{NodeSettings, Parts};
+
+const MEMBERS: &str =
+    "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
+
+struct Echo;
+
+impl ClusteredService for Echo {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if let Some(session) = session {
+            session.offer_within(cluster, Duration::from_secs(1), message)?;
+        }
+        Ok(())
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let settings = NodeSettings::from_env(&[MEMBERS])?;
+    let mut node = Parts::of_node(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
+    let mut idle = taranis::IdleStrategy::BACKOFF;
+    while let taranis::Cycled::Worked(work) = node.cycle()? {
+        // Your own work has its place here.
+        idle.pause(work);
+    }
+    println!("ended by {}", node.wait()?.why);
+    Ok(())
+}

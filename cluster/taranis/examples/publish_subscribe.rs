@@ -1,0 +1,25 @@
+// A message through a driver in this process. Beside a driver that runs, the client is enough.
+use std::{error::Error, time::Duration};
+
+use taranis::node::{NodeSettings, Parts};
+use taranis::{IdleStrategy, client::SharedClient};
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let settings = NodeSettings::from_env(&["driver.ipc_term_buffer_length=1m"])?;
+    let mut parts = Parts::without_signals();
+    parts.add_driver(&settings)?;
+    let driver = parts.run(&settings.process)?;
+
+    let client = SharedClient::from_env()?;
+    let mut subscription = client.add_subscription("aeron:ipc", 1001)?;
+    let publication = client.add_publication("aeron:ipc", 1001)?;
+    publication.offer_within(Duration::from_secs(10), b"hello")?;
+
+    let (mut received, mut idle) = (Vec::new(), IdleStrategy::BACKOFF);
+    while received.is_empty() {
+        idle.pause(subscription.poll(1, |message| received = message.payload.to_vec()));
+    }
+    println!("received {}", received.escape_ascii());
+    drop(client);
+    Ok(driver.stop()?)
+}

@@ -1,0 +1,34 @@
+// A cluster of one that numbers messages. Ctrl-C ends it; started again, it counts on.
+use std::{error::Error, time::Duration};
+
+use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
+use taranis::node::{NodeSettings, Parts};
+
+const MEMBERS: &str =
+    "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
+
+struct Count(u64);
+
+impl ClusteredService for Count {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.0 += 1;
+        if let Some(session) = session {
+            let answer = format!("{} is number {}", message.escape_ascii(), self.0);
+            session.offer_within(cluster, Duration::from_secs(1), answer.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let settings = NodeSettings::from_env(&[MEMBERS])?;
+    let node = Parts::of_node(&settings, Count(0))?.run(&settings.process)?;
+    println!("ended by {}", node.wait()?.why);
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! Clients of a node in this process.
+
+use std::{fs, thread, time::Duration};
+
+use taranis::{
+    archive::{Archive, ArchiveContext, Replay, ReplayFrom, ReplayLength, SourceLocation},
+    client::{Context, Handlers, Refused, SharedClient},
+    cluster::{
+        AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
+        ServiceError,
+    },
+    node::{NodeSettings, Parts, Running},
+    runtime::testing::{PATIENCE, wait_for},
+};
+
+use crate::programs::Place;
+
+/// Answers a number with so many bytes, and anything else not at all.
+struct Lengths;
+
+impl ClusteredService for Lengths {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if let (Some(session), Ok(length)) = (session, str::from_utf8(message)?.parse()) {
+            session.offer_within(cluster, PATIENCE, &vec![0; length])?;
+        }
+        Ok(())
+    }
+}
+
+fn start(place: &Place) -> (Running, SharedClient) {
+    let mut settings = NodeSettings::default();
+    settings.driver.dir = Some(place.shm.join("driver"));
+    settings.driver.term_buffer_length = "64k".parse().unwrap();
+    settings.driver.ipc_term_buffer_length = "64k".parse().unwrap();
+    settings.archive.storage.dir = place.disk.join("archive");
+    settings.cluster.context.dir = place.disk.join("cluster");
+    settings.cluster.context.members = Some(place.members.parse().unwrap());
+    settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
+    let parts = Parts::of_node(&settings, Lengths).unwrap();
+    let node = parts.run(&settings.process).unwrap();
+    let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
+    (node, client.unwrap())
+}
+
+fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> AeronCluster<'static> {
+    let context = ClusterContext {
+        message_timeout: PATIENCE.into(),
+        request_timeout: timeout.into(),
+        ..ClusterContext::new(&place.ingress)
+    };
+    AeronCluster::over(client, context).unwrap()
+}
+
+#[test]
+fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_goes_on() {
+    let place = Place::new("user-long");
+    let (_node, client) = start(&place);
+    let mut cluster = connect(&client, &place, PATIENCE);
+    let expected = "8161 bytes to clusterSessionId=1 is too long; allowed are 8160";
+    let error = cluster.request(b"8161").unwrap_err().to_string();
+    assert!(error.contains(expected), "{error}");
+    assert_eq!(cluster.request(b"8160").unwrap().len(), 8_160);
+    wait_for("the service's error log has it", || {
+        let mark = fs::read(place.disk.join("cluster/cluster-mark-service-0.dat")).unwrap();
+        String::from_utf8_lossy(&mark).contains(expected)
+    });
+}
+
+/// How often this thread has slept: spinning and yielding don't count.
+fn sleeps() -> u64 {
+    let status = fs::read_to_string("/proc/thread-self/status").unwrap();
+    let (_, rest) = status.split_once("\nvoluntary_ctxt_switches:").unwrap();
+    rest.split_whitespace().next().unwrap().parse().unwrap()
+}
+
+#[test]
+fn a_client_that_waits_sleeps_and_gives_up_in_the_end() {
+    let place = Place::new("user-waits");
+    let (_node, client) = start(&place);
+    let mut cluster = connect(&client, &place, Duration::from_millis(500));
+    wait_for("a request sleeps", || {
+        let before = sleeps();
+        let unanswered = cluster.request(b"no number");
+        assert!(matches!(unanswered, Err(ClusterError::Unanswered { .. })));
+        sleeps() > before + 10
+    });
+    let unheard = client.add_publication("aeron:ipc", 7).unwrap();
+    let refused = unheard.offer_within(Duration::from_millis(1), b"anybody?");
+    assert_eq!(refused, Err(Refused::NotConnected));
+}
+
+#[test]
+fn a_shared_client_serves_other_threads_and_closes_with_its_last_user() {
+    let place = Place::new("user-shared");
+    let (_node, client) = start(&place);
+    let aeron = client.aeron().clone();
+    let connected =
+        thread::scope(|scope| scope.spawn(|| connect(&client, &place, PATIENCE)).join());
+    let mut cluster = connected.unwrap();
+    drop(client);
+    cluster.idle_for(Duration::from_millis(1), |_| {}).unwrap();
+    assert_eq!(cluster.request(b"3").unwrap(), [0; 3]);
+    cluster.close();
+    assert!(aeron.is_at_end());
+}
+
+#[test]
+fn replays_keep_to_their_bounds() {
+    let place = Place::new("user-bounds");
+    let (_node, client) = start(&place);
+    let mut archive = Archive::over(&client, ArchiveContext::default()).unwrap();
+    archive
+        .start_recording("aeron:ipc", 1, SourceLocation::Local)
+        .unwrap();
+    let mut publication = client.add_exclusive_publication("aeron:ipc", 1).unwrap();
+    let [first, second] = [b"a", b"b"].map(|it| publication.offer_within(PATIENCE, it).unwrap());
+    let id = archive
+        .await_recorded(publication.session_id(), second)
+        .unwrap();
+    let all = Replay::new(id, "aeron:ipc", 2);
+    let replays = [
+        (all, "ab"),
+        (all.starting(ReplayFrom::Position(first)), "b"),
+        (all.lasting(ReplayLength::Bytes(64)), "a"),
+        (all.lasting(ReplayLength::Live), "abc"),
+    ];
+    let replays = replays.map(|(replay, expected)| (archive.replay(&replay).unwrap(), expected));
+    publication.offer_within(PATIENCE, b"c").unwrap();
+    drop(publication);
+    for (mut replay, expected) in replays {
+        let mut read = Vec::new();
+        wait_for("the replay ends", || {
+            replay.poll(10, |message| read.extend_from_slice(message.payload));
+            !read.is_empty()
+                && replay
+                    .images()
+                    .iter()
+                    .all(|image| image.info().is_end_of_stream())
+        });
+        assert_eq!(read, expected.as_bytes());
+    }
+}
+
+#[test]
+fn an_archive_client_names_the_channel_that_it_lacks() {
+    let place = Place::new("user-lacks");
+    let (_node, client) = start(&place);
+    let udp = "aeron:udp?endpoint=127.0.0.1:0";
+    for (control, response, key) in [
+        (udp, "", "control_response_channel"),
+        ("", udp, "control_channel"),
+    ] {
+        let context = ArchiveContext {
+            control_channel: control.to_owned(),
+            control_response_channel: response.to_owned(),
+            ..ArchiveContext::default()
+        };
+        let error = Archive::over(&client, context).err().unwrap().to_string();
+        assert!(error.starts_with(&format!("{key} is not set")), "{error}");
+    }
+}

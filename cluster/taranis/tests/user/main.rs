@@ -1,0 +1,4 @@
+//! What a user does who depends on this crate alone.
+
+mod clients;
+mod programs;

@@ -1,0 +1,108 @@
+//! The programs of the crate's page, each as a process of its own.
+
+use std::{
+    env,
+    process::{Child, Command, Stdio},
+};
+
+use taranis::runtime::{
+    signals,
+    testing::{FreshDir, free_ports, until},
+};
+
+/// Their texts are part of this program, so that no filter of tests meets examples that were not built.
+macro_rules! programs {
+    ($($name:ident),*) => {$(
+        mod $name {
+            include!(concat!("../../examples/", stringify!($name), ".rs"));
+
+            #[test]
+            #[ignore = "run by the tests below, in a process of its own"]
+            fn child() {
+                let text = include_str!(concat!("../../examples/", stringify!($name), ".rs"));
+                assert!(text.lines().count() <= 40);
+                main().unwrap();
+            }
+        }
+    )*};
+}
+
+programs!(publish_subscribe, record_replay, service, client, own_loop);
+
+/// Directories and ports of a cluster of one.
+pub struct Place {
+    pub shm: FreshDir,
+    pub disk: FreshDir,
+    pub members: String,
+    pub ingress: String,
+}
+
+impl Place {
+    pub fn new(test: &str) -> Self {
+        let ports = free_ports(5).into_iter();
+        let endpoints: Vec<_> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
+        Self {
+            shm: FreshDir::in_shm(test),
+            disk: FreshDir::on_disk(test),
+            members: format!("0,{}", endpoints.join(",")),
+            ingress: format!("0={}", endpoints[0]),
+        }
+    }
+
+    fn start(&self, program: &str) -> Child {
+        let mut command = Command::new(env::current_exe().unwrap());
+        signals::end_with_this_thread(&mut command);
+        command
+            .args([
+                &format!("programs::{program}::child"),
+                "--ignored",
+                "--nocapture",
+            ])
+            .current_dir(self.disk.path())
+            .env_clear()
+            .env("AERON_DIR", self.shm.join("driver"))
+            .env("AERON_CLUSTER_MEMBERS", &self.members)
+            .env("AERON_CLUSTER_INGRESS_ENDPOINTS", &self.ingress)
+            .env("AERON_CLUSTER_MESSAGE_TIMEOUT", "1min")
+            .env("AERON_CLUSTER_LOG_CHANNEL", "aeron:udp?term-length=1m")
+            .env("AERON_TERM_BUFFER_LENGTH", "1m")
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap()
+    }
+}
+
+fn ends_saying(mut program: Child, expected: &str) {
+    let status = until("the program ends", || program.try_wait().unwrap());
+    let said = String::from_utf8(program.wait_with_output().unwrap().stdout).unwrap();
+    assert!(status.success() && said.contains(expected), "{said}");
+}
+
+#[test]
+fn a_message_is_published_and_received() {
+    let place = Place::new("page-publish");
+    ends_saying(place.start("publish_subscribe"), "received hello\n");
+}
+
+#[test]
+fn a_message_is_recorded_and_replayed() {
+    let place = Place::new("page-record");
+    ends_saying(
+        place.start("record_replay"),
+        "recording 0: for the record\n",
+    );
+}
+
+#[test]
+fn both_nodes_answer_the_client() {
+    for (program, answers) in [
+        ("service", "thunder is number 1\nlightning is number 2\n"),
+        ("own_loop", "thunder\nlightning\n"),
+    ] {
+        let place = Place::new(program);
+        let mut node = place.start(program);
+        ends_saying(place.start("client"), answers);
+        signals::terminate(&mut node).unwrap();
+        ends_saying(node, "ended by SIGTERM");
+    }
+}
