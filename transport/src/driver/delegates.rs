@@ -12,7 +12,10 @@ use taranis_runtime::{
     mem::{Region, Word64},
 };
 
-use super::{image_state::ReceiverImageState, stream_state::SenderState};
+use super::{
+    image_state::ReceiverImageState, stream_state::SenderState, timestamps::ReceiveStamps,
+};
+use crate::uri::TimestampOffset;
 
 /// Commands that one queue holds.
 pub(crate) const QUEUE_CAPACITY: usize = 1024;
@@ -144,6 +147,8 @@ pub(crate) struct SenderCounters {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SenderSettings {
     pub(crate) role: Role,
+    /// Where messages get the time at which they are sent.
+    pub(crate) timestamp: Option<TimestampOffset>,
     pub(crate) flow_control: FlowControlSettings,
     /// Initial window assumed of a receiver, in bytes.
     pub(crate) initial_window: i32,
@@ -305,6 +310,7 @@ pub(crate) struct ReceiveEndpointSeed {
     pub(crate) receiver_id: i64,
     /// Tells groups of receivers apart (`gtag`).
     pub(crate) group_tag: Option<i64>,
+    pub(crate) stamps: Option<ReceiveStamps>,
     /// Its first destination; `None` with `control-mode=manual`.
     pub(crate) destination: Option<ReceiveDestination>,
 }

@@ -30,6 +30,7 @@ mod silence;
 mod stall;
 mod start;
 pub(crate) mod stream_state;
+mod timestamps;
 
 pub use conductor::{DriverConductor, TerminationValidator};
 pub use context::{DriverSettings, TerminationRule};

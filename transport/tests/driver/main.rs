@@ -37,6 +37,7 @@ mod rows;
 mod spies;
 mod storage;
 mod subscriptions;
+mod timestamps;
 mod turns;
 mod world;
 

@@ -18,31 +18,11 @@ use crate::{
 const UDP: &str = "aeron:udp?endpoint=10.0.0.1:20000";
 
 #[test]
-fn options_that_are_not_built_are_refused_with_their_name() {
+fn the_kernels_time_stamps_are_refused_with_their_name() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
-    for option in [
-        "media-rcv-ts-offset=reserved",
-        "channel-rcv-ts-offset=0",
-        "channel-snd-ts-offset=8",
-    ] {
-        let channel = format!("{UDP}|{option}");
-        let aeron = world.drivers[0].aeron.clone();
-        let mut subscription = aeron
-            .async_add_subscription(&channel, 1, ImageHandlers::default())
-            .unwrap();
-        let mut publication = aeron.async_add_publication(&channel, 1).unwrap();
-        let refusals = [
-            world.until("an answer", |_| subscription.poll().err()),
-            world.until("an answer", |_| publication.poll().err()),
-        ];
-        let key = option.split('=').next().unwrap();
-        for refusal in refusals {
-            let text = refusal.to_string();
-            assert!(
-                text.contains(key) && text.contains("not supported"),
-                "{text}"
-            );
-        }
+    for (code, text) in refusals(&mut world, &format!("{UDP}|media-rcv-ts-offset=0")) {
+        assert_eq!(code, ErrorCode::NotSupported);
+        assert!(text.contains("media-rcv-ts-offset is not"), "{text}");
     }
 }
 

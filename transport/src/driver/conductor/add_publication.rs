@@ -6,11 +6,10 @@ use taranis_runtime::{
 };
 
 use super::{
-    add_subscription::check_supported,
+    add_subscription::{check_supported, confirm_timestamp},
     core::Core,
     endpoints::closing,
     ipc::IpcPublication,
-    lay_out::retransmit_windows,
     links::Source,
     network::NetworkPublication,
     publication_counters::NewPublication,
@@ -28,7 +27,7 @@ use crate::{
     },
     uri::{
         PublicationParams, TaggedPublication, UdpChannel, check_original_publication,
-        check_publication,
+        check_publication, keys,
     },
 };
 
@@ -223,6 +222,11 @@ impl Core {
         };
         if let Some(existing) = self.send_endpoints.get(endpoint.0) {
             check_sharing(&existing.channel, &add)?;
+            confirm_timestamp(
+                keys::CHANNEL_SND_TS_OFFSET,
+                &existing.channel.uri,
+                &channel.uri,
+            )?;
             self.confirm_buffers(&existing.channel.uri, &channel.uri, true)?;
             check_mtu(&add, existing.send_buffer)?;
         }
@@ -334,10 +338,9 @@ impl Core {
         let Some(existing) = existing else {
             return Err(closing("send_channel_endpoint"));
         };
-        let (group, ttl) = (existing.channel.has_group_semantics(), existing.channel.ttl);
+        let group = existing.channel.has_group_semantics();
         let endpoint_uri = existing.channel.uri.to_string();
-        let flow_control = self.flow_control(&existing.channel)?;
-        let retransmit_windows = retransmit_windows(&existing.channel)?;
+        let settings = self.sender_settings(&add.params, &existing.channel)?;
         let stream_id = add.stream_id;
         let is_used = |core: &Self, session: i32| core.holds_session(endpoint, stream_id, session);
         let session_id = match add.params.session_id {
@@ -354,13 +357,13 @@ impl Core {
             stream_state(start).map_err(|error| Refusal::invalid(error.to_string()))?;
         let path = self.publication_path(id);
         let mut batch = self.counters.batch(self.now.epoch_ms());
-        let receivers = new.flow_control_counter(&mut batch, &endpoint_uri, &flow_control)?;
+        let receivers =
+            new.flow_control_counter(&mut batch, &endpoint_uri, &settings.flow_control)?;
         let shown = new.log_counters(&mut batch, start)?;
         let counters = new.sender_counters(&mut batch, start, receivers)?;
         let begin = (start, add.is_exclusive);
         let log = PublicationLog::new(path, log, shown, begin, self.now.mono_ns)?;
         batch.keep();
-        let settings = self.sender_settings(&add.params, (flow_control, retransmit_windows), ttl);
         let seed = SenderSeed {
             endpoint,
             registration_id: id,

@@ -15,10 +15,16 @@ use super::{
 use crate::{
     command::ErrorCode,
     counters::type_id,
-    driver::delegates::{
-        ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ToReceiver,
+    driver::{
+        delegates::{
+            ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ToReceiver,
+        },
+        timestamps::ReceiveStamps,
     },
-    uri::{ChannelUri, ControlMode, SubscriptionParams, UdpChannel, check_subscription, keys},
+    uri::{
+        ChannelUri, ControlMode, SubscriptionParams, TimestampOffset, UdpChannel,
+        check_subscription, keys,
+    },
 };
 
 /// What an add asks for, checked.
@@ -106,6 +112,11 @@ impl Core {
         if let Some(endpoint) = self.find_receive_endpoint(&channel)? {
             self.check_options(endpoint, &add)?;
             if let Some(existing) = self.receive_endpoints.get(endpoint.0) {
+                confirm_timestamp(
+                    keys::CHANNEL_RCV_TS_OFFSET,
+                    &existing.channel.uri,
+                    &channel.uri,
+                )?;
                 let has_one_socket = existing.destinations.len() == 1;
                 if has_one_socket && channel.control_mode != Some(ControlMode::Manual) {
                     self.confirm_buffers(&existing.channel.uri, &channel.uri, false)?;
@@ -153,6 +164,7 @@ impl Core {
         let id = ReceiveEndpointId(self.endpoint_id());
         let own_tag = self.settings.receiver_group_tag;
         let group_tag = channel.uri.group_tag()?.or(own_tag);
+        let stamps = ReceiveStamps::of(&channel.uri)?;
         let granted = socket.as_ref().map(buffer_of);
         let buffer = self.asked_receive_buffer(&channel.uri)?.or(granted);
         check_window(add, buffer)?;
@@ -196,6 +208,7 @@ impl Core {
             id,
             receiver_id,
             group_tag,
+            stamps,
             destination,
         };
         self.receive_endpoints.insert(id.0, endpoint);
@@ -271,21 +284,34 @@ pub(super) fn new_destination(
 
 /// What a channel may say but this driver does not do is refused when it is said, not passed over.
 pub(super) fn check_supported(uri: &ChannelUri, channel: &str) -> Result<(), Refusal> {
-    let not_supported = |what: &str| {
-        let text = format!("{what} is not supported: channel={channel}");
-        Err(Refusal::new(ErrorCode::NotSupported, text))
-    };
     uri.nak_delay_ns()?;
     uri.congestion_control()?;
-    let stamps = [
-        keys::MEDIA_RCV_TS_OFFSET,
-        keys::CHANNEL_RCV_TS_OFFSET,
-        keys::CHANNEL_SND_TS_OFFSET,
-    ];
-    match stamps.into_iter().find(|key| uri.get(key).is_some()) {
-        Some(key) => not_supported(key),
-        None => Ok(()),
+    let key = keys::MEDIA_RCV_TS_OFFSET;
+    if uri.contains(key) {
+        let text = format!("{key} is not supported: channel={channel}");
+        return Err(Refusal::new(ErrorCode::NotSupported, text));
     }
+    Ok(())
+}
+
+/// Whoever shares an endpoint shares its time stamps (04 §1.4). Aeron speaks of a subscription also where it is a publication.
+pub(super) fn confirm_timestamp(
+    key: &'static str,
+    existing: &ChannelUri,
+    requested: &ChannelUri,
+) -> Result<(), Refusal> {
+    let offset = requested.timestamp_offset(key)?;
+    if offset == existing.timestamp_offset(key)? {
+        return Ok(());
+    }
+    let value = match offset {
+        None => "-1 (not specified)".to_owned(),
+        Some(TimestampOffset::Reserved) => "-8 (reserved)".to_owned(),
+        Some(TimestampOffset::Payload(offset)) => offset.to_string(),
+    };
+    Err(Refusal::invalid(format!(
+        "option conflicts with existing subscription: {key}={value} existingChannel={existing} channel={requested}"
+    )))
 }
 
 pub(super) fn buffer_of(socket: &SocketToken) -> i32 {

@@ -119,31 +119,28 @@ impl Core {
     pub(super) fn sender_settings(
         &self,
         params: &PublicationParams,
-        (flow_control, retransmit_windows): (FlowControlSettings, Option<u32>),
-        ttl: u8,
-    ) -> SenderSettings {
+        channel: &UdpChannel,
+    ) -> Result<SenderSettings, Refusal> {
         let settings = &self.settings;
         let max_resend = params.max_resend.unwrap_or(settings.max_resend) as usize;
-        SenderSettings {
+        Ok(SenderSettings {
             role: role_of(params),
-            flow_control,
+            timestamp: channel.uri.timestamp_offset(keys::CHANNEL_SND_TS_OFFSET)?,
+            flow_control: self.flow_control(channel)?,
             initial_window: length(settings.rcv_initial_window_length),
-            ttl,
+            ttl: channel.ttl,
             signal_eos: params.signals_eos,
             spies_simulate_connection: params.spies_simulate_connection,
             connection_timeout_ns: settings.publication_connection_timeout.0,
             retransmit_delay_ns: settings.retransmit_unicast_delay.0,
             retransmit_linger_ns: settings.retransmit_unicast_linger.0,
             max_resend,
-            retransmit_windows,
-        }
+            retransmit_windows: retransmit_windows(channel)?,
+        })
     }
 
     /// As the channel says for a group, else unicast (03 §3.1).
-    pub(super) fn flow_control(
-        &self,
-        channel: &UdpChannel,
-    ) -> Result<FlowControlSettings, Refusal> {
+    fn flow_control(&self, channel: &UdpChannel) -> Result<FlowControlSettings, Refusal> {
         if !channel.has_group_semantics() {
             return Ok(FlowControlSettings::Unicast);
         }
@@ -389,7 +386,7 @@ fn check_sockets(agent: &str, count: usize, channel: &UdpChannel) -> Result<(), 
 }
 
 /// How many windows one retransmission may have, where a group's channel says (03 §3.4).
-pub(super) fn retransmit_windows(channel: &UdpChannel) -> Result<Option<u32>, Refusal> {
+fn retransmit_windows(channel: &UdpChannel) -> Result<Option<u32>, Refusal> {
     if !channel.has_group_semantics() {
         return Ok(None);
     }

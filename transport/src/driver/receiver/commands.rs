@@ -7,9 +7,12 @@ use super::{
     endpoint::{Destination, Endpoint},
     image::Image,
 };
-use crate::driver::delegates::{
-    Forgotten, FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
-    ReceiverSeed, ToReceiver,
+use crate::driver::{
+    delegates::{
+        Forgotten, FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
+        ReceiverSeed, ToReceiver,
+    },
+    timestamps::RUN_BYTES_MAX,
 };
 
 /// Commands taken in one turn.
@@ -129,7 +132,11 @@ impl Receiver {
     }
 
     fn add_endpoint(&mut self, seed: ReceiveEndpointSeed, cycle: &mut Cycle<'_>) {
-        let endpoint = Endpoint::new(seed.id, seed.receiver_id, seed.group_tag);
+        let mut endpoint = Endpoint::new(seed.id, seed.receiver_id, seed.group_tag);
+        endpoint.stamps = seed.stamps;
+        if seed.stamps.is_some() && self.stamped.is_none() {
+            self.stamped = Some(Vec::with_capacity(RUN_BYTES_MAX));
+        }
         self.endpoints.insert(seed.id.0, endpoint);
         if let Some(destination) = seed.destination {
             self.add_destination(seed.id, destination, cycle);

@@ -9,6 +9,7 @@ use crate::{
     driver::{
         delegates::{ReceiveControl, ReceiveEndpointId},
         silence::is_silent,
+        timestamps::ReceiveStamps,
     },
     frame::{GroupTag, StatusMessage, limits::PENDING_SETUP_TIMEOUT_NS},
 };
@@ -19,6 +20,7 @@ pub(super) struct Endpoint {
     pub(super) id: ReceiveEndpointId,
     pub(super) receiver_id: i64,
     pub(super) group_tag: Option<i64>,
+    pub(super) stamps: Option<ReceiveStamps>,
     pub(super) dispatcher: Dispatcher,
     pub(super) destinations: Destinations,
     pending: Vec<PendingSetup>,
@@ -62,6 +64,7 @@ impl Endpoint {
             id,
             receiver_id,
             group_tag,
+            stamps: None,
             dispatcher: Dispatcher::default(),
             destinations: Destinations::default(),
             pending: Vec::new(),

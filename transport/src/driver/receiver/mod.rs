@@ -44,6 +44,7 @@ use super::{
     send_failures::SendFailures,
     silence::Rounds,
     stall::StallTracker,
+    timestamps::ReceiveStamps,
 };
 use crate::frame::{DataDatagram, Frame, Rttm, Setup};
 
@@ -57,6 +58,8 @@ pub struct Receiver {
     by_socket: BTreeMap<Socket, ReceiveEndpointId>,
     images: IdMap<Image>,
     closing: Vec<Closing>,
+    /// Room for datagrams with their time stamps, once an endpoint has asked for those.
+    stamped: Option<Vec<u8>>,
     /// Images that one stream of an endpoint may have.
     session_limit: usize,
     /// Which image has its turn first.
@@ -91,6 +94,7 @@ impl Receiver {
             by_socket: BTreeMap::new(),
             images: IdMap::new(),
             closing: Vec::new(),
+            stamped: None,
             first: 0,
             failures: SendFailures::new(),
             system,
@@ -131,7 +135,13 @@ impl Receiver {
         let now_ns = cycle.now.mono_ns;
         let mut bytes = 0;
         let mut received = 0;
-        for run in cycle.mail.runs() {
+        let mut stamped = self.stamped.take();
+        for mut run in cycle.mail.runs() {
+            if let Some(scratch) = &mut stamped
+                && let Some(stamps) = self.stamps_of(run.socket)
+            {
+                run = stamps.stamped(run, scratch, cycle.now.epoch_ns);
+            }
             bytes += run.bytes.len();
             let mut left = Some(run);
             while let Some(run) = left {
@@ -140,8 +150,13 @@ impl Receiver {
                 left = run.behind(taken);
             }
         }
+        self.stamped = stamped;
         self.system.bytes_received.add(bytes as i64);
         received
+    }
+
+    fn stamps_of(&self, socket: Socket) -> Option<ReceiveStamps> {
+        self.endpoints.get(self.by_socket.get(&socket)?.0)?.stamps
     }
 
     /// Takes the first datagram of a run, and with it those that go on where it ends; how many bytes they have.

@@ -303,6 +303,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
         },
         settings: SenderSettings {
             role: Role::Plain,
+            timestamp: None,
             flow_control: FlowControlSettings::Unicast,
             initial_window: 128 * 1024,
             ttl: 0,
@@ -462,7 +463,11 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     while desk.net.remaining() > 1 {
         desk.net.send_copy(socket, &[0], None).unwrap();
     }
-    assert!(sender.send(&mut desk.net, &mut Wake::default(), 0) > 0);
+    let now = taranis_runtime::clock::Now {
+        mono_ns: 0,
+        epoch_ns: 0,
+    };
+    assert!(sender.send(&mut desk.net, &mut Wake::default(), now) > 0);
     assert_eq!(desk.net.remaining(), 0);
 }
 

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
+    clock::Now,
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake},
@@ -275,7 +276,7 @@ impl Sender {
 
     /// One turn of each stream, starting with another one each time: when the turn's queue is full, the rest comes first soon.
     /// Gives the sends staged.
-    fn send(&mut self, net: &mut NetOut, wake: &mut Wake, now_ns: i64) -> usize {
+    fn send(&mut self, net: &mut NetOut, wake: &mut Wake, now: Now) -> usize {
         let count = self.order.len();
         if self.first >= count {
             self.first = 0;
@@ -283,7 +284,7 @@ impl Sender {
         let room = net.remaining();
         for step in 0..count {
             let id = self.order[(self.first + step) % count];
-            if let Some(due_ns) = self.turn_of(id, net, now_ns) {
+            if let Some(due_ns) = self.turn_of(id, net, now) {
                 wake.at(due_ns);
             }
         }
@@ -292,7 +293,7 @@ impl Sender {
     }
 
     /// Says when the stream's next turn must not be late, if so.
-    fn turn_of(&mut self, id: i64, net: &mut NetOut, now_ns: i64) -> Option<i64> {
+    fn turn_of(&mut self, id: i64, net: &mut NetOut, now: Now) -> Option<i64> {
         let stream = self.streams.get_mut(id).filter(|one| !one.is_removed)?;
         let endpoint = self.endpoints.get_mut(stream.endpoint.0)?;
         let (flying, is_repeated) = (&mut self.flying, endpoint.has_one_target());
@@ -308,9 +309,10 @@ impl Sender {
             net,
             flights: &mut book,
             system: &self.system,
+            epoch_ns: now.epoch_ns,
         };
         // Full: it goes on in its next turn.
-        let _ = stream.turn(endpoint, &mut out, now_ns);
+        let _ = stream.turn(endpoint, &mut out, now.mono_ns);
         stream.next_due_ns()
     }
 
@@ -367,7 +369,7 @@ impl Agent for Sender {
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
         work += self.receive(cycle);
-        work += self.send(cycle.net, cycle.wake, now_ns);
+        work += self.send(cycle.net, cycle.wake, cycle.now);
         self.release(cycle);
         self.report_silence(now_ns);
         self.queues.outbox.flush();

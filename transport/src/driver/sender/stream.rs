@@ -15,6 +15,7 @@ use crate::{
         flow::FlowControl,
         network_counters::SenderSystem,
         stream_state::SenderState,
+        timestamps::SendStamps,
     },
     frame::{
         Heartbeat, Nak, Setup, StatusMessage, StreamState,
@@ -52,6 +53,7 @@ pub(super) struct Stream {
     flow: FlowControl,
     retransmits: Retransmits,
     flights: Flights,
+    stamps: Option<SendStamps>,
     /// `snd-pos` and `snd-lmt`: kept here, because anybody may write to the counters that show them.
     position: i64,
     limit: i64,
@@ -120,6 +122,7 @@ impl Stream {
                 settings.retransmit_delay_ns,
                 settings.retransmit_linger_ns,
             ),
+            stamps: settings.timestamp.map(SendStamps::new),
             settings,
             flights: Flights::new(),
             position,
@@ -323,7 +326,10 @@ impl Stream {
         endpoint: &mut Endpoint,
         (out, now_ns): (&mut Out<'_>, i64),
     ) -> Result<usize, Full> {
-        let span = self.scanner.span(position, run.length);
+        let mut span = self.scanner.span(position, run.length);
+        if let Some(stamps) = &mut self.stamps {
+            span = stamps.stamped(&span, self.outstanding, out.epoch_ns)?;
+        }
         let (id, flights) = (self.registration_id, &mut *out.flights);
         let sends = endpoint.send(
             out.net,
@@ -584,4 +590,6 @@ pub(super) struct Out<'a> {
     pub(super) net: &'a mut NetOut,
     pub(super) flights: &'a mut dyn FnMut(Ticket, i64, Flight),
     pub(super) system: &'a SenderSystem,
+    /// For time stamps.
+    pub(super) epoch_ns: i64,
 }

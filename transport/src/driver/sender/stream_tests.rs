@@ -55,6 +55,7 @@ struct Fixture {
 fn settings() -> SenderSettings {
     SenderSettings {
         role: Role::Plain,
+        timestamp: None,
         flow_control: FlowControlSettings::Unicast,
         initial_window: 128 * 1024,
         ttl: 0,
@@ -138,6 +139,7 @@ impl Fixture {
     fn turn(&mut self, now_ns: i64) -> Vec<HeldSend> {
         let flying = &mut self.flying;
         let mut out = Out {
+            epoch_ns: 0,
             net: &mut self.desk.net,
             flights: &mut |ticket: Ticket, _, flight| {
                 flying.insert(ticket.to_bits().cast_signed(), flight);
