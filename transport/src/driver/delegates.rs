@@ -155,6 +155,8 @@ pub(crate) struct SenderSettings {
     /// SETUP's time to live.
     pub(crate) ttl: u8,
     pub(crate) signal_eos: bool,
+    /// How long after the last data the end of the stream is told at the earliest.
+    pub(crate) end_delay_ns: i64,
     pub(crate) spies_simulate_connection: bool,
     /// After how long without a status message a receiver counts as gone.
     pub(crate) connection_timeout_ns: i64,

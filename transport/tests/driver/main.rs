@@ -9,6 +9,7 @@ mod conductor_work;
 mod content;
 mod counters;
 mod dead_clients;
+mod ends;
 mod full;
 mod gossip;
 mod groups;

@@ -211,6 +211,9 @@ impl Core {
                     image.state = State::Linger;
                     image.since_ns = now_ns;
                     self.end_image(id);
+                } else {
+                    let end = image.rebuilt;
+                    self.check_draining(Source::Image(id), end);
                 }
             }
             State::Linger => {

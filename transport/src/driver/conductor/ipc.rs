@@ -263,6 +263,8 @@ impl Core {
                     self.counters
                         .system(SystemCounter::UnblockedPublications)
                         .increment();
+                } else {
+                    self.check_draining(Source::Ipc(id), position);
                 }
             }
             State::Linger if publication.holders == 0 => self.delete_ipc(id),

@@ -30,6 +30,7 @@ use crate::{
         },
         flow::GroupFlowControl,
     },
+    frame::limits::HEARTBEAT_INTERVAL_NS,
     log::{Constants, Kind, LogBuffer, Shape, layout::log_length},
     uri::{
         ChannelUri, ControlMode, FlowControl, GroupOptions, PublicationParams, ResponseCorrelation,
@@ -129,6 +130,8 @@ impl Core {
             flow_control: self.flow_control(channel)?,
             initial_window: length(settings.rcv_initial_window_length),
             ttl: channel.ttl,
+            // As late as Aeron, whose archive needs the time to record the last of a copy; but while the stream is still there.
+            end_delay_ns: HEARTBEAT_INTERVAL_NS.min(params.linger_timeout_ns / 2),
             signal_eos: params.signals_eos,
             spies_simulate_connection: params.spies_simulate_connection,
             connection_timeout_ns: settings.publication_connection_timeout.0,

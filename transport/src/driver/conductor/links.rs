@@ -111,9 +111,7 @@ impl Core {
     pub(super) fn apply_untethered(&mut self, source: Source, join: i64, events: Vec<Untethered>) {
         for event in events {
             match event {
-                Untethered::Lost { subscription_id } => {
-                    self.tell_unavailable(source, subscription_id)
-                }
+                Untethered::Lost { subscription_id } => self.tell_lost(source, subscription_id),
                 Untethered::Closed { counter_id } => {
                     self.counters.free(self.now.epoch_ms(), counter_id)
                 }
@@ -130,7 +128,24 @@ impl Core {
         }
     }
 
+    /// Timer: untethered readers don't keep a stream from ending at `end`.
+    pub(super) fn check_draining(&mut self, source: Source, end: i64) {
+        let now_ns = self.now_ns();
+        if let Some(subscribers) = self.subscribers_mut(source) {
+            let events = subscribers.check_draining(now_ns, end);
+            self.apply_untethered(source, end, events);
+        }
+    }
+
+    /// Tells a reader that its image is gone, unless it knows.
     pub(super) fn tell_unavailable(&mut self, source: Source, subscription_id: i64) {
+        let subscribers = self.subscribers(source);
+        if subscribers.is_some_and(|all| all.is_reading(subscription_id)) {
+            self.tell_lost(source, subscription_id);
+        }
+    }
+
+    fn tell_lost(&mut self, source: Source, subscription_id: i64) {
         let Some(stream) = self.stream_of(source) else {
             return;
         };

@@ -297,7 +297,10 @@ impl Core {
                 self.check_spies_untethered(id);
             }
             State::Draining => match publication.is_drained() {
-                Drained::No => {}
+                Drained::No => {
+                    let end = publication.log.producer_position();
+                    self.check_draining(Source::Spied(id), end);
+                }
                 Drained::Unblocked => {
                     self.counters
                         .system(SystemCounter::UnblockedPublications)

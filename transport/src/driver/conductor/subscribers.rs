@@ -70,6 +70,11 @@ impl Subscriber {
         matches!(self.state, Tether::Active | Tether::Linger)
     }
 
+    /// Whether it has its image: the others were told that it is gone, and read no further.
+    fn is_reading(&self) -> bool {
+        self.state == Tether::Active
+    }
+
     fn at(&self) -> i64 {
         self.position.word.load_acquire()
     }
@@ -151,6 +156,12 @@ impl Subscribers {
             .map(|subscriber| subscriber.subscription_id)
     }
 
+    /// Whether a subscription has an image of the stream.
+    pub(crate) fn is_reading(&self, subscription_id: i64) -> bool {
+        self.get(subscription_id)
+            .is_some_and(Subscriber::is_reading)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
@@ -178,10 +189,18 @@ impl Subscribers {
         working.map(move |subscriber| subscriber.at().min(end).max(0) & !FRAME_MASK)
     }
 
-    /// Whether all that count have consumed up to `position`.
+    /// Whether all that still read have consumed up to `position`.
     pub(crate) fn are_drained(&self, position: i64) -> bool {
-        self.min_working(position)
-            .is_none_or(|slowest| slowest >= position)
+        let mut reading = self.list.iter().filter(|one| one.is_reading());
+        reading.all(|one| one.at().max(0) >= position)
+    }
+
+    /// As [`Self::check_untethered`], of a stream that has ended at `end`: there they have to get in their time, and none joins again.
+    pub(crate) fn check_draining(&mut self, now_ns: i64, end: i64) -> Vec<Untethered> {
+        let working = self.list.iter_mut().filter(|one| one.is_working());
+        working
+            .filter_map(|one| one.step(now_ns, end - 1))
+            .collect()
     }
 
     /// Looks after untethered subscribers: `limit` is the position that one must be past. Timer interval.

@@ -304,6 +304,7 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
         settings: SenderSettings {
             role: Role::Plain,
             timestamp: None,
+            end_delay_ns: 0,
             flow_control: FlowControlSettings::Unicast,
             initial_window: 128 * 1024,
             ttl: 0,

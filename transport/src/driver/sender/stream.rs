@@ -67,6 +67,7 @@ pub(super) struct Stream {
     last_setup_ns: i64,
     begun_ns: i64,
     last_sent_ns: i64,
+    last_data_ns: i64,
     is_end_told: bool,
     counts_limits: bool,
     /// The driver ends: nothing comes behind what is in the log.
@@ -136,6 +137,7 @@ impl Stream {
             last_setup_ns: now_ns - SETUP_INTERVAL_NS - 1,
             begun_ns: now_ns,
             last_sent_ns: now_ns - HEARTBEAT_INTERVAL_NS - 1,
+            last_data_ns: i64::MIN,
             is_end_told: false,
             counts_limits: false,
             is_last: false,
@@ -312,6 +314,7 @@ impl Stream {
                 self.move_to(position);
             }
             self.counts_limits = true;
+            self.last_data_ns = now_ns;
             self.last_sent_ns = now_ns;
         }
         Ok(self.next > begin)
@@ -359,10 +362,14 @@ impl Stream {
         out: &mut Out<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
-        // The end is told at once: a driver whose clients have ended may end next, and followers of a log need not miss it.
+        // The end waits for no heartbeat: a driver whose clients have ended may end next, and followers of a log need not miss it.
         let has_ended = self.settings.signal_eos
             && (self.state.is_end_of_stream() || (self.is_last && self.is_all_sent()));
-        let is_news = has_ended && !self.is_end_told;
+        let is_news = has_ended
+            && !self.is_end_told
+            && (self.is_last
+                || self.status.is_publication_revoked()
+                || now_ns >= self.last_data_ns + self.settings.end_delay_ns);
         let is_due = is_news || now_ns > self.last_sent_ns + HEARTBEAT_INTERVAL_NS;
         if !self.was_connected || !is_due || !self.flights.is_empty() {
             return Ok(());

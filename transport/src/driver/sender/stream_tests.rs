@@ -56,6 +56,7 @@ fn settings() -> SenderSettings {
     SenderSettings {
         role: Role::Plain,
         timestamp: None,
+        end_delay_ns: 0,
         flow_control: FlowControlSettings::Unicast,
         initial_window: 128 * 1024,
         ttl: 0,

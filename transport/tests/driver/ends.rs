@@ -1,0 +1,68 @@
+//! How streams end: who is waited for, and when receivers are told (03 §2.6, 04 §2.10).
+
+use taranis_runtime::{config::Nanos, sim::Settings};
+
+use crate::{
+    loss::{CHANNEL, Line, STREAM},
+    world::{MS, SECOND, World},
+};
+
+#[test]
+fn a_stream_ends_without_its_untethered_readers() {
+    let (ipc, udp) = (
+        "aeron:ipc?pub-wnd=32k|term-length=64k",
+        "aeron:udp?endpoint=10.0.0.1:20000|ssc=true|linger=0",
+    );
+    let patience =
+        "tether=false|untethered-window-limit-timeout=200ms|untethered-linger-timeout=1000s";
+    for (channel, prefix) in [(ipc, ""), (udp, "aeron-spy:"), (udp, "")] {
+        // So far behind that it has lost its image before the end, or not.
+        for (messages, is_lost) in [(28, true), (1, false)] {
+            let mut world = World::new(Settings::seeded(1), 1, |settings| {
+                settings.timer_interval = Nanos(10 * MS as i64);
+                settings.rcv_status_message_timeout = Nanos(10 * MS as i64);
+            });
+            let mut reader = world.subscribe(0, &format!("{prefix}{channel}"), STREAM);
+            let mut idler = world.subscribe(0, &format!("{prefix}{channel}|{patience}"), STREAM);
+            let mut publication = world.publish(0, channel, STREAM);
+            world.run_for(20 * MS);
+            for _ in 0..messages {
+                publication.offer(&[0; 992]).unwrap();
+            }
+            world.run_for(20 * MS);
+            assert_eq!(reader.poll(64, |_| {}), messages);
+            world.run_for(300 * MS);
+            assert_eq!(idler.is_connected(), !is_lost, "{prefix}{channel}");
+            publication.close();
+            world.run_for(100 * MS);
+            assert_eq!(idler.is_connected(), !is_lost, "it has its time");
+            world.run_for(SECOND / 2);
+            assert!(
+                !reader.is_connected() && !idler.is_connected(),
+                "{prefix}{channel}"
+            );
+        }
+    }
+}
+
+/// Java's archive takes a copy for broken off whose stream ends before the last of it is recorded.
+#[test]
+fn the_end_is_told_a_heartbeat_after_the_last_message_if_the_stream_lingers_that_long() {
+    for (options, quiet_ms, expected_ms) in
+        [("", 0, 95..110), ("", 150, 0..5), ("|linger=0", 0, 0..5)]
+    {
+        let mut line = Line::new(Settings::seeded(2), &format!("{CHANNEL}{options}"), CHANNEL);
+        line.exchange(1);
+        line.world.run_for((1 + quiet_ms) * MS);
+        let closed_ns = line.world.simulation.now_ns();
+        line.publication.close();
+        line.world.until("the end is known", |_| {
+            line.subscription.images()[0]
+                .info()
+                .is_end_of_stream()
+                .then_some(())
+        });
+        let took_ms = (line.world.simulation.now_ns() - closed_ns) / MS;
+        assert!(expected_ms.contains(&took_ms), "{options}: {took_ms} ms");
+    }
+}
