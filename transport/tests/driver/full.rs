@@ -10,6 +10,7 @@ use taranis_transport::{
 
 use crate::{
     loss::Line,
+    refusals::recorded,
     world::{MS, World},
 };
 
@@ -86,29 +87,67 @@ fn a_destination_beyond_the_most_is_refused() {
     line.exchange(100);
 }
 
-/// Whatever needs several counters gets all of them, or leaves none behind.
-#[test]
-fn what_fails_for_want_of_counters_keeps_none() {
-    let mut world = World::new(Settings::seeded(2), 1, |settings| {
+fn world_that_reuses_counters() -> World {
+    World::new(Settings::seeded(2), 1, |settings| {
         settings.counters_free_to_reuse_timeout = Nanos(0);
         settings.timer_interval = Nanos(10 * MS as i64);
-    });
+    })
+}
+
+fn in_use(aeron: &Aeron) -> usize {
+    aeron.counters().iter().count()
+}
+
+/// Takes all counters that are left; their registration ids.
+fn take_counters(world: &mut World) -> Vec<i64> {
     let aeron = world.drivers[0].aeron.clone();
-    let in_use = |aeron: &Aeron| aeron.counters().iter().count();
-    let left = world.cnc(0).counters_values().len() / COUNTER_VALUE_LENGTH - in_use(&aeron);
+    let all = world.cnc(0).counters_values().len() / COUNTER_VALUE_LENGTH;
     let counter = CommandBody::AddCounter {
         type_id: 2_000,
         key: &[],
         label: b"one of many",
     };
-    // The first one makes the client known, which takes one, too.
-    let mut counters: Vec<i64> = (0..left)
-        .map(|_| world.command(0, aeron.client_id(), counter))
-        .collect();
+    // The first one makes the client known, which may take one, too.
+    let mut counters = vec![world.command(0, aeron.client_id(), counter)];
+    world.run_for(MS);
+    counters.extend((in_use(&aeron)..=all).map(|_| world.command(0, aeron.client_id(), counter)));
     world.until("there is no counter left", |nodes| {
         (nodes[0].system(SystemCounter::Errors) == 1).then_some(())
     });
     counters.pop();
+    counters
+}
+
+#[test]
+fn a_reader_that_finds_no_counter_is_reported_and_joins_when_there_is_one() {
+    let mut world = world_that_reuses_counters();
+    let (ipc, udp) = (
+        "aeron:ipc?term-length=64k",
+        "aeron:udp?endpoint=10.0.0.1:20000",
+    );
+    let _publications = [ipc, udp].map(|channel| world.publish(0, channel, 1));
+    let mut counters = take_counters(&mut world);
+    let _readers = [ipc, &format!("aeron-spy:{udp}")].map(|channel| {
+        let mut reader = world.subscribe(0, channel, 1);
+        world.run_for(30 * MS);
+        assert!(!reader.is_connected());
+        let (_, text) = recorded(&world, 0).pop().unwrap();
+        assert!(text.contains(channel), "{text}");
+        let registration_id = counters.pop().unwrap();
+        let client_id = world.drivers[0].aeron.client_id();
+        world.command(0, client_id, CommandBody::RemoveCounter { registration_id });
+        world.run_for(30 * MS);
+        assert!(reader.is_connected());
+        reader
+    });
+}
+
+/// Whatever needs several counters gets all of them, or leaves none behind.
+#[test]
+fn what_fails_for_want_of_counters_keeps_none() {
+    let mut world = world_that_reuses_counters();
+    let aeron = world.drivers[0].aeron.clone();
+    let mut counters = take_counters(&mut world);
 
     let newcomer = world.add_client(0, Handlers::default());
     let newcomer = world.drivers[newcomer].aeron.clone();

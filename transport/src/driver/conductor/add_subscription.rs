@@ -56,6 +56,7 @@ impl AddSubscription {
             params: self.params,
             kind,
             handshake: self.params.is_response.then_some(Handshake::Pending),
+            lacks_link: false,
         }
     }
 }

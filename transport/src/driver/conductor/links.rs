@@ -52,6 +52,15 @@ impl Core {
         }
     }
 
+    /// Timer: subscriptions that found no counter try again.
+    pub(super) fn check_links(&mut self) {
+        for at in 0..self.subscriptions.len() {
+            if std::mem::take(&mut self.subscriptions[at].lacks_link) {
+                self.link_subscription(at);
+            }
+        }
+    }
+
     /// Ends the images that a subscription had by one of its destinations alone, which is gone.
     pub(super) fn unlink_destination(&mut self, gone: &Subscription) {
         let id = gone.registration_id;
@@ -194,8 +203,16 @@ impl Core {
     /// One subscription reads one source from now on: position first, then the announcement.
     fn link(&mut self, at: usize, source: Source) {
         if let Err(refusal) = self.try_link(at, source) {
-            let now_ms = self.now_ms();
-            self.reply.record(now_ms, &refusal);
+            let subscription = &mut self.subscriptions[at];
+            subscription.lacks_link = true;
+            let text = format!(
+                "a subscription gets no image until a counter is free: registrationId={} streamId={} channel={}: {}",
+                subscription.registration_id,
+                subscription.stream_id,
+                subscription.channel,
+                refusal.text()
+            );
+            self.record_problem(&text);
         }
     }
 

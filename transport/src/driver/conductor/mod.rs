@@ -148,6 +148,7 @@ impl DriverConductor {
         core.check_ipc();
         core.check_network();
         core.check_images();
+        core.check_links();
         self.check_blocked_command();
         self.next_timer_ns = now_ns + self.core.settings.timer_interval.0;
         1

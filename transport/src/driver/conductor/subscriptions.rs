@@ -21,6 +21,8 @@ pub(crate) struct Subscription {
     pub(crate) kind: SubscriptionKind,
     /// With `control-mode=response`.
     pub(crate) handshake: Option<Handshake>,
+    /// There was no counter for its position in a stream that it wants.
+    pub(crate) lacks_link: bool,
 }
 
 /// Where its streams come from.
