@@ -227,3 +227,16 @@ fn other_socket_buffers_on_a_shared_endpoint_are_refused() {
     let publication = aeron.async_add_publication(UDP, 2).unwrap();
     world.answer(publication);
 }
+
+/// 03 §6.6: whatever the system makes of it.
+#[test]
+fn an_mtu_is_compared_with_the_send_buffer_asked_for() {
+    let mut settings = Settings::seeded(11);
+    settings.sockets.largest_buffer_bytes = 4_096;
+    let mut world = World::new(settings, 1, |_| {});
+    let narrow = format!("{UDP}|so-sndbuf=1k|mtu=1056");
+    assert_not_published(&mut world, &narrow, "for channel: mtu=1056 so-sndbuf=1024");
+    let _wide = world.publish(0, &format!("{UDP}|so-sndbuf=6k|mtu=6k"), 2);
+    let wider = format!("{UDP}|mtu=8k");
+    assert_not_published(&mut world, &wider, "for endpoint: mtu=8192 so-sndbuf=6144");
+}

@@ -228,7 +228,11 @@ impl Core {
                 &channel.uri,
             )?;
             self.confirm_buffers(&existing.channel.uri, &channel.uri, true)?;
-            check_mtu(&add, existing.send_buffer)?;
+            self.check_mtu(
+                &add,
+                ("endpoint", &existing.channel.uri),
+                existing.send_buffer,
+            )?;
         }
         if !add.is_exclusive {
             let shared = self.network.values().find(|one| {
@@ -271,7 +275,11 @@ impl Core {
             Outcome::Socket(socket) => socket,
             other => return Err(unexpected(&format!("bind: uri={}", add.channel), &other)),
         };
-        check_mtu(&add, socket.granted().send_buffer_bytes)?;
+        self.check_mtu(
+            &add,
+            ("channel", &channel.uri),
+            socket.granted().send_buffer_bytes,
+        )?;
         let log = self.log_to_map(asked.correlation_id, &add.params);
         let endpoint = Endpoint::New {
             channel: Box::new(channel),
@@ -433,15 +441,6 @@ impl Core {
                     .any(|one| one.stream_id == stream_id && one.session_id == id)
         })
     }
-}
-
-fn check_mtu(add: &AddPublication, buffer: usize) -> Result<(), Refusal> {
-    let mtu = add.params.mtu_length.value;
-    if usize::try_from(mtu).is_ok_and(|mtu| mtu > buffer) {
-        let text = format!("MTU greater than SO_SNDBUF for channel: mtu={mtu} so-sndbuf={buffer}");
-        return Err(Refusal::invalid(text));
-    }
-    Ok(())
 }
 
 fn clash(session_id: i32, add: &AddPublication) -> Refusal {

@@ -256,6 +256,27 @@ impl Core {
         })
     }
 
+    /// A datagram fits into the send buffer asked for, whatever the system makes of that; else into the one `granted` (03 §6.6).
+    pub(super) fn check_mtu(
+        &self,
+        add: &AddPublication,
+        (whose, uri): (&str, &ChannelUri),
+        granted: usize,
+    ) -> Result<(), Refusal> {
+        let (whose, buffer) = match self.socket_options(uri)?.send_buffer_bytes {
+            0 => ("os default", granted),
+            asked if uri.contains(keys::SO_SNDBUF) => (whose, asked),
+            asked => ("context", asked),
+        };
+        let mtu = add.params.mtu_length.value;
+        if usize::try_from(mtu).is_ok_and(|mtu| mtu > buffer) {
+            let text =
+                format!("MTU greater than SO_SNDBUF for {whose}: mtu={mtu} so-sndbuf={buffer}");
+            return Err(Refusal::invalid(text));
+        }
+        Ok(())
+    }
+
     /// Whoever shares an endpoint shares its sockets' buffers (03 §6.5.4); `is_open`: what a channel does not say fits.
     pub(super) fn confirm_buffers(
         &self,
