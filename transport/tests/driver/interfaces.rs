@@ -27,6 +27,7 @@ fn a_publication_sends_from_the_interface_it_chose() {
         ("[::1]", "[::1]:21007/64", "[::1]:21007"),
         ("[::1]", "localhost:21008", "[::1]:21008"),
         ("[::1]", "{lo}:21009", "[::1]:21009"),
+        ("[::1%lo]", "[::1%lo]:21010", "[::1]:21010"),
     ] {
         let channel = format!("aeron:udp?endpoint={endpoint}:20000|interface={interface}");
         let publication = aeron.async_add_exclusive_publication(&channel, STREAM);
@@ -68,6 +69,10 @@ fn an_interface_that_is_not_there_is_refused_in_aerons_words() {
     for (_, refusal) in refusals(&mut world, no_address) {
         let text = "no INET6 addresses found on interface eth0";
         assert!(refusal.contains(text), "{refusal}");
+    }
+    for (code, refusal) in refusals(&mut world, "aeron:udp?endpoint=[fe80::1%none]:20000") {
+        assert_eq!(code, ErrorCode::UnknownHost);
+        assert!(refusal.contains("unknown interface none"), "{refusal}");
     }
     let no_name = "aeron:udp?endpoint=10.0.0.1:20000|interface=nowhere.test";
     for (code, refusal) in refusals(&mut world, no_name) {

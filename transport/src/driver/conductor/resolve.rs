@@ -1,8 +1,8 @@
 //! From a channel's text to its addresses: names are resolved elsewhere, one after the other.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 
-use taranis_runtime::io::{Chore, Outcome};
+use taranis_runtime::io::{Chore, InterfaceAddress, Outcome};
 
 use super::{
     add_publication::AddPublication,
@@ -15,8 +15,8 @@ use super::{
 use crate::{
     command::ErrorCode,
     uri::{
-        ChannelRole, ChannelUri, Host, HostPort, InterfaceSpec, Resolved, UdpChannel, UdpNames,
-        Wanted, keys,
+        ChannelRole, ChannelUri, Host, HostPort, InterfaceSpec, Resolved, Scope, UdpChannel,
+        UdpNames, Wanted, keys,
     },
 };
 
@@ -120,12 +120,27 @@ impl Resolve {
 
     fn found(&mut self, ip: IpAddr) {
         let port = self.name().map_or(0, |(_, _, port)| port);
-        let address = Some(SocketAddr::new(ip, port));
+        self.found_at(SocketAddr::new(ip, port));
+    }
+
+    fn found_at(&mut self, address: SocketAddr) {
         match self.key {
-            Key::Endpoint => self.resolved.endpoint = address,
-            Key::Control => self.resolved.control = address,
-            Key::Interface => self.resolved.interface = Some(ip),
+            Key::Endpoint => self.resolved.endpoint = Some(address),
+            Key::Control => self.resolved.control = Some(address),
+            Key::Interface => self.resolved.interface = Some(address.ip()),
         }
+    }
+
+    /// The scope of `[fe80::1%eth0]` is the index of that interface.
+    fn find_scope(&mut self, interfaces: &[InterfaceAddress]) -> Result<(), Refusal> {
+        let Some((Host::Scoped(ip, Scope::Name(name)), _, port)) = self.name() else {
+            return Err(self.refusal(UNANSWERED));
+        };
+        let Some(interface) = interfaces.iter().find(|one| one.name == *name) else {
+            return Err(self.refusal(&format!("unknown interface {name}")));
+        };
+        self.found_at(SocketAddrV6::new(*ip, port, 0, interface.index).into());
+        Ok(())
     }
 
     /// The address that a look-up found. An interface's is of the channel's family, if it has one.
@@ -183,6 +198,10 @@ impl Core {
         mut step: Resolve,
         outcome: &Outcome,
     ) -> Result<Progress, Refusal> {
+        if let Outcome::Interfaces(interfaces) = outcome {
+            step.find_scope(interfaces)?;
+            return self.next_name(asked, step.purpose, step.names, step.resolved);
+        }
         self.look_ups.took(step.asked_ns, self.now.mono_ns);
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
@@ -261,7 +280,9 @@ impl Core {
                 asked_ns: self.now_ns(),
             };
             let Some(host) = step.host() else {
-                return Err(step.refusal("named scopes are not supported"));
+                // An address that is open without being a name has a scope that is one.
+                let step = Step::Resolve(Box::new(step));
+                return Ok(Progress::Waits(step, Chore::ListInterfaces));
             };
             let way = match key {
                 // What it is called here is no matter of other drivers.
