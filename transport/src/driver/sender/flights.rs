@@ -24,6 +24,17 @@ struct Batch {
     sends_left: usize,
 }
 
+/// Why a send flies: what its end means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flight {
+    /// A data batch of that many bytes.
+    Data { batch: u64, length: usize },
+    /// Comes again.
+    Heartbeat,
+    /// A set-up or a retransmission: a lost one is asked for again.
+    Other,
+}
+
 /// What a completion came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Landed {

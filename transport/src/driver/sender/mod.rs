@@ -33,8 +33,8 @@ use taranis_runtime::{
 
 use self::{
     endpoint::Endpoint,
-    flights::Sent,
-    stream::{Flight, Out, Stream},
+    flights::{Flight, Sent},
+    stream::{Out, Stream},
 };
 use super::{
     delegates::{FromSender, Queues, SendEndpointId, SendEndpointSeed, SenderSeed, ToSender},

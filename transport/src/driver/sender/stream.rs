@@ -4,7 +4,7 @@ use taranis_runtime::io::{Full, NetOut, Ticket};
 
 use super::{
     endpoint::{Audience, Endpoint},
-    flights::{Flights, Landed, Sent},
+    flights::{Flight, Flights, Landed, Sent},
     receivers::Receivers,
     retransmit::{Due, OnNak, Retransmits, Slots},
     run::{self, Cut, Run},
@@ -78,17 +78,6 @@ pub(super) struct Stream {
 
 /// Between the first set-ups of a stream: later ones have longer pauses, up to Aeron's.
 const FIRST_SETUP_PAUSE_NS: i64 = 2_000_000;
-
-/// Why a send flies: what its end means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flight {
-    /// A data batch of that many bytes.
-    Data { batch: u64, length: usize },
-    /// Comes again.
-    Heartbeat,
-    /// A set-up or a retransmission: a lost one is asked for again.
-    Other,
-}
 
 impl Stream {
     /// Takes a publication over; `group`: it has, or may have, several receivers.

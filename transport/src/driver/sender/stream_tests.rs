@@ -11,8 +11,8 @@ use taranis_runtime::{
 
 use super::{
     endpoint::Endpoint,
-    flights::Sent,
-    stream::{Flight, Out, Stream},
+    flights::{Flight, Sent},
+    stream::{Out, Stream},
 };
 use crate::{
     driver::{
