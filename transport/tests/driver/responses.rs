@@ -2,7 +2,10 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use taranis_runtime::sim::{Fate, OnWire, Settings};
+use taranis_runtime::{
+    config::Nanos,
+    sim::{Fate, OnWire, Settings},
+};
 use taranis_transport::{
     client::{ExclusivePublication, Subscription},
     command::CommandBody,
@@ -49,7 +52,11 @@ struct Caller {
 
 impl Server {
     fn new(settings: Settings, channels: Channels) -> Self {
-        let mut world = World::new(settings, 2, |_| {});
+        let mut world = World::new(settings, 2, |settings| {
+            settings.timer_interval = Nanos(50 * MS as i64);
+            settings.publication_linger_timeout = Nanos(500 * MS as i64);
+            settings.image_liveness_timeout = Nanos(2 * SECOND as i64);
+        });
         let requests = world.subscribe(0, channels[0], REQUESTS);
         Self {
             world,
@@ -142,7 +149,7 @@ fn each_client_reads_its_own_responses_and_nothing_is_left_of_them() {
         }
         assert!(!unanswered.responses.is_connected());
         drop((unanswered, callers, responses));
-        server.world.run_for(20 * SECOND);
+        server.world.run_for(6 * SECOND);
         assert_eq!(server.sockets(), sockets);
         for driver in 0..2 {
             assert_eq!(server.world.log_buffers(driver), 0);
@@ -180,7 +187,7 @@ fn responses_that_are_gone_are_told_of_no_more() {
     let setups = server.watch_setups(u32::MAX);
     let channel = format!("{}|linger=0", caller.channel);
     drop(server.world.publish(0, &channel, RESPONSES));
-    server.world.run_for(3 * SECOND);
+    server.world.run_for(SECOND);
     assert!(setups.take() > 0);
     server.world.run_for(SECOND);
     assert_eq!(setups.get(), 0);
@@ -202,7 +209,7 @@ fn a_subscription_that_waits_and_a_prototype_keep_their_sockets() {
     let sockets = server.sockets();
     let mut other = server.caller(1, "");
     drop((server.answer(&mut other), other));
-    server.world.run_for(10 * SECOND);
+    server.world.run_for(2 * SECOND);
     assert_eq!(server.sockets(), sockets);
     server.answer(&mut waiting);
     assert!(!prototype.is_connected());
