@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use taranis_runtime::cycle::Rng;
 
-use super::{core::Core, counters::Allocated, links::Source, subscribers::Subscribers};
+use super::{
+    core::Core, counters::Allocated, links::Source, responses::Responses, subscribers::Subscribers,
+};
 use crate::{
     driver::{
         delegates::{Forgotten, ImageRequest, ReceiveEndpointId, ToReceiver},
@@ -25,10 +27,7 @@ pub(crate) struct PublicationImage {
     /// `ip:port` of the source.
     pub(crate) identity: Vec<u8>,
     pub(crate) subscribers: Subscribers,
-    /// Whether its source asked for a response channel.
-    pub(crate) wants_response: bool,
-    /// The publication of responses that its source is being told of.
-    pub(crate) offered_responses: Option<i64>,
+    pub(crate) responses: Responses,
     path: PathBuf,
     log: LogBuffer,
     counters: ImageCounters,
@@ -78,8 +77,11 @@ impl PublicationImage {
             path_text: path.as_os_str().as_encoded_bytes().to_vec(),
             identity: request.source.to_string().into_bytes(),
             subscribers: Subscribers::default(),
-            wants_response: request.wants_response,
-            offered_responses: None,
+            responses: if request.wants_response {
+                Responses::Wanted
+            } else {
+                Responses::Unwanted
+            },
             path,
             log,
             counters,

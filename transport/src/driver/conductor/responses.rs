@@ -32,6 +32,15 @@ pub(crate) enum Handshake {
     Failed,
 }
 
+/// What the source of an image has to do with responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Responses {
+    Unwanted,
+    Wanted,
+    /// It is being told of the publication with that registration id.
+    Offered(i64),
+}
+
 impl Core {
     /// What a network publication names must be there: an image that asked for responses, or a subscription to read them.
     pub(super) fn check_correlation(&self, params: &PublicationParams) -> Result<(), Refusal> {
@@ -49,7 +58,7 @@ impl Core {
                 "control-mode=response was specified, but no response-correlation-id set".to_owned()
             }
             (true, ResponseCorrelation::Id(id)) => match self.images.get(id) {
-                Some(image) if image.wants_response => return Ok(()),
+                Some(image) if image.responses != Responses::Unwanted => return Ok(()),
                 Some(_) => format!("image.correlationId={id} did not request a response channel"),
                 None => format!("image.correlationId={id} not found"),
             },
@@ -62,7 +71,7 @@ impl Core {
         if let Some((correlation_id, session_id)) = self.answered_image(id)
             && let Some(image) = self.images.get_mut(correlation_id)
         {
-            image.offered_responses = Some(id);
+            image.responses = Responses::Offered(id);
             self.to_receiver.send(ToReceiver::OfferResponses {
                 correlation_id,
                 session_id: Some(session_id),
@@ -74,9 +83,9 @@ impl Core {
     pub(super) fn end_response_setup(&mut self, id: i64) {
         if let Some((correlation_id, _)) = self.answered_image(id)
             && let Some(image) = self.images.get_mut(correlation_id)
-            && image.offered_responses == Some(id)
+            && image.responses == Responses::Offered(id)
         {
-            image.offered_responses = None;
+            image.responses = Responses::Wanted;
             self.to_receiver.send(ToReceiver::OfferResponses {
                 correlation_id,
                 session_id: None,
