@@ -17,6 +17,7 @@ pub mod counters;
 pub mod driver;
 pub mod frame;
 pub mod log;
+pub mod loss_report;
 pub mod security;
 pub mod tools;
 pub mod uri;

@@ -25,6 +25,7 @@ pub mod net;
 pub mod plain;
 pub mod setup;
 pub mod socket;
+mod staged;
 mod table;
 pub mod ticket;
 pub mod uring;

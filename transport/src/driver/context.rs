@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     config::{Bytes, ConfigError, Nanos, Setting},
+    mem::{broadcast, ring},
     settings,
 };
 
 use super::{
+    conductor::ports::PortRange,
     flow::GroupFlowControl,
     name_settings::{NameResolver, Threshold},
     receiver::congestion::CongestionSupplier,
@@ -32,12 +34,12 @@ settings! {
         pub dir_delete_on_start: bool = "false", env "AERON_DIR_DELETE_ON_START", allowed "true or false";
         /// Remove the driver's files, and the directory if nothing else is in it, when the driver stops.
         pub dir_delete_on_shutdown: bool = "false", env "AERON_DIR_DELETE_ON_SHUTDOWN", allowed "true or false";
-        /// Bytes of the ring that carries clients' commands, without its trailer.
-        pub conductor_buffer_length: Bytes = "1m", env none,
-            allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(v, 1 << 20, GIB);
-        /// Bytes of the broadcast buffer that carries events to clients, without its trailer.
-        pub clients_buffer_length: Bytes = "1m", env none,
-            allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(v, 1 << 20, GIB);
+        /// Bytes of the ring that carries clients' commands, with or without its trailer of 768.
+        pub conductor_buffer_length: Bytes = "1m", env "AERON_CONDUCTOR_BUFFER_LENGTH",
+            allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(&capacity(*v, ring::TRAILER_LEN), 1 << 20, GIB);
+        /// Bytes of the broadcast buffer that carries events to clients, with or without its trailer of 128.
+        pub clients_buffer_length: Bytes = "1m", env "AERON_CLIENTS_BUFFER_LENGTH",
+            allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(&capacity(*v, broadcast::TRAILER_LEN), 1 << 20, GIB);
         /// Bytes of the counters' values; their metadata has four times as many.
         pub counters_buffer_length: Bytes = "8m", env "AERON_COUNTERS_BUFFER_LENGTH",
             allowed "1m to 500m" if |v: &Bytes| (1 << 20..=500 << 20).contains(&v.0);
@@ -202,6 +204,40 @@ settings! {
         /// How often those that it was told to know are looked up, while they are not heard.
         pub resolver_bootstrap_neighbor_resolution_interval: Nanos = "10s",
             env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR_RESOLUTION_INTERVAL", allowed "a duration from 1ms" if is_millis;
+        /// Whether receivers spread their NAKs as members of a group do, where their channel has no `group`.
+        pub receiver_group_consideration: Inferable = "infer", env "AERON_RECEIVER_GROUP_CONSIDERATION", allowed "true, false or infer";
+        /// Ports for publications whose `control` has port 0. With `0 0` the system chooses.
+        pub sender_wildcard_port_range: PortRange = "0 0", env "AERON_SENDER_WILDCARD_PORT_RANGE",
+            allowed "the lowest and the highest port, as 20700 20799, or 0 0";
+        /// Ports for subscriptions and their destinations that name none. With `0 0` the system chooses.
+        pub receiver_wildcard_port_range: PortRange = "0 0", env "AERON_RECEIVER_WILDCARD_PORT_RANGE",
+            allowed "the lowest and the highest port, as 20700 20799, or 0 0";
+        /// Duty cycles of the conductor that take longer than this are counted.
+        pub conductor_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
+        /// The same for the sender.
+        pub sender_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_SENDER_CYCLE_THRESHOLD", allowed "a duration";
+        /// The same for the receiver.
+        pub receiver_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_RECEIVER_CYCLE_THRESHOLD", allowed "a duration";
+        /// Bytes of the loss report. An image that has had a gap takes about 128.
+        pub loss_report_buffer_length: Bytes = "1m", env "AERON_LOSS_REPORT_BUFFER_LENGTH",
+            allowed "1k to 1g" if |v: &Bytes| (1_024..=GIB).contains(&v.0);
+        /// For tests: who drops datagrams that come in. Empty: nobody.
+        pub incoming_interceptors: Option<String> = "", env "AERON_UDP_CHANNEL_INCOMING_INTERCEPTORS",
+            allowed "loss, fixed-loss or multi-gap-loss, joined by commas";
+        /// What `loss` drops: by chance, frames of the types whose bits are in the mask.
+        pub loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_LOSS_ARGS",
+            allowed "a text as rate=0.2|seed=1|recv-msg-mask=0xF";
+        /// What `fixed-loss` drops: the data of one term up to offset plus length, once.
+        pub fixed_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_FIXED_LOSS_ARGS",
+            allowed "a text as term-id=0|term-offset=0|length=4096";
+        /// What `multi-gap-loss` drops: the data of one term at each multiple of the radix, once.
+        pub multi_gap_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_MULTI_GAP_LOSS_ARGS",
+            allowed "a text as term-id=0|gap-radix=4096|gap-length=128|total-gaps=10";
+        /// Events that are logged. Empty: none.
+        pub event_log: Option<String> = "", env "AERON_EVENT_LOG",
+            allowed "all, admin, names as FRAME_IN, their numbers or a mask as 0x6, joined by commas";
+        /// Those of them that are not.
+        pub event_log_disable: Option<String> = "", env "AERON_EVENT_LOG_DISABLE", allowed "a list as for event_log";
         /// Whether clients may end the driver.
         pub termination_validator: TerminationRule = "deny", env "AERON_DRIVER_TERMINATION_VALIDATOR", allowed "allow or deny";
     }
@@ -230,6 +266,26 @@ impl Setting for TerminationRule {
         match self {
             Self::Deny => "deny",
             Self::Allow => "allow",
+        }
+        .to_owned()
+    }
+}
+
+impl Setting for Inferable {
+    fn parse(text: &str) -> Option<Self> {
+        let text = text.trim().to_ascii_lowercase();
+        match bool::parse(text.trim_start_matches("force_")) {
+            Some(true) => Some(Self::ForceTrue),
+            Some(false) => Some(Self::ForceFalse),
+            None => (text == "infer").then_some(Self::Infer),
+        }
+    }
+
+    fn show(&self) -> String {
+        match self {
+            Self::ForceTrue => "true",
+            Self::ForceFalse => "false",
+            Self::Infer => "infer",
         }
         .to_owned()
     }
@@ -305,15 +361,35 @@ impl DriverSettings {
         }
         errors.extend(self.name_rows().err());
         errors.extend(self.gossip().err());
+        errors.extend(self.interceptors().err());
+        errors.extend(self.buffers_too_small());
         errors
+    }
+
+    /// With these, every channel that does not say otherwise would be refused.
+    fn buffers_too_small(&self) -> impl Iterator<Item = ConfigError> {
+        let fits = |name: &str, length: Bytes, buffer: &str, room: Bytes| {
+            let text = format!("{name} must fit into {buffer}: {length} is more than {room}");
+            (room.0 > 0 && length > room).then_some(ConfigError::Contradiction(text))
+        };
+        let (window, mtu) = (self.rcv_initial_window_length, self.mtu_length);
+        let window = fits(
+            "rcv_initial_window_length",
+            window,
+            "socket_so_rcvbuf",
+            self.socket_so_rcvbuf,
+        );
+        let mtu = fits("mtu_length", mtu, "socket_so_sndbuf", self.socket_so_sndbuf);
+        window.into_iter().chain(mtu)
     }
 
     /// Lengths of the CnC file's sections.
     pub(crate) fn cnc_lengths(&self) -> Lengths {
-        use taranis_runtime::mem::{broadcast, ring};
         Lengths {
-            to_driver: self.conductor_buffer_length.0 as usize + ring::TRAILER_LEN,
-            to_clients: self.clients_buffer_length.0 as usize + broadcast::TRAILER_LEN,
+            to_driver: capacity(self.conductor_buffer_length, ring::TRAILER_LEN).0 as usize
+                + ring::TRAILER_LEN,
+            to_clients: capacity(self.clients_buffer_length, broadcast::TRAILER_LEN).0 as usize
+                + broadcast::TRAILER_LEN,
             counters_values: self.counters_buffer_length.0 as usize,
             error_log: self.error_buffer_length.0 as usize,
             page_size: self.file_page_size.0 as usize,
@@ -341,7 +417,7 @@ impl DriverSettings {
             is_sparse: self.term_buffer_sparse_file,
             is_tether: self.tether_subscriptions,
             is_rejoin: self.rejoin_stream,
-            group: Inferable::Infer,
+            group: self.receiver_group_consideration,
             initial_window_length: length(self.rcv_initial_window_length),
             untethered: self.untethered(),
         }
@@ -359,6 +435,15 @@ impl DriverSettings {
 /// A checked length as the formats carry it: every range above ends at 1 GiB.
 pub(crate) fn length(bytes: Bytes) -> i32 {
     i32::try_from(bytes.0).unwrap_or(i32::MAX)
+}
+
+/// A buffer's length without its trailer, which Aeron's variables count in.
+fn capacity(length: Bytes, trailer: usize) -> Bytes {
+    if length.0.is_power_of_two() {
+        length
+    } else {
+        Bytes(length.0.saturating_sub(trailer as u64))
+    }
 }
 
 fn is_power(bytes: &Bytes, min: u64, max: u64) -> bool {

@@ -30,7 +30,7 @@ pub const FOLDERS: [&str; 2] = ["publications", "images"];
 const FILES: [&str; 5] = [
     CNC_FILE,
     "cnc.dat.new",
-    "loss-report.dat",
+    crate::loss_report::LOSS_REPORT_FILE,
     GATE_FILES[0],
     GATE_FILES[1],
 ];

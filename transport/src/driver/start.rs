@@ -11,7 +11,7 @@ use taranis_runtime::{
     cycle::Rng,
     idmap::IdMap,
     mem::{
-        NameSource, OutOfRegion,
+        NameSource, OutOfRegion, Pages,
         broadcast::{BadBroadcast, Transmitter},
         counters::BadCounters,
         error_log::DistinctErrorLog,
@@ -27,19 +27,23 @@ use super::{
         gossip::Gossip,
         look_ups::LookUps,
         name_table::NameTable,
+        ports::Ports,
         reply::{Refusal, Reply},
     },
     context::DriverSettings,
-    delegates::{FromReceiver, FromSender, ToReceiver, ToSender, queues},
+    delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
+    event_log::EventLog,
     network_counters::{ReceiverSystem, SenderSystem, receiver_stall, sender_stall},
     receiver::Receiver,
     sender::Sender,
     silence::Rounds,
     stall::StallTracker,
+    tap::Tap,
 };
 use crate::{
     cnc::{CNC_FILE, NewCnc, create::DriverIdentity},
     counters::SystemCounter,
+    loss_report::{LOSS_REPORT_FILE, LossReport},
     uri::CanonicalSuffixes,
 };
 
@@ -125,37 +129,35 @@ impl MediaDriver {
             cause,
         })?;
         let cnc = create_cnc(&settings, &directory, names, (now, pid))?;
+        let loss_report = create_loss_report(&settings, &directory, names)?;
         let mut counters = create_counters(&settings, &cnc, now)?;
         let look_ups = create_look_ups(&settings, &mut counters, now)?;
         let gossip = create_gossip(&settings, &mut counters, now)?;
-        let mut reply = create_reply(&cnc, &counters)?;
+        let (events, event_log) = EventLog::open(&settings);
+        let mut reply = create_reply(&cnc, &counters, events)?;
         for refusal in gossip.iter().flat_map(Gossip::refusals) {
             reply.record(now.epoch_ms(), &refusal);
         }
         let commands = Consumer::open(cnc.cnc().to_driver().clone()).map_err(layout::<BadRing>)?;
         let (sender_near, sender_queues) = queues::<ToSender, FromSender>();
         let (receiver_near, receiver_queues) = queues::<ToReceiver, FromReceiver>();
-        let rounds = Rounds::every(settings.reresolution_check_interval.0);
-        let receiver = Receiver::new(
-            receiver_queues,
-            ReceiverSystem::of(&counters),
-            receiver_stall(&counters, CYCLE_THRESHOLD_NS),
-            settings.stream_session_limit as usize,
-            rounds,
-        );
-        let sender = Sender::new(
+        let (sender, receiver) = create_network(
+            &settings,
+            &counters,
+            &reply.events,
             sender_queues,
-            SenderSystem::of(&counters),
-            sender_stall(&counters, CYCLE_THRESHOLD_NS),
-            rounds,
-        );
+            receiver_queues,
+        )?;
         let stall = StallTracker::new(
             counters.system_word(SystemCounter::ConductorMaxCycleTime),
             counters.system_word(SystemCounter::ConductorCycleTimeThresholdExceeded),
-            CYCLE_THRESHOLD_NS,
+            settings.conductor_cycle_threshold.0.0,
         );
         cnc.ready(now.epoch_ms());
         let core = Core {
+            sender_ports: Ports::new(settings.sender_wildcard_port_range),
+            receiver_ports: Ports::new(settings.receiver_wildcard_port_range),
+            loss_report,
             settings,
             directory: directory.clone(),
             cnc,
@@ -184,6 +186,7 @@ impl MediaDriver {
             rng,
         };
         let ends = Ends {
+            event_log,
             commands,
             from_sender: sender_near.inbox,
             from_receiver: receiver_near.inbox,
@@ -200,8 +203,47 @@ impl MediaDriver {
     }
 }
 
-/// Duty cycles longer than this are counted (01 §13.3).
-const CYCLE_THRESHOLD_NS: i64 = 100_000_000;
+fn create_network(
+    settings: &DriverSettings,
+    counters: &DriverCounters,
+    events: &EventLog,
+    sender_queues: Queues<ToSender, FromSender>,
+    receiver_queues: Queues<ToReceiver, FromReceiver>,
+) -> Result<(Sender, Receiver), StartError> {
+    let rounds = Rounds::every(settings.reresolution_check_interval.0);
+    let mut receiver = Receiver::new(
+        receiver_queues,
+        ReceiverSystem::of(counters),
+        receiver_stall(counters, settings.receiver_cycle_threshold.0.0),
+        settings.stream_session_limit as usize,
+        rounds,
+    );
+    let mut sender = Sender::new(
+        sender_queues,
+        SenderSystem::of(counters),
+        sender_stall(counters, settings.sender_cycle_threshold.0.0),
+        rounds,
+    );
+    let tap = || Tap::new(settings, events).map_err(|error| StartError::Settings(vec![error]));
+    (sender.tap, receiver.tap) = (tap()?, tap()?);
+    Ok((sender, receiver))
+}
+
+fn create_loss_report(
+    settings: &DriverSettings,
+    directory: &Path,
+    names: &dyn NameSource,
+) -> Result<LossReport, StartError> {
+    let path = directory.join(LOSS_REPORT_FILE);
+    let len = settings
+        .loss_report_buffer_length
+        .0
+        .next_multiple_of(settings.file_page_size.0);
+    let region = names.create(&path, len as usize, Pages::Populated);
+    region
+        .map(LossReport::new)
+        .map_err(|cause| StartError::File { path, cause })
+}
 
 fn create_cnc(
     settings: &DriverSettings,
@@ -230,30 +272,40 @@ fn create_counters(
     };
     let counters =
         DriverCounters::new(cnc.cnc(), reuse_ms, now.epoch_ms()).map_err(layout::<BadCounters>)?;
-    let version = concat!("version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
+    let version = concat!("version=1.52.2 commit=taranis-", env!("CARGO_PKG_VERSION"));
     counters.append_label(SystemCounter::Errors, &format!(": {version}"));
     counters.append_label(SystemCounter::AeronVersion, &format!(": {version}"));
     let name = settings.resolver_name.as_deref().unwrap_or_default();
     let driver_name = format!(": driverName={name}");
     counters.append_label(SystemCounter::ResolutionChanges, &driver_name);
-    for exceeded in [
-        SystemCounter::ConductorCycleTimeThresholdExceeded,
-        SystemCounter::SenderCycleTimeThresholdExceeded,
-        SystemCounter::ReceiverCycleTimeThresholdExceeded,
+    for (exceeded, threshold) in [
+        (
+            SystemCounter::ConductorCycleTimeThresholdExceeded,
+            settings.conductor_cycle_threshold,
+        ),
+        (
+            SystemCounter::SenderCycleTimeThresholdExceeded,
+            settings.sender_cycle_threshold,
+        ),
+        (
+            SystemCounter::ReceiverCycleTimeThresholdExceeded,
+            settings.receiver_cycle_threshold,
+        ),
+        (
+            SystemCounter::NameResolverTimeThresholdExceeded,
+            settings.name_resolver_threshold,
+        ),
     ] {
-        counters.append_label(exceeded, ": threshold=100ms");
+        counters.append_label(exceeded, &format!(": threshold={}", threshold.0));
     }
-    counters.append_label(
-        SystemCounter::NameResolverTimeThresholdExceeded,
-        &format!(": threshold={}", settings.name_resolver_threshold.0),
-    );
     counters
         .system(SystemCounter::AeronVersion)
         .set(SOFTWARE_VERSION);
     counters
         .system(SystemCounter::ControlProtocolVersion)
         .set(CONTROL_PROTOCOL_VERSION);
-    let mapped = settings.cnc_lengths().file_len() as i64;
+    let mapped =
+        settings.cnc_lengths().file_len() as i64 + settings.loss_report_buffer_length.0 as i64;
     counters
         .system(SystemCounter::BytesCurrentlyMapped)
         .set(mapped);
@@ -295,7 +347,11 @@ const SOFTWARE_VERSION: i64 = 1 << 16 | 52 << 8 | 2;
 /// 1.0.0 (02 §6.1).
 const CONTROL_PROTOCOL_VERSION: i64 = 1 << 16;
 
-fn create_reply(cnc: &NewCnc, counters: &DriverCounters) -> Result<Reply, StartError> {
+fn create_reply(
+    cnc: &NewCnc,
+    counters: &DriverCounters,
+    events: EventLog,
+) -> Result<Reply, StartError> {
     let transmitter =
         Transmitter::open(cnc.cnc().to_clients().clone()).map_err(layout::<BadBroadcast>)?;
     let error_log =
@@ -304,6 +360,7 @@ fn create_reply(cnc: &NewCnc, counters: &DriverCounters) -> Result<Reply, StartE
         transmitter,
         error_log,
         counters.system(SystemCounter::Errors).clone(),
+        events,
     ))
 }
 

@@ -8,6 +8,7 @@ use std::{
 use taranis_runtime::sim::{Act, Settings};
 use taranis_transport::{
     client::{ClientError, Handlers, ImageHandlers, Refused},
+    command::CommandBody,
     counters::SystemCounter,
     log::layout::METADATA_LENGTH,
 };
@@ -130,4 +131,68 @@ fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     assert_eq!(errors.try_iter().count(), 0);
     assert_eq!(world.counter(0, SystemCounter::ClientTimeouts), 1);
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
+}
+
+/// Aeron's clients give up a driver whose heartbeat is older than their time-out, by the wall clock.
+#[test]
+fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
+    for hours in [1, -1] {
+        let mut world = World::of_two(&[]);
+        let add = |world: &mut World| {
+            let pending = world.drivers[0].aeron.async_add_counter(1001, b"", "any");
+            world.answer(pending.unwrap())
+        };
+        let freed = add(&mut world).id();
+        world.run_for(50 * MS);
+        let host = world.drivers[0].host;
+        world
+            .simulation
+            .act(Act::StepEpoch(host, hours * 3_600 * SECOND as i64));
+        world.run_for(5 * MS);
+        let age_ms = world.simulation.now_of(host).epoch_ms() - world.cnc(0).driver_heartbeat_ms();
+        assert!((0..=5).contains(&age_ms), "{age_ms}");
+        let early = add(&mut world);
+        assert_ne!(early.id(), freed);
+        world.run_for(SECOND);
+        assert_eq!(add(&mut world).id(), freed);
+    }
+}
+
+/// Java's archive does not start while it finds a counter of one with its id. 04 §2.13: static ones are nobody's.
+#[test]
+fn counters_go_as_soon_as_their_client_closes_but_for_static_ones() {
+    let mut world = World::of_two(&[]);
+    let (type_id, key, label) = (1001, &b""[..], &b"any"[..]);
+    let own = world.command(
+        0,
+        999,
+        CommandBody::AddCounter {
+            type_id,
+            key,
+            label,
+        },
+    );
+    world.command(
+        0,
+        999,
+        CommandBody::AddStaticCounter {
+            registration_id: 77,
+            type_id,
+            key,
+            label,
+        },
+    );
+    let find = |world: &World, id| world.drivers[0].aeron.counters().find(type_id, id);
+    world.run_for(5 * MS);
+    assert!(find(&world, own).is_some());
+    world.command(0, 999, CommandBody::ClientClose);
+    world.run_for(5 * MS);
+    assert_eq!(find(&world, own), None);
+
+    world.run_for(2 * SECOND);
+    let stayed = find(&world, 77).unwrap();
+    let again = world.drivers[0]
+        .aeron
+        .async_add_static_counter(type_id, key, "other", 77);
+    assert_eq!(world.answer(again.unwrap()).id(), stayed);
 }

@@ -39,13 +39,13 @@ fn a_name_with_addresses_of_both_kinds_is_its_first_ipv4_address() {
     }
 }
 
-fn subscribe(world: &mut World, driver: usize, channel: &str) -> Subscription {
+pub(crate) fn subscribe(world: &mut World, driver: usize, channel: &str) -> Subscription {
     let aeron = &world.drivers[driver].aeron;
     let pending = aeron.async_add_subscription(channel, STREAM, ImageHandlers::default());
     world.answer(pending.unwrap())
 }
 
-fn publish(world: &mut World, driver: usize, channel: &str) -> ExclusivePublication {
+pub(crate) fn publish(world: &mut World, driver: usize, channel: &str) -> ExclusivePublication {
     let aeron = &world.drivers[driver].aeron;
     let pending = aeron.async_add_exclusive_publication(channel, STREAM);
     world.answer(pending.unwrap())

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
     agent::Agent,
-    config::Bytes,
+    config::{Bytes, Settings as _},
     invoker::Invoker,
     mem::{Region, ring::mpsc::Producer},
     sim::{Act, HostId, ProcessId, Settings, Simulation},
@@ -17,7 +17,7 @@ use taranis_transport::{
     cnc::{CNC_FILE, Cnc, Glance, glance},
     command::{Command, CommandBody},
     counters::SystemCounter,
-    driver::{DriverSettings, MediaDriver, directory::FOLDERS},
+    driver::{DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS},
 };
 
 /// Longest virtual time that anything here takes.
@@ -25,7 +25,7 @@ pub(crate) const PATIENCE_NS: u64 = 120_000_000_000;
 pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000 * MS;
 /// Of each driver, on its host.
-const DIRECTORY: &str = "/dev/shm/aeron";
+pub(crate) const DIRECTORY: &str = "/dev/shm/aeron";
 
 /// A world of drivers, one per host: `10.0.0.1`, `10.0.0.2`, and so on.
 pub(crate) struct World {
@@ -38,6 +38,7 @@ pub(crate) struct World {
 pub(crate) struct Node {
     pub(crate) host: HostId,
     pub(crate) aeron: Aeron,
+    pub(crate) event_log: Option<EventLogReader>,
     conductor: ClientConductor,
     now_ns: u64,
     /// The client's process gets no turns, as if it were stopped or killed.
@@ -59,6 +60,15 @@ impl World {
             drivers,
             processes,
         }
+    }
+
+    /// Two drivers with these settings, as users write them.
+    pub(crate) fn of_two(settings: &[(&str, &str)]) -> Self {
+        Self::new(Settings::seeded(115), 2, |driver| {
+            for (key, value) in settings {
+                driver.set(key, value).unwrap();
+            }
+        })
     }
 
     /// Ends a driver in order, right behind its client.
@@ -240,10 +250,13 @@ fn start(
         ..DriverSettings::default()
     };
     change(&mut settings);
+    let mut event_log = None;
     let process = simulation.start(&name, host, |place| {
         let seeds = (place.now(), place.rng());
         let names = place.name_source();
-        let driver = MediaDriver::new(settings, &dir, &*names, seeds, Box::new(|_| false)).unwrap();
+        let mut driver =
+            MediaDriver::new(settings, &dir, &*names, seeds, Box::new(|_| false)).unwrap();
+        event_log = driver.conductor.take_event_log();
         let agents: Vec<Box<dyn Agent>> = vec![
             Box::new(driver.sender),
             Box::new(driver.receiver),
@@ -258,7 +271,8 @@ fn start(
             place.fault_handler(),
         )]
     });
-    (connect(simulation, host, Handlers::default()), process)
+    let node = connect(simulation, host, Handlers::default());
+    (Node { event_log, ..node }, process)
 }
 
 fn connect(simulation: &mut Simulation, host: HostId, handlers: Handlers) -> Node {
@@ -277,6 +291,7 @@ fn connect(simulation: &mut Simulation, host: HostId, handlers: Handlers) -> Nod
         host,
         aeron,
         conductor,
+        event_log: None,
         now_ns: 0,
         is_suspended: false,
     }

@@ -150,8 +150,10 @@ impl Core {
                     .then_some(4 * self.settings.cubic_initial_rtt.0),
             },
         };
+        let endpoint = self.receive_endpoints.get(request.endpoint.0);
+        let channel = endpoint.map_or_else(String::new, |one| one.channel.uri.to_string());
         let image = PublicationImage::new(
-            request,
+            (request, channel),
             (self.image_path(correlation_id), log),
             counters,
             (shared, rebuild, loss),

@@ -19,6 +19,7 @@ use crate::{
         delegates::{
             ReceiveControl, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ToReceiver,
         },
+        event_log::Code,
         timestamps::ReceiveStamps,
     },
     uri::{
@@ -199,6 +200,7 @@ impl Core {
                 canonical_form: endpoint.channel.canonical_form.clone(),
                 control: control_of(&endpoint.channel, self.now.mono_ns),
                 local_address,
+                port: socket.local_address().port(),
                 is_closing: false,
             });
             new_destination(&endpoint.channel, asked_id, socket)
@@ -212,6 +214,7 @@ impl Core {
             stamps,
             destination,
         };
+        self.note(Code::ReceiveChannelCreation, uri);
         self.receive_endpoints.insert(id.0, endpoint);
         self.to_receiver
             .send(ToReceiver::AddEndpoint(Box::new(seed)));

@@ -224,11 +224,15 @@ impl Core {
         }
     }
 
-    /// The client says that it goes; the timer cleans up.
+    /// The client says that it goes; the timer cleans up. Its counters go at once: an archive that is started again takes
+    /// them for those of a rival.
     pub(super) fn close_client(&mut self, client_id: i64) {
         if let Some(client) = self.clients.get_mut(client_id) {
             client.heartbeat.word.store_release(0);
             client.is_closed = true;
+            for counter in std::mem::take(&mut client.counters) {
+                self.free_client_counter(counter.registration_id, counter.counter_id);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use taranis_runtime::{cycle::Cycle, mem::ring::Action};
 
 use super::{
-    DriverConductor,
+    DriverConductor, TerminationValidator,
     core::Core,
     reply::Refusal,
     work::{Asked, Progress},
@@ -18,29 +18,40 @@ use crate::driver::delegates::PublicationError;
 const REASON_MAX: usize = 1023;
 
 impl DriverConductor {
-    /// Takes one command from the ring and does it, or begins it.
+    /// Does the command whose turn it is, or begins it.
     pub(super) fn take_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        if let Some(at_ns) = self
+            .order
+            .passable_ns()
+            .filter(|at| *at > cycle.now.mono_ns)
+        {
+            cycle.wake.at(at_ns);
+            return 0;
+        }
+        if !self.core.has_room() {
+            return 0;
+        }
+        let Some(held) = self.order.release() else {
+            return self.read_command(cycle);
+        };
+        if let Ok(command) = Command::decode(held.type_id, &held.message) {
+            let (asked, progress) = self.core.begin(&command, &mut self.on_terminate);
+            self.on_progress(asked, progress, cycle);
+        }
+        1
+    }
+
+    fn read_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        if self.order.is_full() {
+            return 0;
+        }
         let mut taken = None;
-        let (core, on_terminate) = (&mut self.core, &mut self.on_terminate);
         let read = self.commands.controlled_read(1, |type_id, message| {
-            taken = match Command::decode(type_id, message) {
-                Ok(command) => {
-                    let asked = Asked {
-                        client_id: command.client_id,
-                        correlation_id: command.correlation_id,
-                    };
-                    if let CommandBody::TerminateDriver { token } = command.body {
-                        core.wants_end |= on_terminate(token);
-                        None
-                    } else {
-                        Some((asked, core.execute(asked, command.body)))
-                    }
-                }
-                Err(refused) => {
-                    core.refuse_malformed(&refused);
-                    None
-                }
-            };
+            match Command::decode(type_id, message) {
+                Ok(command) if self.order.hold(&command, message) => {}
+                Ok(command) => taken = Some(self.core.begin(&command, &mut self.on_terminate)),
+                Err(refused) => self.core.refuse_malformed(&refused),
+            }
             Action::Continue
         });
         if let Err(corrupt) = &read {
@@ -56,6 +67,22 @@ impl DriverConductor {
 }
 
 impl Core {
+    fn begin(
+        &mut self,
+        command: &Command<'_>,
+        on_terminate: &mut TerminationValidator,
+    ) -> (Asked, Result<Progress, Refusal>) {
+        self.reply.events.command(command);
+        if let CommandBody::TerminateDriver { token } = command.body {
+            self.wants_end |= on_terminate(token);
+        }
+        let asked = Asked {
+            client_id: command.client_id,
+            correlation_id: command.correlation_id,
+        };
+        (asked, self.execute(asked, command.body))
+    }
+
     fn refuse_malformed(&mut self, refused: &CommandRefused) {
         let (code, correlation_id) = match refused {
             CommandRefused::UnknownTypeId { correlation_id, .. } => {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::VecDeque,
+    fmt::Display,
     path::{Path, PathBuf},
 };
 
@@ -22,6 +23,7 @@ use super::{
     ipc::IpcPublication,
     look_ups::LookUps,
     network::NetworkPublication,
+    ports::Ports,
     reply::{Refusal, Reply},
     subscriptions::Subscription,
     work::unexpected,
@@ -32,7 +34,9 @@ use crate::{
     driver::{
         context::DriverSettings,
         delegates::{Outbox, ToReceiver, ToSender},
+        event_log::Code,
     },
+    loss_report::LossReport,
     uri::CanonicalSuffixes,
 };
 
@@ -44,6 +48,7 @@ pub(crate) struct Core {
     pub(in crate::driver) cnc: NewCnc,
     pub(in crate::driver) counters: DriverCounters,
     pub(in crate::driver) reply: Reply,
+    pub(in crate::driver) loss_report: LossReport,
     pub(in crate::driver) now: Now,
     pub(in crate::driver) rng: Rng,
 
@@ -58,6 +63,8 @@ pub(crate) struct Core {
     pub(in crate::driver) look_ups: LookUps,
     /// With other drivers, where this one has a name.
     pub(in crate::driver) gossip: Option<Gossip>,
+    pub(in crate::driver) sender_ports: Ports,
+    pub(in crate::driver) receiver_ports: Ports,
     pub(in crate::driver) suffixes: CanonicalSuffixes,
     pub(in crate::driver) next_session_id: i32,
     pub(in crate::driver) next_endpoint_id: i64,
@@ -79,6 +86,11 @@ impl Core {
 
     pub(super) fn now_ms(&self) -> i64 {
         self.now.epoch_ms()
+    }
+
+    /// An entry of the event log, if it is wanted.
+    pub(super) fn note(&self, code: Code, what: &dyn Display) {
+        self.reply.events.note(code, || what.to_string());
     }
 
     pub(super) fn publication_path(&self, registration_id: i64) -> PathBuf {
@@ -109,6 +121,13 @@ impl Core {
     pub(super) fn free_log(&mut self, path: PathBuf, region: Region) {
         let mapped = self.counters.system(SystemCounter::BytesCurrentlyMapped);
         mapped.add(-(region.len() as i64));
+        let is_image = path.parent().is_some_and(|it| it.ends_with("images"));
+        let code = if is_image {
+            Code::ImageCleanup
+        } else {
+            Code::PublicationCleanup
+        };
+        self.note(code, &path.display());
         self.loose_chores.push_back(Chore::Unlink { path });
         self.loose_chores.push_back(Chore::Free { region });
     }

@@ -20,6 +20,8 @@ pub(crate) struct DriverCounters {
     manager: CountersManager,
     cnc: Cnc,
     system: Vec<AtomicCounter>,
+    /// How far the wall clock was set since the start. It is taken off, so that a freed counter rests neither longer nor shorter.
+    stepped_ms: i64,
 }
 
 /// Counters for one thing that needs several. Dropped before they were [kept](Self::keep), they are taken back: the thing came
@@ -57,6 +59,7 @@ impl DriverCounters {
             manager,
             cnc: cnc.clone(),
             system: Vec::new(),
+            stepped_ms: 0,
         };
         for counter in SystemCounter::ALL {
             let ids = Ids {
@@ -79,6 +82,11 @@ impl DriverCounters {
             counters.system.push(handle);
         }
         Ok(counters)
+    }
+
+    /// Somebody has set the wall clock.
+    pub(crate) fn on_clock_step(&mut self, by_ms: i64) {
+        self.stepped_ms += by_ms;
     }
 
     /// One of the driver's own, for any thread.
@@ -120,7 +128,7 @@ impl DriverCounters {
         };
         let id = self
             .manager
-            .allocate(now_ms, type_id, key, label)
+            .allocate(now_ms - self.stepped_ms, type_id, key, label)
             .map_err(full)?;
         let word = self
             .cnc
@@ -218,7 +226,7 @@ impl DriverCounters {
 
     /// Takes a counter back; one that is not given out is nothing to take.
     pub(crate) fn free(&mut self, now_ms: i64, counter_id: i32) {
-        let freed = self.manager.free(now_ms, counter_id);
+        let freed = self.manager.free(now_ms - self.stepped_ms, counter_id);
         debug_assert!(freed.is_ok(), "counter {counter_id} is freed once");
     }
 

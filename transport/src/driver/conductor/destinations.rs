@@ -271,6 +271,7 @@ impl Core {
         };
         let (now_ms, bound) = (self.now_ms(), socket.local_address().to_string());
         let control = control_of(&channel, self.now_ns());
+        let port = socket.local_address().port();
         let granted = buffer_of(&socket);
         let destination = new_destination(&channel, asked.correlation_id, socket);
         let Some(endpoint) = self
@@ -295,6 +296,7 @@ impl Core {
             canonical_form: channel.canonical_form,
             control,
             local_address,
+            port,
             is_closing: false,
         });
         self.to_receiver.send(ToReceiver::AddDestination {

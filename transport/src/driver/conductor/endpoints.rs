@@ -14,6 +14,7 @@ use crate::{
     driver::delegates::{
         DESTINATIONS_MAX, ReceiveEndpointId, SendEndpointId, ToReceiver, ToSender,
     },
+    driver::event_log::Code,
     uri::{ControlMode, UdpChannel, keys},
 };
 
@@ -23,6 +24,8 @@ pub(crate) struct SendEndpoint {
     pub(crate) channel: UdpChannel,
     pub(crate) status: Allocated,
     pub(crate) local_address: Allocated,
+    /// That its socket is bound to.
+    pub(crate) port: u16,
     pub(crate) destination_count: Option<Allocated>,
     /// Where all of it goes, if that is one place.
     pub(crate) target: Option<Place>,
@@ -65,6 +68,8 @@ pub(crate) struct Destination {
     /// Where its receiver announces itself, if its channel says so.
     pub(crate) control: Option<Place>,
     pub(crate) local_address: Allocated,
+    /// That its socket is bound to.
+    pub(crate) port: u16,
     /// The receiver was asked to close it.
     pub(crate) is_closing: bool,
 }
@@ -164,6 +169,7 @@ impl Core {
             return;
         };
         let now_ms = self.now_ms();
+        self.note(Code::SendChannelClose, &endpoint.channel.uri);
         self.counters.free(now_ms, endpoint.local_address.id);
         self.counters.free(now_ms, endpoint.status.id);
         if let Some(count) = endpoint.destination_count {
@@ -243,6 +249,7 @@ impl Core {
             return;
         };
         let now_ms = self.now_ms();
+        self.note(Code::ReceiveChannelClose, &endpoint.channel.uri);
         for destination in endpoint.destinations {
             self.counters.free(now_ms, destination.local_address.id);
         }

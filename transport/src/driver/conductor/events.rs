@@ -102,14 +102,11 @@ impl DriverConductor {
         let waited = [
             looked_up.map(|name| name.ticket),
             self.image_work.as_ref().map(|work| work.ticket),
-            self.work.as_ref().and_then(|work| match work.waiting {
-                super::work::Waiting::Outcome(ticket) => Some(ticket),
-                super::work::Waiting::Room(_) => None,
-            }),
         ];
         let core = &mut self.core;
         self.completions.retain(|completion| {
-            let is_waited_for = waited.contains(&Some(completion.ticket));
+            let is_waited_for = waited.contains(&Some(completion.ticket))
+                || self.order.waits_for(completion.ticket);
             let is_loose = !is_waited_for && !core.look_ups.was_given_up(completion.ticket);
             if is_loose && matches!(completion.outcome, Outcome::Failed(_)) {
                 core.counters

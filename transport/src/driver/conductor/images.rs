@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use taranis_runtime::cycle::Rng;
+use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
     core::Core, counters::Allocated, links::Source, responses::Responses, subscribers::Subscribers,
@@ -15,6 +15,7 @@ use crate::{
     },
     frame::limits::EOS_STATUS_MESSAGE_MULTIPLE,
     log::LogBuffer,
+    loss_report::{ImageLoss, LossReport},
 };
 
 /// The conductor's half of an image.
@@ -36,6 +37,7 @@ pub(crate) struct PublicationImage {
     /// `rcv-pos`: kept here, because anybody may write to the counter that shows it.
     rebuilt: i64,
     loss: LossDetector,
+    reported: ImageLoss,
     state: State,
     since_ns: i64,
     is_rejoin: bool,
@@ -63,7 +65,7 @@ enum State {
 impl PublicationImage {
     /// Over a log that was just laid out, from `join` on.
     pub(super) fn new(
-        request: &ImageRequest,
+        (request, channel): (&ImageRequest, String),
         (path, log): (PathBuf, LogBuffer),
         counters: ImageCounters,
         (shared, rebuild, loss): (ConductorImageState, Rebuild, LossDetector),
@@ -89,6 +91,12 @@ impl PublicationImage {
             rebuild,
             rebuilt: join,
             loss,
+            reported: ImageLoss::new(
+                request.session_id,
+                request.stream_id,
+                channel,
+                request.source.to_string(),
+            ),
             state: State::Active,
             since_ns: now_ns,
             is_rejoin,
@@ -122,7 +130,8 @@ impl PublicationImage {
     }
 
     /// Each cycle: follows what arrived, reports gaps, cleans and promises (03 §4.7). Returns the work: senders may wait for it.
-    fn track(&mut self, now_ns: i64, rng: &mut Rng) -> usize {
+    fn track(&mut self, now: Now, rng: &mut Rng, report: &mut LossReport) -> usize {
+        let now_ns = now.mono_ns;
         if !self.is_followed() {
             return 0;
         }
@@ -136,6 +145,8 @@ impl PublicationImage {
         }
         if let Some(gap) = self.loss.on_scan(found.gap, now_ns, rng) {
             self.shared.report_gap(gap);
+            let gap = (gap.term_id, gap.term_offset, gap.length);
+            report.observe(&mut self.reported, gap, now.epoch_ms());
             work += 1;
         }
         let slowest = self.join_position();
@@ -170,10 +181,10 @@ impl PublicationImage {
 impl Core {
     /// Each cycle.
     pub(super) fn track_images(&mut self) -> usize {
-        let (now_ns, rng) = (self.now.mono_ns, &mut self.rng);
+        let (now, rng, report) = (self.now, &mut self.rng, &mut self.loss_report);
         let mut work = 0;
         self.images
-            .for_each_mut(|_, image| work += image.track(now_ns, rng));
+            .for_each_mut(|_, image| work += image.track(now, rng, report));
         work
     }
 

@@ -28,6 +28,7 @@ use crate::{
             FlowControlSettings, GroupSettings, SendEndpointId, SendEndpointSeed, SendTarget,
             SenderSettings, ToSender,
         },
+        event_log::Code,
         flow::GroupFlowControl,
     },
     frame::limits::HEARTBEAT_INTERVAL_NS,
@@ -179,8 +180,13 @@ impl Core {
         if channel.is_multicast() {
             return Ok(self.bind_in_group(channel, channel.remote_control, options));
         }
+        let local = if channel.has_explicit_control() {
+            self.with_port(channel.local_control, &self.sender_ports)?
+        } else {
+            channel.local_control
+        };
         Ok(Chore::Bind {
-            local: channel.local_control,
+            local,
             options: SocketOptions {
                 connect: is_connected(channel).then_some(channel.remote_data),
                 ..options
@@ -202,7 +208,7 @@ impl Core {
             return Ok(self.bind_in_group(channel, channel.remote_data, options));
         }
         Ok(Chore::Bind {
-            local: channel.remote_data,
+            local: self.with_port(channel.remote_data, &self.receiver_ports)?,
             options,
         })
     }
@@ -324,6 +330,7 @@ impl Core {
     ) -> Result<SendEndpointId, Refusal> {
         let id = SendEndpointId(self.endpoint_id());
         let (uri, asked_id) = (&add.channel, asked.correlation_id);
+        let port = socket.local_address().port();
         let bound = socket.local_address().to_string();
         let mut batch = self.counters.batch(self.now.epoch_ms());
         let status = batch.add(|counters, now_ms| {
@@ -377,6 +384,7 @@ impl Core {
             channel,
             status,
             local_address,
+            port,
             destination_count,
             target: place.flatten(),
             destinations: Vec::new(),
@@ -384,6 +392,7 @@ impl Core {
             users: 0,
             is_closing: false,
         };
+        self.note(Code::SendChannelCreation, uri);
         self.send_endpoints.insert(id.0, endpoint);
         Ok(id)
     }

@@ -23,6 +23,8 @@ pub(crate) mod look_ups;
 pub(crate) mod name_table;
 mod names;
 mod network;
+mod order;
+pub(crate) mod ports;
 mod publication_counters;
 mod publication_log;
 pub(crate) mod reply;
@@ -35,6 +37,7 @@ mod work;
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
+    clock::Now,
     cycle::Cycle,
     io::{Completion, Outcome, Ticket},
     mem::ring::mpsc::Consumer,
@@ -43,10 +46,12 @@ use taranis_runtime::{
 use self::{
     core::Core,
     events::ImageWork,
+    order::Order,
     work::{Asked, Progress, Step, Waiting, Work},
 };
 use super::{
     delegates::{FromReceiver, FromSender},
+    event_log::EventLogReader,
     stall::StallTracker,
 };
 use crate::{cnc::Heart, counters::SystemCounter};
@@ -54,13 +59,17 @@ use crate::{cnc::Heart, counters::SystemCounter};
 /// Events taken from each network agent in one cycle.
 const EVENTS_PER_CYCLE: usize = 16;
 
+/// The two clocks are not read at the same instant: less than this between them is no step.
+const CLOCK_STEP_NS: i64 = 10_000_000;
+
 /// The conductor agent.
 pub struct DriverConductor {
     core: Core,
     commands: Consumer,
     from_sender: crossbeam_channel::Receiver<FromSender>,
     from_receiver: crossbeam_channel::Receiver<FromReceiver>,
-    work: Option<Work>,
+    order: Order,
+    event_log: Option<EventLogReader>,
     image_work: Option<ImageWork>,
     completions: Vec<Completion>,
     next_timer_ns: i64,
@@ -75,6 +84,7 @@ pub type TerminationValidator = Box<dyn FnMut(&[u8]) -> bool + Send>;
 /// What the conductor is made of, besides its tables.
 pub(crate) struct Ends {
     pub(crate) commands: Consumer,
+    pub(crate) event_log: Option<EventLogReader>,
     pub(crate) from_sender: crossbeam_channel::Receiver<FromSender>,
     pub(crate) from_receiver: crossbeam_channel::Receiver<FromReceiver>,
     pub(crate) stall: StallTracker,
@@ -115,7 +125,8 @@ impl DriverConductor {
             commands: ends.commands,
             from_sender: ends.from_sender,
             from_receiver: ends.from_receiver,
-            work: None,
+            order: Order::default(),
+            event_log: ends.event_log,
             image_work: None,
             completions: Vec::new(),
             stall: ends.stall,
@@ -134,6 +145,24 @@ impl DriverConductor {
     /// For whoever starts it, until it has turns.
     pub fn heart(&self) -> Heart {
         self.core.cnc.heart()
+    }
+
+    /// The events that [`event_log`](super::DriverSettings::event_log) asks for, for whoever writes them somewhere. `None` if it asks
+    /// for none, and from the second call on.
+    pub fn take_event_log(&mut self) -> Option<EventLogReader> {
+        self.event_log.take()
+    }
+
+    fn take_time(&mut self, now: Now) {
+        let core = &mut self.core;
+        let step_ns = (now.epoch_ns - core.now.epoch_ns) - (now.mono_ns - core.now.mono_ns);
+        if step_ns.abs() > CLOCK_STEP_NS {
+            // Aeron's clients hold the heartbeat against their wall clock: it can't wait for the timer.
+            core.cnc.heartbeat(now.epoch_ms());
+            core.counters.on_clock_step(step_ns / 1_000_000);
+        }
+        core.now = now;
+        core.reply.events.now_ns = now.mono_ns;
     }
 
     /// Time-outs, once per timer interval (04 §2.3.2).
@@ -183,35 +212,39 @@ impl DriverConductor {
         Some(self.completions.swap_remove(at))
     }
 
-    /// Goes on with the client command under way.
-    fn work_on_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let Some(work) = self.work.take() else {
-            return 0;
-        };
-        match work.waiting {
-            Waiting::Room(chore) => {
-                self.wait_for(work.asked, work.step, chore, cycle);
-                let is_asked = self
-                    .work
-                    .as_ref()
-                    .is_some_and(|work| matches!(work.waiting, Waiting::Outcome(_)));
-                usize::from(is_asked)
-            }
-            Waiting::Outcome(ticket) => {
-                let outcome = self.outcome_of(ticket).map(|completion| completion.outcome);
-                match outcome.or_else(|| self.stand_in(&work.step, ticket, cycle)) {
-                    Some(outcome) => {
-                        let progress = self.core.advance(work.asked, work.step, outcome);
-                        self.on_progress(work.asked, progress, cycle);
-                        1
-                    }
-                    None => {
-                        self.work = Some(work);
-                        0
-                    }
-                }
+    /// Goes on with the client commands under way.
+    fn work_on_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let mut done = 0;
+        for _ in 0..self.order.under_way.len() {
+            if let Some(work) = self.order.under_way.pop_front() {
+                done += self.work_on_command(work, cycle);
             }
         }
+        done
+    }
+
+    fn work_on_command(&mut self, mut work: Work, cycle: &mut Cycle<'_>) -> usize {
+        let outcome = match &work.waiting {
+            Waiting::Room(chore) => {
+                if let Ok(ticket) = cycle.chores.ask(chore.clone()) {
+                    work.waiting = Waiting::Outcome(ticket);
+                }
+                None
+            }
+            // Its next step may be to make something, too.
+            Waiting::Outcome(_) if !work.step.makes() && self.order.is_making() => None,
+            Waiting::Outcome(ticket) => {
+                let outcome = self.outcome_of(*ticket).map(|done| done.outcome);
+                outcome.or_else(|| self.stand_in(&work.step, *ticket, cycle))
+            }
+        };
+        let Some(outcome) = outcome else {
+            self.order.under_way.push_back(work);
+            return 0;
+        };
+        let progress = self.core.advance(work.asked, work.step, outcome);
+        self.on_progress(work.asked, progress, cycle);
+        1
     }
 
     /// What will do in place of the outcome of a chore that takes long.
@@ -266,7 +299,8 @@ impl DriverConductor {
             Ok(ticket) => Waiting::Outcome(ticket),
             Err(_) => Waiting::Room(chore),
         };
-        self.work = Some(Work {
+        self.order.under_way.push_back(Work {
+            since_ns: cycle.now.mono_ns,
             asked,
             step,
             waiting,
@@ -298,14 +332,15 @@ impl Agent for DriverConductor {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
-        self.core.now = cycle.now;
+        self.take_time(cycle.now);
         self.stall.measure(cycle.now.mono_ns);
         self.completions.extend(cycle.mail.take_completions());
         let mut work = self.on_timer();
-        work += self.work_on_command(cycle);
-        if self.work.is_none() && self.core.has_room() {
-            work += self.take_command(cycle);
-        }
+        // After one has ended, those that waited for it go on before a new one begins.
+        work += match self.work_on_commands(cycle) {
+            done if done > 0 && !self.order.under_way.is_empty() => done,
+            done => done + self.take_command(cycle),
+        };
         work += self.take_events(cycle);
         work += self.work_on_gossip(cycle)?;
         work += self.work_on_names(cycle);

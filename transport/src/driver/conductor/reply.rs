@@ -7,6 +7,7 @@ use taranis_runtime::mem::{
 use crate::{
     command::{ErrorCode, Event},
     counters::clipped,
+    driver::event_log::EventLog,
     log::LogError,
     uri::UriError,
 };
@@ -97,6 +98,7 @@ pub(crate) struct Reply {
     scratch: Vec<u8>,
     error_log: DistinctErrorLog,
     errors: AtomicCounter,
+    pub(in crate::driver) events: EventLog,
 }
 
 impl Reply {
@@ -104,6 +106,7 @@ impl Reply {
         transmitter: Transmitter,
         error_log: DistinctErrorLog,
         errors: AtomicCounter,
+        events: EventLog,
     ) -> Self {
         let scratch = vec![0; transmitter.max_message_len()];
         Self {
@@ -111,12 +114,14 @@ impl Reply {
             scratch,
             error_log,
             errors,
+            events,
         }
     }
 
     /// Tells all clients. An event too long for the buffer is cut by its maker; one that still doesn't fit is dropped
     /// and counted as an error.
     pub(crate) fn send(&mut self, event: &Event<'_>) {
+        self.events.answer(event);
         let sent = event.encode(&mut self.scratch).ok().and_then(|len| {
             self.transmitter
                 .transmit(event.code().to_wire(), &self.scratch[..len])

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     command::ErrorCode,
+    driver::event_log::Code,
     uri::{
         ChannelRole, ChannelUri, Host, HostPort, InterfaceSpec, Resolved, Scope, UdpChannel,
         UdpNames, Wanted, keys,
@@ -203,6 +204,8 @@ impl Core {
             return self.next_name(asked, step.purpose, step.names, step.resolved);
         }
         self.look_ups.took(step.asked_ns, self.now.mono_ns);
+        let host = step.host().unwrap_or_default();
+        self.note(Code::Resolve, &format_args!("{host}: {outcome:?}"));
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
                 step.found(ip);

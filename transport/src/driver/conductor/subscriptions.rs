@@ -3,7 +3,7 @@
 use super::{core::Core, reply::Refusal, responses::Handshake};
 use crate::{
     command::{ErrorCode, Event},
-    driver::delegates::ReceiveEndpointId,
+    driver::{delegates::ReceiveEndpointId, event_log::Code},
     uri::{SubscriptionParams, UdpChannel},
 };
 
@@ -161,6 +161,7 @@ impl Core {
             .partition(|subscription| is_it(subscription));
         self.subscriptions = left;
         for subscription in &gone {
+            self.note(Code::SubscriptionCleanup, &subscription.channel);
             self.unlink_subscription(subscription.registration_id);
             if let SubscriptionKind::Network(id) = subscription.kind {
                 if subscription.has_interest() {

@@ -1,6 +1,6 @@
 //! A client command that waits for a chore: names to resolve, sockets to bind, logs to map (spec 04 §2.3).
 //!
-//! At most one is under way, so that answers come in the order of the commands; the conductor's other work goes on.
+//! [`order`](super::order) says which may be under way together; the conductor's other work goes on.
 
 use taranis_runtime::io::{Chore, Outcome, Ticket};
 
@@ -40,6 +40,13 @@ pub(crate) enum Step {
     OpenDestination(Box<OpenDestination>),
 }
 
+impl Step {
+    /// Whether it waits for a socket or a log. Until then a command has only read its channel.
+    pub(super) fn makes(&self) -> bool {
+        !matches!(self, Self::Resolve(_) | Self::ChooseInterface(_))
+    }
+}
+
 /// What became of a step.
 #[derive(Debug)]
 pub(crate) enum Progress {
@@ -51,12 +58,14 @@ pub(crate) enum Progress {
     Maps(Step, NewLog),
 }
 
-/// The command under way.
+/// A command under way.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) asked: Asked,
     pub(crate) step: Step,
     pub(crate) waiting: Waiting,
+    /// When it began to wait for this step.
+    pub(crate) since_ns: i64,
 }
 
 /// What it waits for.

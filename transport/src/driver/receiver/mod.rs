@@ -44,6 +44,7 @@ use super::{
     send_failures::SendFailures,
     silence::Rounds,
     stall::StallTracker,
+    tap::Tap,
     timestamps::ReceiveStamps,
 };
 use crate::frame::{DataDatagram, Frame, Rttm, Setup};
@@ -68,6 +69,7 @@ pub struct Receiver {
     system: ReceiverSystem,
     stall: StallTracker,
     rounds: Rounds,
+    pub(super) tap: Tap,
 }
 
 /// Sockets that are being closed, and what to say when they are.
@@ -100,6 +102,7 @@ impl Receiver {
             system,
             stall,
             rounds,
+            tap: Tap::default(),
         }
     }
 
@@ -145,7 +148,10 @@ impl Receiver {
             bytes += run.bytes.len();
             let mut left = Some(run);
             while let Some(run) = left {
-                let taken = self.receive_first(&run, cycle.net, now_ns);
+                let taken = match self.tap.pass(run) {
+                    Some(passed) => self.receive_first(&passed, cycle.net, now_ns),
+                    None => run.first().bytes.len(),
+                };
                 received += 1;
                 left = run.behind(taken);
             }
@@ -383,6 +389,7 @@ impl Agent for Receiver {
         work += self.answer(cycle.net, now_ns);
         self.report_silence(now_ns);
         self.queues.outbox.flush();
+        self.tap.log(cycle);
         cycle.wake.tick(cycle.now);
         Ok(Turn::Worked(work))
     }

@@ -17,6 +17,9 @@ impl Sender {
         let mut received = 0;
         for datagram in cycle.mail.datagrams() {
             received += 1;
+            if self.tap.drops(datagram.bytes) {
+                continue;
+            }
             let Some(&SendEndpointId(id)) = self.by_socket.get(&datagram.socket) else {
                 continue;
             };

@@ -42,6 +42,7 @@ use super::{
     send_failures::SendFailures,
     silence::Rounds,
     stall::StallTracker,
+    tap::Tap,
 };
 
 /// Commands taken in one turn.
@@ -70,6 +71,7 @@ pub struct Sender {
     system: SenderSystem,
     stall: StallTracker,
     rounds: Rounds,
+    pub(super) tap: Tap,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +105,7 @@ impl Sender {
             system,
             stall,
             rounds,
+            tap: Tap::default(),
         }
     }
 
@@ -373,6 +376,7 @@ impl Agent for Sender {
         self.release(cycle);
         self.report_silence(now_ns);
         self.queues.outbox.flush();
+        self.tap.log(cycle);
         cycle.wake.tick(cycle.now);
         Ok(Turn::Worked(work))
     }

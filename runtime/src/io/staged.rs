@@ -1,0 +1,37 @@
+//! A look at what an agent is about to send, for logs of its traffic.
+
+use std::net::SocketAddr;
+
+use super::net::{NetOp, NetOut, Payload};
+
+impl NetOut {
+    /// Shows each datagram staged in this turn: its first bytes, as many as fit into `head`, its whole length, and where it goes
+    /// (`None` on a connected socket).
+    pub fn peek_staged(
+        &self,
+        head: &mut [u8],
+        mut visit: impl FnMut(&[u8], usize, Option<SocketAddr>),
+    ) {
+        let most = head.len();
+        for operation in &self.staged {
+            let NetOp::Send(send) = operation else {
+                continue;
+            };
+            match &send.payload {
+                Payload::Small { at, len } => {
+                    visit(&self.small[*at..][..most.min(*len)], *len, send.to);
+                }
+                Payload::Span(span) => {
+                    let segment = send.segment.map_or_else(|| span.len(), usize::from).max(1);
+                    for at in (0..span.len()).step_by(segment) {
+                        let len = segment.min(span.len() - at);
+                        let head = &mut head[..most.min(len)];
+                        if span.region().read(span.offset() + at, head).is_ok() {
+                            visit(head, len, send.to);
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Whose command is next.
+//!
+//! Commands are done one after the other, as in Aeron, until one has waited for [`PATIENCE_NS`]. Then those of other clients pass it.
+//! Two rules always hold: a client's commands keep their order; and only one command at a time makes a socket or a log, so
+//! that what it found before (no such endpoint, no such session) is still so afterwards.
+
+use std::collections::VecDeque;
+
+use taranis_runtime::{idmap::IdMap, io::Ticket};
+
+use super::work::{Waiting, Work};
+use crate::command::{Command, CommandBody};
+
+const PATIENCE_NS: i64 = 10_000_000;
+/// With so many commands under way or set aside, further ones stay in the ring.
+const COMMANDS_MAX: usize = 1_024;
+
+/// Commands that were taken from the ring and have no answer yet.
+#[derive(Debug, Default)]
+pub(super) struct Order {
+    /// Those that wait for a chore: one of a client at most.
+    pub(super) under_way: VecDeque<Work>,
+    /// Those that have not begun, by client.
+    held: IdMap<VecDeque<Held>>,
+    next_number: u64,
+}
+
+/// A command as it stood in the ring.
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) type_id: i32,
+    pub(super) message: Box<[u8]>,
+    number: u64,
+    may_make: bool,
+}
+
+impl Order {
+    /// From when on the commands under way may be passed.
+    pub(super) fn passable_ns(&self) -> Option<i64> {
+        self.under_way
+            .iter()
+            .map(|work| work.since_ns + PATIENCE_NS)
+            .max()
+    }
+
+    pub(super) fn is_making(&self) -> bool {
+        self.under_way.iter().any(|work| work.step.makes())
+    }
+
+    pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
+        let is_it = |work: &Work| matches!(work.waiting, Waiting::Outcome(its) if its == ticket);
+        self.under_way.iter().any(is_it)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        let held: usize = self.held.values().map(VecDeque::len).sum();
+        held + self.under_way.len() >= COMMANDS_MAX
+    }
+
+    /// Sets a new command aside if it is not its turn; whether it did.
+    pub(super) fn hold(&mut self, command: &Command<'_>, message: &[u8]) -> bool {
+        let (client_id, may_make) = (command.client_id, may_make(&command.body));
+        let is_next = !self.held.contains_key(client_id) && self.may_begin(client_id, may_make);
+        // Who waits for an answer must not look dead meanwhile.
+        if is_next || command.body == CommandBody::ClientKeepalive {
+            return false;
+        }
+        self.next_number += 1;
+        let queue = self.held.get_or_insert_with(client_id, VecDeque::new);
+        queue.push_back(Held {
+            type_id: command.body.code().to_wire(),
+            message: message.into(),
+            number: self.next_number,
+            may_make,
+        });
+        true
+    }
+
+    /// The oldest of those set aside whose turn has come.
+    pub(super) fn release(&mut self) -> Option<Held> {
+        let firsts = self
+            .held
+            .iter()
+            .filter_map(|(id, queue)| Some((id, queue.front()?)));
+        let ready = firsts.filter(|(id, first)| self.may_begin(*id, first.may_make));
+        let (client_id, _) = ready.min_by_key(|(_, first)| first.number)?;
+        let queue = self.held.get_mut(client_id)?;
+        let first = queue.pop_front();
+        if queue.is_empty() {
+            self.held.remove(client_id);
+        }
+        first
+    }
+
+    fn may_begin(&self, client_id: i64, may_make: bool) -> bool {
+        let is_in_the_way =
+            |work: &Work| work.asked.client_id == client_id || (may_make && work.step.makes());
+        !self.under_way.iter().any(is_in_the_way)
+    }
+}
+
+/// Whether a command may come to need a socket or a log.
+fn may_make(body: &CommandBody<'_>) -> bool {
+    match body {
+        CommandBody::AddPublication { .. } | CommandBody::AddExclusivePublication { .. } => true,
+        CommandBody::AddSubscription { channel, .. }
+        | CommandBody::AddRcvDestination { channel, .. } => channel.starts_with("aeron:udp"),
+        _ => false,
+    }
+}

@@ -1,0 +1,76 @@
+//! Ports for channels that say 0, out of a range that a firewall lets through (spec 04 §1.6).
+
+use std::{cell::Cell, net::SocketAddr};
+
+use taranis_runtime::config::Setting;
+
+use super::{core::Core, reply::Refusal};
+
+/// The lowest and the highest of some ports, written `20700 20799`. With `0 0` the system chooses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PortRange {
+    low: u16,
+    high: u16,
+}
+
+impl PortRange {
+    /// `None` unless both are 0, or `0 < low <= high`.
+    pub fn new(low: u16, high: u16) -> Option<Self> {
+        (low <= high && (low > 0 || high == 0)).then_some(Self { low, high })
+    }
+}
+
+impl Setting for PortRange {
+    fn parse(text: &str) -> Option<Self> {
+        let (low, high) = text.trim().split_once(char::is_whitespace)?;
+        Self::new(u16::parse(low)?, u16::parse(high)?)
+    }
+
+    fn show(&self) -> String {
+        format!("{} {}", self.low, self.high)
+    }
+}
+
+/// Gives out a range in turn: a port that another process has costs one refusal, and is not tried again at once.
+#[derive(Debug)]
+pub(crate) struct Ports {
+    range: PortRange,
+    last: Cell<u16>,
+}
+
+impl Ports {
+    pub(crate) fn new(range: PortRange) -> Self {
+        let last = Cell::new(range.high);
+        Self { range, last }
+    }
+}
+
+impl Core {
+    /// The address to bind: with the next port that no socket of this driver has, if it leaves that open.
+    pub(super) fn with_port(
+        &self,
+        mut local: SocketAddr,
+        ports: &Ports,
+    ) -> Result<SocketAddr, Refusal> {
+        let PortRange { low, high } = ports.range;
+        if local.port() != 0 || high == 0 {
+            return Ok(local);
+        }
+        let receiving = self
+            .receive_endpoints
+            .values()
+            .flat_map(|one| &one.destinations);
+        let sending = self.send_endpoints.values().map(|one| one.port);
+        let used: Vec<u16> = receiving.map(|one| one.port).chain(sending).collect();
+        let last = ports.last.get();
+        let mut in_turn = (last..=high).skip(1).chain(low..=last);
+        let Some(port) = in_turn.find(|port| !used.contains(port)) else {
+            return Err(Refusal::invalid(format!(
+                "no available ports in range {low} {high}"
+            )));
+        };
+        ports.last.set(port);
+        local.set_port(port);
+        Ok(local)
+    }
+}

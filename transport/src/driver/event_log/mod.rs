@@ -1,0 +1,148 @@
+//! The event log: what a driver is asked, answers, sends and receives, line by line (spec 04 §4.6).
+//!
+//! ```text
+//!   conductor ──texts────────────────┐
+//!   sender, receiver ──first bytes───┴─► bounded queue ──► EventLogReader ──► lines
+//! ```
+//!
+//! No agent waits for the reader: what the queue has no room for is counted. Frames are logged without allocating.
+
+mod codes;
+mod text;
+
+use std::net::SocketAddr;
+
+use crossbeam_channel::{Receiver, Sender, bounded};
+use taranis_runtime::{cycle::Cycle, mem::Word64};
+
+pub(super) use self::codes::Code;
+use super::context::DriverSettings;
+use crate::{
+    command::{Command, Event},
+    frame::{BaseHeader, FrameType},
+};
+
+/// Events that wait for the reader at most.
+const CAPACITY: usize = 16_384;
+/// Bytes that are kept of a datagram: enough for every header.
+const CAPTURED: usize = 64;
+
+#[derive(Debug)]
+struct Record {
+    code: Code,
+    now_ns: i64,
+    body: Body,
+}
+
+#[derive(Debug)]
+enum Body {
+    Text(String),
+    Datagram {
+        head: [u8; CAPTURED],
+        len: usize,
+        peer: Option<SocketAddr>,
+    },
+}
+
+/// An agent's way into the log. By default it is off.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventLog {
+    /// A bit for each code.
+    enabled: u64,
+    /// With the number of events that found it full.
+    queue: Option<(Sender<Record>, Word64)>,
+    /// The time of the conductor's turn.
+    pub(super) now_ns: i64,
+}
+
+/// The events of a driver as lines of text, for a thread that may wait for a file.
+#[derive(Debug)]
+pub struct EventLogReader {
+    records: Receiver<Record>,
+    lost: Word64,
+}
+
+impl EventLogReader {
+    /// The next line, without its line feed, if there is one now.
+    pub fn poll(&mut self) -> Option<String> {
+        match self.lost.fetch_set(0) {
+            0 => self.records.try_recv().ok().as_ref().map(text::line),
+            lost => Some(format!("{lost} events were lost: the log was full")),
+        }
+    }
+}
+
+impl EventLog {
+    /// With a reader, if the settings ask for any event.
+    pub(super) fn open(settings: &DriverSettings) -> (Self, Option<EventLogReader>) {
+        let enabled = codes::mask("event_log", settings.event_log.as_deref())
+            & !codes::mask("event_log_disable", settings.event_log_disable.as_deref());
+        if enabled == 0 {
+            return (Self::default(), None);
+        }
+        let (sender, records) = bounded(CAPACITY);
+        let lost = Word64::alone(0);
+        let log = Self {
+            enabled,
+            queue: Some((sender, lost.clone())),
+            now_ns: 0,
+        };
+        (log, Some(EventLogReader { records, lost }))
+    }
+
+    /// An event of the conductor's; its text is made only if it is wanted.
+    pub(super) fn note(&self, code: Code, text: impl FnOnce() -> String) {
+        self.push(code, self.now_ns, || Body::Text(text()));
+    }
+
+    pub(super) fn command(&self, command: &Command<'_>) {
+        if let Some(code) = Code::of_command(command.body.code()) {
+            self.note(code, || text::command(command));
+        }
+    }
+
+    pub(super) fn answer(&self, event: &Event<'_>) {
+        if let Some(code) = Code::of_answer(event.code()) {
+            self.note(code, || text::answer(event));
+        }
+    }
+
+    #[inline]
+    pub(super) fn wants_frames(&self) -> bool {
+        self.enabled & (codes::FRAMES | Code::NakSent.bit() | Code::NakReceived.bit()) != 0
+    }
+
+    /// The datagrams of a turn.
+    #[cold]
+    pub(super) fn frames(&self, cycle: &Cycle<'_>) {
+        let log = |(any, nak), bytes: &[u8], len: usize, peer| {
+            let body = || {
+                let (mut head, kept) = ([0; CAPTURED], len.min(CAPTURED));
+                head[..kept].copy_from_slice(&bytes[..kept]);
+                Body::Datagram { head, len, peer }
+            };
+            self.push(any, cycle.now.mono_ns, body);
+            if BaseHeader::decode(bytes).is_ok_and(|base| base.frame_type == FrameType::Nak) {
+                self.push(nak, cycle.now.mono_ns, body);
+            }
+        };
+        for datagram in cycle.mail.datagrams() {
+            let (bytes, from) = (datagram.bytes, Some(datagram.from));
+            log((Code::FrameIn, Code::NakReceived), bytes, bytes.len(), from);
+        }
+        cycle.net.peek_staged(&mut [0; CAPTURED], |head, len, to| {
+            log((Code::FrameOut, Code::NakSent), head, len, to);
+        });
+    }
+
+    fn push(&self, code: Code, now_ns: i64, body: impl FnOnce() -> Body) {
+        if self.enabled & code.bit() != 0
+            && let Some((queue, lost)) = &self.queue
+        {
+            let body = body();
+            if queue.try_send(Record { code, now_ns, body }).is_err() {
+                lost.fetch_add(1);
+            }
+        }
+    }
+}

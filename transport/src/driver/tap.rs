@@ -1,0 +1,45 @@
+//! What stands between a network agent and its sockets while somebody looks for a fault: loss on purpose, and the event log.
+
+use taranis_runtime::{config::ConfigError, cycle::Cycle, io::Run};
+
+use super::{context::DriverSettings, event_log::EventLog, interceptors::Interceptor};
+
+/// One agent's. By default it does nothing.
+#[derive(Debug, Default)]
+pub(super) struct Tap {
+    interceptors: Vec<Interceptor>,
+    events: EventLog,
+}
+
+impl Tap {
+    pub(super) fn new(settings: &DriverSettings, events: &EventLog) -> Result<Self, ConfigError> {
+        Ok(Self {
+            interceptors: settings.interceptors()?,
+            events: events.clone(),
+        })
+    }
+
+    /// How much of a run may be taken at once: its first datagram alone where each is judged, `None` if that counts as lost.
+    #[inline]
+    pub(super) fn pass<'a>(&mut self, run: Run<'a>) -> Option<Run<'a>> {
+        if self.interceptors.is_empty() {
+            return Some(run);
+        }
+        let bytes = run.first().bytes;
+        (!self.drops(bytes)).then_some(Run { bytes, ..run })
+    }
+
+    /// Whether a datagram that came in counts as lost.
+    #[inline]
+    pub(super) fn drops(&mut self, datagram: &[u8]) -> bool {
+        self.interceptors.iter_mut().any(|one| one.drops(datagram))
+    }
+
+    /// At the end of a turn: logs what came in and what goes out.
+    #[inline]
+    pub(super) fn log(&self, cycle: &Cycle<'_>) {
+        if self.events.wants_frames() {
+            self.events.frames(cycle);
+        }
+    }
+}
