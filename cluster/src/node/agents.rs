@@ -17,7 +17,12 @@ use taranis_transport::{
     security::Guards,
 };
 
-use super::{environment::Environment, error::NodeError, settings::NodeSettings};
+use super::{
+    environment::Environment,
+    error::NodeError,
+    event_log::{self, EventWriter},
+    settings::NodeSettings,
+};
 use crate::{
     backup::ClusterBackup,
     codecs::mark::ClusterComponentType,
@@ -62,20 +67,25 @@ pub(crate) fn driver(
     environment: &mut Environment,
     on_terminate: TerminationValidator,
 ) -> Result<(Agents, Heart), NodeError> {
-    let driver = MediaDriver::of_process(
+    let mut driver = MediaDriver::of_process(
         environment.me.pid,
         settings.driver.clone(),
         (&settings.aeron_dir(), &*environment.names),
         (environment.time.now(), environment.rng.fork()),
         on_terminate,
     )?
-    .with_threading_mode(settings.process.threading_mode.aeron_name());
+    .with_threading_mode(settings.threading_label());
     let heart = driver.conductor.heart();
-    let agents: Agents = vec![
+    let events = driver.conductor.take_event_log();
+    let mut agents: Agents = vec![
         ("conductor", Box::new(driver.conductor)),
         ("sender", Box::new(driver.sender)),
         ("receiver", Box::new(driver.receiver)),
     ];
+    if let Some(events) = events {
+        let writer = EventWriter::open(events, &settings.process)?;
+        agents.push((event_log::ROLE, Box::new(writer)));
+    }
     Ok((agents, heart))
 }
 

@@ -9,17 +9,20 @@
 //! Read [`NodeSettings`] first, then [`Parts`]: [`Parts::run`] has threads for all agents, [`Parts::invoke`] leaves some to a loop of
 //! the caller's. The parts know only an environment: the system's, or that of a simulated host ([`sim`](crate::sim)).
 
+mod aeron_forms;
 mod agents;
 mod archive_settings;
 mod cluster_settings;
 pub(crate) mod directories;
 pub(crate) mod environment;
 mod error;
+mod event_log;
 mod invoked;
 mod metrics;
 mod origins;
 mod parts;
 mod process;
+mod properties;
 mod run;
 mod settings;
 mod stat;
@@ -27,12 +30,14 @@ mod toml_text;
 mod variables;
 
 pub use crate::members::{BadMembers, Member, Members};
+pub use aeron_forms::IdleArgs;
 pub use archive_settings::ArchiveSection;
 pub use cluster_settings::{ClusterSettings, ModuleChoice, ServiceChoice};
 pub use error::NodeError;
 pub use invoked::Invoked;
 pub use parts::Parts;
 pub use process::{Io, Process, ThreadingMode};
+pub use properties::Properties;
 pub use run::{Running, begins_anew};
 pub use settings::{Flag, NodeSettings, Purpose};
 pub use stat::{StatView, show_counters};

@@ -1,7 +1,9 @@
 //! How a process runs its parts: threads, cores, idling, and the way to the kernel.
 
+use std::path::PathBuf;
+
 use taranis_runtime::{
-    config::{ConfigError, Setting},
+    config::{Bytes, ConfigError, Setting},
     idle::IdleStrategy,
     io::BackendChoice,
     layout::{Layout, Placement, ThreadSpec},
@@ -9,7 +11,13 @@ use taranis_runtime::{
     settings,
 };
 
-use super::{agents::Agents, error::NodeError, metrics::is_endpoint};
+use super::{
+    aeron_forms::{IdleArgs, tuned},
+    agents::Agents,
+    error::NodeError,
+    event_log,
+    metrics::is_endpoint,
+};
 
 /// Which agents share a thread. Aeron's modes; its INVOKER, which belongs to programs that embed a driver, is [`Self::Shared`] here, as in
 /// `aeronmd`.
@@ -20,7 +28,7 @@ pub enum ThreadingMode {
     Dedicated,
     /// Sender and receiver on one thread, the conductor on another.
     SharedNetwork,
-    /// The driver on one thread, but for looking up names.
+    /// The driver on one thread, but for making logs and sockets and looking up names.
     Shared,
     /// The whole process on one thread: a name server that is slow to answer holds up all of it.
     OneCore,
@@ -77,11 +85,11 @@ impl ThreadingMode {
     }
 }
 
-/// Whoever looks after threads that are held up has one that is not.
-fn pulse() -> ThreadSpec {
+/// A thread for one agent: who looks after threads that are held up needs one that is not, and who writes a log may be held up.
+fn apart(role: &str) -> ThreadSpec {
     ThreadSpec {
-        name: "pulse".to_owned(),
-        roles: vec!["pulse".to_owned()],
+        name: role.to_owned(),
+        roles: vec![role.to_owned()],
         core: None,
         idle: IdleStrategy::Sleeping {
             park_ns: 10_000_000,
@@ -186,6 +194,21 @@ settings! {
         /// What the thread of the whole driver does without work, where there is one.
         pub shared_idle_strategy: IdleStrategy = "backoff", env "AERON_SHARED_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
+        /// What `conductor_idle_strategy` is tuned by. Empty: its defaults.
+        pub conductor_idle_args: Option<IdleArgs> = "", env "AERON_CONDUCTOR_IDLE_STRATEGY_INIT_ARGS",
+            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+        /// What `sender_idle_strategy` is tuned by. Empty: its defaults.
+        pub sender_idle_args: Option<IdleArgs> = "", env "AERON_SENDER_IDLE_STRATEGY_INIT_ARGS",
+            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+        /// What `receiver_idle_strategy` is tuned by. Empty: its defaults.
+        pub receiver_idle_args: Option<IdleArgs> = "", env "AERON_RECEIVER_IDLE_STRATEGY_INIT_ARGS",
+            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+        /// What `sharednetwork_idle_strategy` is tuned by. Empty: its defaults.
+        pub sharednetwork_idle_args: Option<IdleArgs> = "", env "AERON_SHAREDNETWORK_IDLE_STRATEGY_INIT_ARGS",
+            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+        /// What `shared_idle_strategy` is tuned by. Empty: its defaults.
+        pub shared_idle_args: Option<IdleArgs> = "", env "AERON_SHARED_IDLE_STRATEGY_INIT_ARGS",
+            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
         /// What the archive's thread does without work, where it has one.
         pub archive_idle_strategy: IdleStrategy = "backoff", env "AERON_ARCHIVE_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
@@ -219,6 +242,13 @@ settings! {
         /// Whether threads with `backoff` wake each other when there is work, and wait until then. Without, they look for it again and again,
         /// at first at once and then every millisecond.
         pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
+        /// Whether the command prints the settings of process and driver when it starts.
+        pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
+        /// The file that the events of `driver.event_log` are appended to. Empty: standard output.
+        pub event_log_filename: Option<PathBuf> = "", env "AERON_EVENT_LOG_FILENAME", allowed "a path";
+        /// From which length on that file gets a number behind its name, and a new one is begun. Empty: never.
+        pub event_log_file_max_length: Option<Bytes> = "", env "AERON_EVENT_LOG_FILE_MAX_LENGTH",
+            allowed "a number of bytes from 1" if |v: &Option<Bytes>| *v != Some(Bytes(0));
         /// Through io_uring, through plain system calls, or io_uring where the kernel allows it.
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
         /// Where a process with a driver serves all its counters to Prometheus, over HTTP and to whoever asks; empty: nowhere.
@@ -246,7 +276,7 @@ impl Process {
         for thread in &mut layout.threads {
             self.fit(thread);
         }
-        layout.threads.push(pulse());
+        layout.threads.push(apart("pulse"));
         Ok(layout)
     }
 
@@ -256,6 +286,9 @@ impl Process {
             .layout_on(cores)
             .map_err(|error| NodeError::Settings(vec![error]))?;
         let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
+        if roles.contains(&event_log::ROLE) {
+            layout.threads.push(apart(event_log::ROLE));
+        }
         spread_services(&mut layout, &roles);
         let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
         let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
@@ -288,23 +321,26 @@ impl Process {
         let (conductor, sender, receiver) = (has("conductor"), has("sender"), has("receiver"));
         let core = match (conductor, sender, receiver) {
             (true, true, true) => {
-                thread.idle = self.shared_idle_strategy;
+                thread.idle = tuned(self.shared_idle_strategy, self.shared_idle_args);
                 self.conductor_core
             }
             (false, true, true) => {
-                thread.idle = self.sharednetwork_idle_strategy;
+                thread.idle = tuned(
+                    self.sharednetwork_idle_strategy,
+                    self.sharednetwork_idle_args,
+                );
                 self.sender_core
             }
             (true, ..) => {
-                thread.idle = self.conductor_idle_strategy;
+                thread.idle = tuned(self.conductor_idle_strategy, self.conductor_idle_args);
                 self.conductor_core
             }
             (_, true, _) => {
-                thread.idle = self.sender_idle_strategy;
+                thread.idle = tuned(self.sender_idle_strategy, self.sender_idle_args);
                 self.sender_core
             }
             (_, _, true) => {
-                thread.idle = self.receiver_idle_strategy;
+                thread.idle = tuned(self.receiver_idle_strategy, self.receiver_idle_args);
                 self.receiver_core
             }
             (false, false, false) if HELPERS.into_iter().any(has) => self.chores_core,
@@ -361,7 +397,7 @@ mod tests {
             ),
             (
                 ThreadingMode::Shared,
-                "sender receiver chores conductor|archive-conductor consensus-client consensus service-1-client service-1 \
+                "sender receiver conductor|chores|archive-conductor consensus-client consensus service-1-client service-1 \
                  service-client service service-7-client service-7",
             ),
         ] {
@@ -445,6 +481,7 @@ mod tests {
             threads("SHARED"),
             [
                 thread("driver", 1, IdleStrategy::NoOp),
+                thread("aeron-md-nra", 4, chores),
                 thread("flushes", 4, backoff),
                 thread("node", 5, backoff),
                 thread("name-resolver", 4, chores),

@@ -16,8 +16,14 @@ use taranis_runtime::{
 use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
-    archive_settings::ArchiveSection, cluster_settings::ClusterSettings, error::NodeError,
-    origins::Origins, process::Process, toml_text, variables::unused_variables,
+    aeron_forms::in_our_words,
+    archive_settings::ArchiveSection,
+    cluster_settings::ClusterSettings,
+    error::NodeError,
+    origins::Origins,
+    process::{Process, ThreadingMode},
+    toml_text,
+    variables::unused_variables,
 };
 use crate::{backup::BackupContext, client::ClusterContext, module::ModuleContext};
 
@@ -42,6 +48,8 @@ pub struct NodeSettings {
     /// `[backup]`
     pub backup: BackupContext,
     origins: Origins,
+    /// Aeron's variable says INVOKER, which runs as SHARED.
+    is_invoker: bool,
 }
 
 impl PartialEq for NodeSettings {
@@ -302,6 +310,14 @@ impl NodeSettings {
         dir.unwrap_or_else(|| default_aeron_dir(|_| None))
     }
 
+    /// The threading mode as the driver's counters name it.
+    pub(super) fn threading_label(&self) -> &'static str {
+        match self.process.threading_mode {
+            ThreadingMode::Shared if self.is_invoker => "INVOKER",
+            mode => mode.aeron_name(),
+        }
+    }
+
     fn take_file(&mut self, path: &Path) -> Vec<ConfigError> {
         let name = path.display().to_string();
         let text = match fs::read_to_string(path) {
@@ -333,14 +349,19 @@ impl NodeSettings {
     }
 
     fn take_env(&mut self, lookup: impl Fn(&str) -> Option<String> + Copy) -> Vec<ConfigError> {
+        let mode = lookup("AERON_THREADING_MODE");
+        self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
         let origins = &mut self.origins;
         origins.take_env::<Process>(PROCESS, lookup);
         origins.take_env::<DriverSettings>(DRIVER, lookup);
         origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
         origins.take_env::<ClusterSettings>(CLUSTER, lookup);
         origins.take_env::<BackupContext>(BACKUP, lookup);
-        let mut faults = apply_env(&mut self.process, lookup);
-        faults.extend(apply_env(&mut self.driver, lookup));
+        let mut faults = apply_env(&mut self.process, in_our_words::<Process>(lookup));
+        faults.extend(apply_env(
+            &mut self.driver,
+            in_our_words::<DriverSettings>(lookup),
+        ));
         faults.extend(apply_env(&mut self.archive, lookup));
         faults.extend(apply_env(&mut self.cluster, lookup));
         faults.extend(apply_env(&mut self.backup, lookup));

@@ -58,7 +58,10 @@ fn clients_exchange_messages_in_every_threading_mode() {
                 "sender,receiver",
             ],
         ),
-        ("SHARED", &["driver", "log", "name-resolver"]),
+        (
+            "SHARED",
+            &["aeron-md-nra", "driver", "log", "name-resolver"],
+        ),
         ("ONE_CORE", &["log", "node"]),
     ] {
         let mode = format!("process.threading_mode={mode}");

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod aeronmd;
 #[path = "../../src/bin/taranis/application.rs"]
 mod application;
 mod archive;
@@ -15,6 +16,7 @@ mod driver;
 mod harness;
 mod java_modules;
 mod layouts;
+mod loss;
 mod node;
 mod operating;
 mod refusals;

@@ -6,7 +6,7 @@ use taranis_runtime::testing::FreshDir;
 
 use crate::harness::{output, taranis, text};
 
-fn refused(arguments: &[&str], expected: &str) {
+pub(crate) fn refused(arguments: &[&str], expected: &str) {
     let output = output(arguments);
     let complaint = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{arguments:?}: {complaint}");
@@ -26,7 +26,7 @@ fn a_bad_flag_is_named() {
     refused(&["driver", "--what"], "\ntry: taranis driver --help\n");
     refused(
         &[],
-        "[subcommands: archive, auction, backlog, backup, cluster, completions, demo, driver, errors, health, log, man, node, sim, stat, streams, top, help]",
+        "[subcommands: archive, auction, backlog, backup, cluster, completions, demo, driver, errors, health, log, loss, man, node, sim, stat, streams, top, help]",
     );
 }
 

@@ -238,15 +238,19 @@ mod tests {
             .collect()
     }
 
-    /// 01 §13.1: composite order of SHARED is sender, receiver, NRA, conductor.
+    /// 01 §13.1: composite order of SHARED is sender, receiver, conductor. What may block has no turns among them.
     #[test]
     fn shared_keeps_aerons_order_of_turns() {
         let layout = Layout::named("SHARED", IdleStrategy::BACKOFF).unwrap();
         let driver = ["conductor", "sender", "receiver", "chores"];
-        let order = ["sender", "receiver", "chores", "conductor"]
+        let order = ["sender", "receiver", "conductor"]
             .map(str::to_owned)
             .to_vec();
-        assert_eq!(by_thread(&layout, &driver), [("driver".to_owned(), order)]);
+        let chores = ("aeron-md-nra".to_owned(), vec!["chores".to_owned()]);
+        assert_eq!(
+            by_thread(&layout, &driver),
+            [("driver".to_owned(), order), chores]
+        );
     }
 
     #[test]

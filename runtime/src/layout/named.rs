@@ -11,7 +11,7 @@ impl Layout {
     pub const NAMES: [&'static str; 4] = ["dedicated", "shared-network", "shared", "one-core"];
 
     /// A layout by name: Aeron's threading modes for everything a node has, and `one-core`, which puts all of it on one
-    /// thread. `idle` is for every thread but those that do what may block. Names are looked up, and disks waited for, on threads
+    /// thread. `idle` is for every thread but those that do what may block. Logs are made, names looked up, and disks waited for, on threads
     /// of their own, in Aeron's `shared` too: only with `one-core` does a slow name server or disk hold up everything.
     pub fn named(name: &str, idle: IdleStrategy) -> Option<Self> {
         let with_idle = |name: &str, roles: &[&str]| thread(name, roles, idle);
@@ -43,10 +43,8 @@ impl Layout {
                 with_idle("application", &["*"]),
             ],
             "shared" => vec![
-                with_idle(
-                    "driver",
-                    &["sender", "receiver", "chores", "conductor", "signals*"],
-                ),
+                with_idle("driver", &["sender", "receiver", "conductor", "signals*"]),
+                thread("aeron-md-nra", &["chores"], CHORES_IDLE),
                 flushes(),
                 with_idle("node", &["archive-*", "consensus*", "service*", "*"]),
                 resolver(),

@@ -1,6 +1,6 @@
 //! `taranis driver`
 
-use std::process::ExitCode;
+use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use clap::Args;
 use taranis_cluster::node::{NodeError, Parts, Purpose};
@@ -10,8 +10,9 @@ use crate::settings::SettingsFlags;
 
 /// Run a media driver until SIGTERM, SIGINT or a client ends it.
 ///
-/// Settings come from the files, over them the AERON_* variables, over them the flags. As Aeron's driver, it exits with the
-/// number of the signal that ended it, and with 0 when a client did.
+/// Settings come from the files, over them the AERON_* variables, over them properties, over them the flags.
+/// Under the name `aeronmd` the program is this command. As Aeron's driver, it exits with the number of the signal
+/// that ended it, and with 0 when a client did.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -20,10 +21,30 @@ use crate::settings::SettingsFlags;
 pub(crate) struct Driver {
     #[command(flatten)]
     settings: SettingsFlags,
+    /// Print which version of Aeron it speaks, as `aeronmd -v`, and do nothing else.
+    #[arg(short = 'v')]
+    aeron_version: bool,
+}
+
+/// The program's arguments: those of `taranis driver` where it is called `aeronmd`, or `aeronmd_s` as Aeron's static build.
+pub(crate) fn arguments() -> Vec<OsString> {
+    let mut arguments: Vec<_> = env::args_os().collect();
+    let name = arguments.first().and_then(|it| Path::new(it).file_name());
+    if name.is_some_and(|name| name == "aeronmd" || name == "aeronmd_s") {
+        arguments.splice(..1, ["taranis".into(), "driver".into()]);
+    }
+    arguments
 }
 
 impl Driver {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        if self.aeron_version {
+            let own = env!("CARGO_PKG_VERSION");
+            crate::VOICE.say(&format!(
+                "aeronmd 1.52.2 major 1 minor 52 patch 2 git taranis-{own}\n"
+            ))?;
+            return Ok(ExitCode::SUCCESS);
+        }
         let Some(settings) = self.settings.load(Purpose::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };

@@ -19,6 +19,7 @@ mod errors;
 mod health;
 mod log;
 mod log_file;
+mod loss;
 mod manual;
 mod node;
 mod settings;
@@ -68,6 +69,7 @@ enum Sub {
     Errors(errors::Errors),
     Health(health::Health),
     Log(log_file::Log),
+    Loss(loss::Loss),
     Man(manual::Man),
     Node(node::Node),
     Sim(sim::Sim),
@@ -77,7 +79,7 @@ enum Sub {
 }
 
 fn main() -> ExitCode {
-    let command = match Command::try_parse() {
+    let command = match Command::try_parse_from(driver::arguments()) {
         Ok(command) => command,
         Err(error) => return VOICE.refuse(&error),
     };
@@ -100,6 +102,7 @@ fn main() -> ExitCode {
         Sub::Errors(errors) => errors.run(),
         Sub::Health(health) => health.run(),
         Sub::Log(file) => file.run(),
+        Sub::Loss(loss) => loss.run(),
         Sub::Man(man) => man.run(),
         Sub::Node(node) => node.run(),
         Sub::Sim(sim) => sim.run(),

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use taranis_cluster::node::{Flag, NodeError, NodeSettings, Purpose, unused_variables};
-use taranis_runtime::config::{system_environment, system_variables};
+use taranis_cluster::node::{Flag, NodeError, NodeSettings, Properties, Purpose, unused_variables};
+use taranis_runtime::config::{Settings, system_environment, system_variables};
 
-/// Where settings come from: files, over them the AERON_* variables, over them flags.
+/// Where settings come from: files, over them the AERON_* variables, over them properties, over them flags.
 #[derive(Debug, Args)]
 pub(crate) struct SettingsFlags {
     /// The driver's directory; /dev/shm/aeron-$USER unless another setting names one.
@@ -21,25 +21,42 @@ pub(crate) struct SettingsFlags {
     /// Print all settings as a file, each with what it means and what is allowed, and do nothing else.
     #[arg(long)]
     print_config: bool,
+    /// One of Aeron's properties, as -Daeron.mtu.length=8k.
+    #[arg(short = 'D', value_name = "NAME=VALUE")]
+    define: Vec<String>,
+    /// Files of Aeron's properties; they win over -D, and the later over the earlier.
+    #[arg(value_name = "PROPERTIES")]
+    properties: Vec<PathBuf>,
 }
 
 impl SettingsFlags {
     /// The settings for a process of that purpose; `None` when they were to be printed, and were.
     pub(crate) fn load(&self, purpose: Purpose) -> Result<Option<NodeSettings>, NodeError> {
         let flags = self.flags()?;
+        let properties = Properties::load(&self.define, &self.properties)?;
+        let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
+        let placed = |error| properties.place(error);
         if self.print_config {
-            let settings = NodeSettings::read(&self.config, system_environment, &flags)?;
+            let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
             crate::VOICE.say(&settings.to_toml())?;
             return Ok(None);
         }
-        let mut settings = NodeSettings::load(&self.config, system_environment, &flags)?;
+        let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
         match purpose {
             Purpose::Node => settings.fill_from_members(),
             Purpose::Backup => settings.fill_for_backup(),
             Purpose::Driver | Purpose::Archive => {}
         }
         settings.check(purpose)?;
-        for variable in unused_variables(system_variables())? {
+        if settings.process.print_configuration {
+            crate::VOICE.mention(
+                &(values("process", &settings.process) + &values("driver", &settings.driver)),
+            );
+        }
+        let mut variables = system_variables();
+        variables.extend(properties.variables());
+        variables.retain(|name| lookup(name).is_some_and(|value| !value.is_empty()));
+        for variable in unused_variables(variables)? {
             if variable.is_needless {
                 tracing::info!("{variable}");
             } else {
@@ -59,4 +76,11 @@ impl SettingsFlags {
         }
         Ok(flags)
     }
+}
+
+/// A section's values, without the sentences about them.
+fn values<S: Settings>(section: &str, settings: &S) -> String {
+    let line = |key| Some(format!("    {key}={}\n", settings.get(key)?));
+    let lines: String = S::rows().iter().filter_map(|row| line(row.key)).collect();
+    format!("{section} {{\n{lines}}}\n")
 }

@@ -1,0 +1,96 @@
+//! Writing a driver's event log, to standard output or into files (spec 04 §4.6).
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    cycle::Cycle,
+};
+use taranis_transport::driver::EventLogReader;
+
+use super::{error::NodeError, process::Process};
+
+/// It waits for its file, and so has a thread of its own in every layout.
+pub(super) const ROLE: &str = "event-log";
+const LINES_PER_TURN: usize = 256;
+
+/// The agent that writes.
+pub(super) struct EventWriter {
+    events: EventLogReader,
+    output: Box<dyn Write + Send>,
+    /// The file, and the length from which on it is put aside.
+    limit: Option<(PathBuf, u64)>,
+}
+
+impl EventWriter {
+    pub(super) fn open(events: EventLogReader, process: &Process) -> Result<Self, NodeError> {
+        let output = match &process.event_log_filename {
+            Some(path) => append_to(path).map_err(|cause| NodeError::System {
+                what: format!("event log {}", path.display()),
+                cause,
+            })?,
+            None => Box::new(io::stdout()),
+        };
+        let max_length = process.event_log_file_max_length.map(|bytes| bytes.0);
+        let limit = process.event_log_filename.clone().zip(max_length);
+        Ok(Self {
+            events,
+            output,
+            limit,
+        })
+    }
+
+    fn write(&mut self, text: &str) -> io::Result<()> {
+        self.output.write_all(text.as_bytes())?;
+        let Some((path, max_length)) = &self.limit else {
+            return Ok(());
+        };
+        if fs::metadata(path)?.len() >= *max_length {
+            let mut names = (1..u32::MAX).map(|number| format!("{}.{number}", path.display()));
+            let free = names.find(|name| !Path::new(name).exists());
+            fs::rename(path, free.ok_or(io::ErrorKind::AlreadyExists)?)?;
+            self.output = append_to(path)?;
+        }
+        Ok(())
+    }
+}
+
+fn append_to(path: &Path) -> io::Result<Box<dyn Write + Send>> {
+    Ok(Box::new(
+        OpenOptions::new().create(true).append(true).open(path)?,
+    ))
+}
+
+impl Agent for EventWriter {
+    fn name(&self) -> &str {
+        ROLE
+    }
+
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let lines = std::iter::from_fn(|| self.events.poll()).take(LINES_PER_TURN);
+        let text: String = lines.map(|line| line + "\n").collect();
+        if text.is_empty() {
+            return Ok(Turn::Worked(0));
+        }
+        self.write(&text).map_err(Fault::count)?;
+        Ok(Turn::Worked(1))
+    }
+
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let turn = self.do_work(cycle)?;
+        Ok(if turn.work() == 0 {
+            Turn::Finished
+        } else {
+            turn
+        })
+    }
+
+    /// A pipe that nobody reads must not keep a process from ending.
+    fn may_be_left(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,126 @@
+//! Aeron's properties, from `-Dname=value` and from files: other spellings of its variables (spec 04 §4.4).
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::config::ConfigError;
+
+use super::error::NodeError;
+
+/// Properties by the names of their variables: `aeron.mtu.length` is `AERON_MTU_LENGTH`.
+#[derive(Clone, Debug, Default)]
+pub struct Properties(BTreeMap<String, Property>);
+
+#[derive(Clone, Debug)]
+struct Property {
+    value: String,
+    /// Where it stands, as the user spelled it.
+    place: String,
+}
+
+impl Properties {
+    /// Definitions `name=value`, and over them the files in their order, as in Aeron. Reads files: for start-up.
+    ///
+    /// # Errors
+    /// [`NodeError::Settings`] for a definition without `=`, or a file that can't be read.
+    pub fn load(definitions: &[String], files: &[PathBuf]) -> Result<Self, NodeError> {
+        let refused = |fault| NodeError::Settings(vec![fault]);
+        let mut properties = Self::default();
+        for definition in definitions {
+            let Some((name, value)) = definition.split_once('=') else {
+                return Err(refused(ConfigError::BadValue {
+                    place: "-D".to_owned(),
+                    value: format!("`{definition}`"),
+                    allowed: "name=value".to_owned(),
+                }));
+            };
+            properties.put("-D", name, value);
+        }
+        for file in files {
+            properties.take_file(file).map_err(refused)?;
+        }
+        Ok(properties)
+    }
+
+    /// What they say of a variable; an empty text takes back what the environment says.
+    pub fn get(&self, variable: &str) -> Option<String> {
+        self.0.get(variable).map(|property| property.value.clone())
+    }
+
+    /// The variables they name.
+    pub fn variables(&self) -> impl Iterator<Item = String> {
+        self.0.keys().cloned()
+    }
+
+    /// The error, with a value that was refused named by its property and line.
+    pub fn place(&self, mut error: NodeError) -> NodeError {
+        if let NodeError::Settings(faults) = &mut error {
+            for fault in faults {
+                if let ConfigError::BadValue { place, .. } = fault
+                    && let Some(property) = self.0.get(place)
+                {
+                    place.clone_from(&property.place);
+                }
+            }
+        }
+        error
+    }
+
+    fn take_file(&mut self, given: &Path) -> Result<(), ConfigError> {
+        let refused = |problem| ConfigError::Syntax {
+            file: given.display().to_string(),
+            problem,
+        };
+        if given.extension().is_some_and(|it| it == "toml") {
+            return Err(refused(
+                "is no properties file; TOML is given with --config".to_owned(),
+            ));
+        }
+        let url = given.to_str().and_then(|it| it.strip_prefix("file://"));
+        let bytes = fs::read(url.map_or(given, Path::new)).map_err(|error| {
+            refused(format!(
+                "can't be read: {error}; allowed is a properties file on this machine"
+            ))
+        })?;
+        for (number, line) in logical_lines(&String::from_utf8_lossy(&bytes)) {
+            let is_end = |c: char| c == '=' || c == ':' || c.is_whitespace();
+            let (name, rest) = line.split_at(line.find(is_end).unwrap_or(line.len()));
+            let rest = rest.trim_start();
+            let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
+            // So Java stores channels.
+            let value = value.replace("\\:", ":").replace("\\=", "=");
+            self.put(&format!("{}:{number}: ", given.display()), name, &value);
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, origin: &str, name: &str, value: &str) {
+        let variable = match name {
+            "aeron.name.resolver.threshold" => "AERON_DRIVER_NAME_RESOLVER_THRESHOLD".to_owned(),
+            _ => name.to_ascii_uppercase().replace('.', "_"),
+        };
+        let (value, place) = (value.to_owned(), format!("{origin}{name}"));
+        self.0.insert(variable, Property { value, place });
+    }
+}
+
+/// Lines with their numbers, without comments, and joined where one ends with a backslash.
+fn logical_lines(text: &str) -> Vec<(usize, String)> {
+    let mut lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+    let mut logical = Vec::new();
+    while let Some((number, first)) = lines.next() {
+        if first.is_empty() || first.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = first.to_owned();
+        while line.ends_with('\\') {
+            line.pop();
+            line.extend(lines.next().map(|(_, next)| next));
+        }
+        logical.push((number, line));
+    }
+    logical
+}

@@ -1,0 +1,187 @@
+//! The command in the place of `aeronmd`: its name, arguments, properties and variables (spec 04 §4).
+
+use std::{fs, os::unix::process::CommandExt};
+
+use taranis_cluster::node::NodeSettings;
+use taranis_runtime::{
+    idle::{Backoff, IdleStrategy},
+    mem::Names,
+    testing::FreshDir,
+};
+use taranis_transport::{client::request_driver_termination, counters::SystemCounter};
+
+use crate::{
+    harness::{DriverProcess, taranis, text, until},
+    refusals::refused,
+};
+
+#[test]
+fn files_go_over_definitions_and_those_over_variables() {
+    let fresh = FreshDir::in_shm("bin-properties");
+    let file = fresh.join("my.properties");
+    let lines = "# a comment \\\naeron.mtu.length = 8k \r\n! another\n\naeron.socket.so_rcvbuf:2m\nagrona.any=true\n\
+                 aeron.sender.idle.strategy org.agrona.concurrent.\\\n   BusySpinIdleStrategy\n\
+                 aeron.archive.control.channel=aeron\\:udp?endpoint\\=localhost\\:0";
+    fs::write(&file, lines).unwrap();
+    let url = format!("file://{}", file.display());
+    let mut command = taranis(&[
+        "-Daeron.mtu.length=4k",
+        "-Daeron.term.buffer.length=2m",
+        &url,
+        "-Daeron.ipc.term.buffer.length=",
+        "--print-config",
+    ]);
+    command
+        .arg0("/opt/aeron/aeronmd")
+        .env("AERON_RECEIVER_GROUP_TAG", "0x10")
+        .env("AERON_THREADING_MODE", " SHARED ");
+    let printed = command.output().unwrap();
+    for expected in [
+        r#"mtu_length = "8k""#,
+        r#"socket_so_rcvbuf = "2m""#,
+        r#"sender_idle_strategy = "spin""#,
+        r#"control_channel = "aeron:udp?endpoint=localhost:0""#,
+        r#"term_buffer_length = "2m""#,
+        r#"ipc_term_buffer_length = "64m""#,
+        r#"threading_mode = "SHARED""#,
+        "receiver_group_tag = 16",
+    ] {
+        assert!(
+            text(&printed.stdout).lines().any(|line| line == expected),
+            "{expected}: {printed:?}"
+        );
+    }
+    let version = taranis(&["-v"]).arg0("aeronmd").output().unwrap();
+    assert!(text(&version.stdout).contains(" major 1 minor 52 patch 2 "));
+}
+
+#[test]
+fn what_could_not_work_is_refused_at_the_start() {
+    let fresh = FreshDir::in_shm("bin-contradictions");
+    let (dir, file) = (fresh.join("driver"), fresh.join("my.properties"));
+    fs::write(&file, "\naeron.mtu.length=1000\n").unwrap();
+    for (arguments, expected) in [
+        (
+            file.to_str().unwrap(),
+            "my.properties:2: aeron.mtu.length: `1000` is refused",
+        ),
+        ("no.properties", "no.properties: can't be read"),
+        ("node.toml", "TOML is given with --config"),
+        ("-Daeron.dir", "allowed is name=value"),
+        (
+            "-Daeron.rcv.initial.window.length=2m",
+            "socket_so_rcvbuf: 2m is more than 128k",
+        ),
+        (
+            "-Daeron.socket.so_sndbuf=1k",
+            "mtu_length must fit into socket_so_sndbuf",
+        ),
+        (
+            "-Daeron.sender.wildcard.port.range=9\t8",
+            "the lowest and the highest port",
+        ),
+        (
+            "--set=driver.incoming_interceptors=lose",
+            "`lose` is refused",
+        ),
+        (
+            "--set=driver.incoming_interceptors=loss --set=driver.loss_args=rate=2",
+            "`rate=2` is refused; allowed is 0 to 1",
+        ),
+    ] {
+        let mut all = vec!["driver", "--dir", dir.to_str().unwrap()];
+        all.extend(arguments.split(' '));
+        refused(&all, expected);
+    }
+}
+
+/// 04 §4.5
+#[test]
+fn started_as_aerons_tests_do_it_has_their_labels_and_no_complaint() {
+    let mut driver = DriverProcess::start(
+        "bin-harness",
+        &[
+            "-Daeron.threading.mode=INVOKER",
+            "-Daeron.driver.termination.validator=allow",
+            "-Daeron.print.configuration=true",
+            "-Daeron.event.log=admin",
+            "-Daeron.conductor.buffer.length=2097920",
+            "-Daeron.driver.conductor.cycle.threshold=7200000000000",
+            "-Daeron.driver.sender.cycle.threshold=321000",
+            "--set=process.io=plain",
+        ],
+    );
+    let mut client = driver.client();
+    client.add_subscription("aeron:ipc", 1).unwrap();
+    for (counter, expected) in [
+        (SystemCounter::ReceiverMaxCycleTime, ": INVOKER"),
+        (
+            SystemCounter::ConductorCycleTimeThresholdExceeded,
+            ": threshold=7200s INVOKER",
+        ),
+        (
+            SystemCounter::SenderCycleTimeThresholdExceeded,
+            ": threshold=321us INVOKER",
+        ),
+        (
+            SystemCounter::AeronVersion,
+            ": version=1.52.2 commit=taranis-",
+        ),
+    ] {
+        let label = client.aeron().counters().get(counter.id()).unwrap().label();
+        assert!(label.contains(expected), "{label}");
+    }
+    assert!(request_driver_termination(&Names::of_files(), &driver.dir, b"").unwrap());
+    let (status, out, err) = driver.ended();
+    assert_eq!((status.code(), err.as_str()), (Some(0), ""));
+    assert!(out.contains("\n    mtu_length=1408\n"), "{out}");
+}
+
+#[test]
+fn the_event_log_goes_into_files_of_a_length() {
+    let fresh = FreshDir::in_shm("bin-event-files");
+    let file = format!(
+        "-Daeron.event.log.filename={}",
+        fresh.join("events").display()
+    );
+    let arguments = [
+        "-Daeron.event.log=CMD_IN_ADD_COUNTER",
+        "-Daeron.event.log.file.max.length=1",
+        &file,
+    ];
+    let driver = DriverProcess::start("bin-events", &arguments);
+    let mut client = driver.client();
+    for name in ["events.1", "events.2"] {
+        client.add_counter(1001, b"", name).unwrap();
+        let logged = until("a full file", || fs::read_to_string(fresh.join(name)).ok());
+        assert!(logged.ends_with(&format!("label={name}\n")), "{logged}");
+    }
+}
+
+#[test]
+fn idle_strategies_take_their_arguments() {
+    let lookup = |name: &str| match name {
+        "AERON_SENDER_IDLE_STRATEGY" => Some("aeron_idle_strategy_sleeping".to_owned()),
+        "AERON_SENDER_IDLE_STRATEGY_INIT_ARGS" => Some("5us".to_owned()),
+        "AERON_RECEIVER_IDLE_STRATEGY_INIT_ARGS" => Some("1-2-3-4us".to_owned()),
+        _ => None,
+    };
+    let layout = NodeSettings::read(&[], lookup, &[])
+        .unwrap()
+        .process
+        .layout()
+        .unwrap();
+    let idle = |name| {
+        layout
+            .threads
+            .iter()
+            .find(|it| it.name == name)
+            .unwrap()
+            .idle
+    };
+    assert_eq!(idle("sender"), IdleStrategy::Sleeping { park_ns: 5_000 });
+    assert_eq!(
+        idle("receiver"),
+        IdleStrategy::Backoff(Backoff::new(1, 2, 3, 4_000))
+    );
+}
