@@ -10,6 +10,7 @@
 //! may wait. An accepted offer is not a committed message: what is unanswered when the leader changes may be lost.
 //! [`AeronCluster::request`] and [`Requester`] send it again; who offers does so itself.
 
+mod admin;
 mod cluster;
 mod connect;
 mod context;
@@ -21,6 +22,7 @@ mod session;
 #[cfg(test)]
 mod session_tests;
 
+pub use admin::AdminResponse;
 pub use cluster::AeronCluster;
 pub use connect::Connect;
 pub(crate) use connect::PROTOCOL_VERSION;

@@ -1,12 +1,17 @@
 //! An open session: messages in, answers out, and the way to the next leader (08 §4.4, §4.5).
 
+use std::collections::VecDeque;
+
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, Pending, Refused, Subscription},
     log::Action,
 };
 
-use super::{context::ClusterContext, egress::Egress, endpoints::Endpoints, error::ClusterError};
+use super::{
+    admin::AdminResponse, context::ClusterContext, egress::Egress, endpoints::Endpoints,
+    error::ClusterError,
+};
 use crate::codecs::{
     EgressMessage, EventCode, SessionMessageHeader,
     egress::NewLeaderEvent,
@@ -30,6 +35,7 @@ pub struct ClusterSession {
     opened: Opened,
     new_leader_timeout_ns: i64,
     link: Link,
+    pub(super) admin_responses: VecDeque<AdminResponse>,
 }
 
 /// What the cluster said when the session opened, kept up with each new leader.
@@ -94,6 +100,7 @@ impl ClusterSession {
             opened,
             new_leader_timeout_ns,
             link,
+            admin_responses: VecDeque::new(),
         }
     }
 
@@ -215,6 +222,7 @@ impl ClusterSession {
         });
         match news.change {
             Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
+            Some(Change::Admin(response)) => self.keep_admin_response(response),
             Some(Change::Closed) => self.end("closed by the cluster"),
             None if self.egress_is_gone() => self.lose_leader(now),
             None => {}
@@ -242,7 +250,7 @@ impl ClusterSession {
         }
     }
 
-    fn send(&mut self, parts: &[&[u8]], now: Now) -> Result<i64, Refused> {
+    pub(super) fn send(&mut self, parts: &[&[u8]], now: Now) -> Result<i64, Refused> {
         let Some(ingress) = &mut self.ingress else {
             return Err(if matches!(self.link, Link::Closed { .. }) {
                 Refused::Closed
@@ -374,6 +382,7 @@ struct News {
 
 enum Change {
     NewLeader(NewLeader),
+    Admin(AdminResponse),
     Closed,
 }
 
@@ -433,6 +442,9 @@ fn dispatch(
                     leader_member_id,
                 },
             );
+        }
+        EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
+            news.change = Some(Change::Admin(AdminResponse::of(response)));
         }
         EgressMessage::SessionMessage(_)
         | EgressMessage::SessionEvent(_)

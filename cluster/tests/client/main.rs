@@ -8,10 +8,14 @@
 
 use std::time::{Duration, Instant};
 
-use taranis_cluster::client::{AeronCluster, ClusterContext, ClusterError, Egress, State};
+use taranis_cluster::{
+    client::{AeronCluster, ClusterContext, ClusterError, Egress, State},
+    codecs::AdminResponseCode,
+};
 use taranis_runtime::{
+    clock::Now,
     config::Nanos,
-    testing::{FreshDir, peer::Peer},
+    testing::{FreshDir, peer::Peer, until},
 };
 use taranis_transport::{
     client::{Client, Context, Handlers},
@@ -101,6 +105,24 @@ fn a_java_cluster_answers_every_message_in_order() {
         "peer-row: peer=java-cluster direction=ours-to-java-and-back transport=udp messages={MESSAGES} bytes={bytes}"
     );
     assert_eq!(cluster.request(&message(7)).unwrap(), message(7));
+
+    // Aeron's default allows nobody a snapshot.
+    while cluster
+        .session()
+        .send_admin_request_to_take_a_snapshot(7, Now::read())
+        .is_err()
+    {
+        assert!(Instant::now() < deadline, "the admin request is not taken");
+    }
+    let response = until("the admin request is answered", || {
+        cluster.poll(|_| {}).unwrap();
+        cluster.session().take_admin_response()
+    });
+    assert_eq!(
+        (response.correlation_id, response.code),
+        (7, AdminResponseCode::UnauthorisedAccess)
+    );
+    assert!(response.message.contains("SNAPSHOT"), "{response:?}");
     cluster.close();
 }
 
@@ -168,9 +190,7 @@ fn a_cluster_that_dies_is_noticed_and_ends_the_session() {
     let error = loop {
         assert!(Instant::now() < deadline, "the session still lives");
         // Whatever the offer says, the poll tells when it is over.
-        let _ = cluster
-            .session()
-            .offer(b"anybody there?", taranis_runtime::clock::Now::read());
+        let _ = cluster.session().offer(b"anybody there?", Now::read());
         if let Err(error) = cluster.poll(|_| {}) {
             break error;
         }
