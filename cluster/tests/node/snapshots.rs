@@ -85,7 +85,7 @@ fn spoil_log(nodes: &Nodes, id: usize, to: i64) {
 }
 
 /// What consensus modules have written of their state, the newest snapshot last.
-fn module_snapshots(archive: &Path) -> Vec<Vec<u8>> {
+pub(crate) fn module_snapshots(archive: &Path) -> Vec<Vec<u8>> {
     let files = fs::read_dir(archive)
         .unwrap()
         .map(|file| file.unwrap().path());

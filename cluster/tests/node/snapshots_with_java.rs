@@ -2,11 +2,12 @@
 
 use std::{fs, path::Path};
 
-use taranis_runtime::testing::peer::Peer;
+use taranis_cluster::codecs::snapshot::Timer;
+use taranis_runtime::{sbe::Message as _, testing::peer::Peer};
 
 use crate::{
     harness::{Nodes, PATIENCE},
-    snapshots::{order_to, take_snapshot},
+    snapshots::{module_snapshots, order_to, take_snapshot},
     with_a_java_client::{BIDS, await_line, bidder},
     with_a_java_service::{await_own, service_on},
 };
@@ -72,4 +73,17 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     nodes.await_leader();
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 3 * BIDS);
+
+    // Of the timers for the year 2100 a third came through our snapshot and Aeron's, and a third through Aeron's alone.
+    take_snapshot(&nodes, &[0], 0);
+    let last = module_snapshots(&archive).pop().unwrap();
+    for applied in (1_000..=3 * BIDS as i64).step_by(1_000) {
+        let timer = Timer {
+            correlation_id: -applied * 16,
+            deadline: 4_102_444_800_000,
+        };
+        let bytes = timer.to_vec();
+        let found = last.windows(bytes.len()).filter(|there| *there == bytes);
+        assert_eq!(found.count(), 1, "{timer:?}");
+    }
 }

@@ -57,6 +57,7 @@ public class ServicePeer
          */
         private static final long IDS = 16;
         private static final long CANCELLED = 1L << 60;
+        private static final long YEAR_2100 = 4_102_444_800_000L;
         private final int serviceId;
         private final ExpandableArrayBuffer answer = new ExpandableArrayBuffer();
         private Cluster cluster;
@@ -133,6 +134,8 @@ public class ServicePeer
             if (applied % 1000 == 0)
             {
                 say("APPLIED " + applied);
+                // Pending in all later snapshots.
+                schedule(-applied * IDS + serviceId, YEAR_2100);
             }
             final long deadline = timestamp + applied * 7919L % 200;
             final long id = applied * IDS + serviceId;

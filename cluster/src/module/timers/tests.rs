@@ -184,3 +184,18 @@ fn a_snapshots_timers_are_those_of_the_one_who_took_it() {
     assert_eq!(pending(&loaded), pending(&timers));
     assert_eq!(fire(&mut loaded, 99, 0), fire(&mut timers, 99, 0));
 }
+
+#[test]
+fn of_a_million_that_are_pending_just_those_fire_that_are_due() {
+    const MILLION: i64 = 1_000_000;
+    // Each deadline below a million, once.
+    let deadline = |id| id * 7_919 % MILLION;
+    let mut timers = Timers::default();
+    for id in 0..MILLION {
+        timers.schedule(id, deadline(id), Some(0));
+    }
+    assert!(timers.cancel(0));
+    let (fired, _) = fire(&mut timers, 9_999, 0);
+    assert!(fired.into_iter().map(deadline).eq(1..10_000));
+    assert_eq!(timers.len(), 990_000);
+}
