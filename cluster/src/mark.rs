@@ -21,7 +21,7 @@ use crate::codecs::mark::ClusterComponentType;
 /// Between two signs of life.
 const BEAT_NS: i64 = 1_000_000_000;
 /// Age from which an activity timestamp is stale.
-const LIVENESS_MS: i64 = 10_000;
+pub(crate) const LIVENESS_MS: i64 = 10_000;
 /// A number that a mark file does not have.
 pub(crate) const NONE: i32 = -1;
 

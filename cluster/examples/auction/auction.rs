@@ -117,6 +117,8 @@ impl ClusteredService for Auction {
             self.take_piece(piece, is_head)?;
             is_head = false;
         }
+        // An operator may have begun a new log from this snapshot.
+        self.position = self.position.min(cluster.log_position());
         self.show();
         Ok(())
     }

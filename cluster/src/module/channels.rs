@@ -1,7 +1,7 @@
 //! How channels are amended (08 §3.2).
 
 use taranis_transport::uri::{
-    ChannelUri, Media, SPY_PREFIX, UriError, keys, replace_port_with_wildcard,
+    ChannelUri, HostPort, Media, SPY_PREFIX, UriError, keys, replace_port_with_wildcard,
 };
 
 use super::context::ModuleContext;
@@ -168,6 +168,16 @@ pub(super) fn ingress_subscription(channel: &str, own: &Member) -> Result<String
     channel.put(keys::REJOIN, "false")?;
     channel.put(keys::RELIABLE, "true")?;
     Ok(channel.to_string())
+}
+
+/// Whether its endpoint is the address of a group.
+pub(super) fn is_multicast(channel: &str) -> bool {
+    let address = ChannelUri::parse(channel).ok().and_then(|channel| {
+        HostPort::parse(keys::ENDPOINT, channel.get(keys::ENDPOINT)?)
+            .ok()?
+            .literal()
+    });
+    address.is_some_and(|address| address.ip().is_multicast())
 }
 
 /// A stream of one session.

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Services of a node at most, as in Aeron.
-const SERVICES_MAX: usize = 10;
+pub(crate) const SERVICES_MAX: usize = 10;
 /// Parameters that only the consensus module may put into the log's channel.
 const LOG_POSITIONS: [&str; 3] = ["init-term-id", "term-id", "term-offset"];
 
@@ -125,6 +125,14 @@ settings! {
         /// What a snapshot replaces is deleted only once it is that old: at sync level 0 the system takes half a minute to have it on the disk.
         pub purge_delay: Nanos = "60s", env "TARANIS_CLUSTER_PURGE_DELAY",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
+        /// How long a leader puts that off for a member that it hears, and that lacks what would be deleted; 0: not at all.
+        pub purge_patience: Nanos = "600s", env "TARANIS_CLUSTER_PURGE_PATIENCE",
+            allowed "0 or more" if |v: &Nanos| v.0 >= 0;
+        /// Standby nodes may tell this member of their snapshots; it copies the newest when it has started, and when it is asked to.
+        pub accept_standby_snapshots: bool = "false", env "AERON_CLUSTER_ACCEPT_STANDBY_SNAPSHOTS", allowed "true or false";
+        /// Such a snapshot is noted so long after its place in the log is committed.
+        pub standby_snapshot_notification_processing_delay: Nanos = "0ns",
+            env "AERON_CLUSTER_STANDBY_SNAPSHOT_NOTIFICATION_PROCESSING_DELAY", allowed "0 or more" if |v: &Nanos| v.0 >= 0;
         /// Room for errors in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);

@@ -9,6 +9,7 @@ use super::{
     counters::ModuleState,
     digests::Digests,
     member::Member,
+    node_control::NodeOrder,
     snapshot::{Taking, Took},
     tasks::Task,
     termination::Termination,
@@ -44,6 +45,8 @@ pub(super) struct Control {
     pub(super) digests: Digests,
     /// Where this leader's log takes nothing more, and since when.
     pub(super) held: Option<(i64, i64)>,
+    /// What this node alone is doing for an operator.
+    pub(super) node_order: Option<NodeOrder>,
 }
 
 impl Control {
@@ -61,6 +64,7 @@ impl Control {
             archive,
             digests: Digests::default(),
             held: None,
+            node_order: None,
         }
     }
 

@@ -6,10 +6,14 @@ use taranis_runtime::mem::counters::CountersReader;
 use super::{
     archive_link::ArchiveLink,
     error::ModuleError,
+    node::Node,
     orders::{Kind, Order},
     recording::LogRecording,
     replication::Origin,
 };
+
+/// Times of a heartbeat time-out in which nothing may be copied.
+const PATIENCE: i64 = 2;
 
 /// A copy under way.
 #[derive(Debug)]
@@ -54,6 +58,12 @@ impl Copy {
             has_stopped: false,
             grown: (-1, None),
         }
+    }
+
+    /// The same into a member's archive.
+    pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
+        let patience_ns = PATIENCE * node.context.leader_heartbeat_timeout.0;
+        Self::new(node.archive.archive_id(), origin, wanted, patience_ns)
     }
 
     /// The recording here, once there is one.

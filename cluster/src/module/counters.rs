@@ -5,7 +5,9 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::{context::ModuleContext, error::ModuleError, toggles::Toggle};
+use super::{
+    context::ModuleContext, error::ModuleError, node_control::NodeToggle, toggles::Toggle,
+};
 use crate::{
     adding::Adding,
     cycle_time::CycleTime,
@@ -58,6 +60,7 @@ enum Which {
     MaxSnapshot,
     SnapshotsExceeded,
     Differences,
+    StandbySnapshots,
 }
 
 /// Type, label, whether the label ends with the version, and the first value.
@@ -130,6 +133,10 @@ const LABELS: [(i32, &str, bool, i64); 16] = [
     (DIFFERENCES, "Cluster services that differ", false, 0),
 ];
 
+/// Behind these, where they are accepted.
+const STANDBY_SNAPSHOTS: (i32, &str, bool, i64) =
+    (232, "Cluster standby snapshots received", false, 0);
+
 /// The counters while they are being added.
 #[derive(Debug)]
 pub(super) struct Connecting(Vec<Adding<Counter>>);
@@ -152,6 +159,11 @@ impl Connecting {
         };
         let adding: Result<Vec<_>, ClientError> = LABELS
             .into_iter()
+            .chain(
+                context
+                    .accept_standby_snapshots
+                    .then_some(STANDBY_SNAPSHOTS),
+            )
             .map(|row| add(row).map(Adding::Pending))
             .collect();
         Ok(Self(adding?))
@@ -204,6 +216,20 @@ impl ModuleCounters {
 
     pub(super) fn set_toggle(&self, toggle: Toggle) {
         self.set(Which::Toggle, toggle as i64);
+    }
+
+    /// What they want of this node alone.
+    pub(super) fn node_toggle(&self) -> i64 {
+        let counter = self.counters.get(Which::NodeToggle as usize);
+        counter.map_or(TOGGLE_INACTIVE, Counter::get)
+    }
+
+    pub(super) fn set_node_toggle(&self, toggle: NodeToggle) {
+        self.set(Which::NodeToggle, toggle as i64);
+    }
+
+    pub(super) fn on_standby_snapshot(&self) {
+        self.add(Which::StandbySnapshots);
     }
 
     pub(super) fn set_role(&self, role: Role) {

@@ -328,6 +328,24 @@ pub enum ModuleError {
         /// Why.
         what: &'static str,
     },
+    /// The archive does not have all of a snapshot.
+    #[error(
+        "the snapshot at logPosition={log_position} is marked as invalid: its recording {recording_id} is gone, or shorter than it was"
+    )]
+    SnapshotLost {
+        /// Its place.
+        log_position: i64,
+        /// The part.
+        recording_id: i64,
+    },
+    /// A standby node's archive has not given its snapshot.
+    #[error("the standby snapshot at {endpoint} is not copied: {why}")]
+    StandbySnapshotNotCopied {
+        /// Of that archive.
+        endpoint: String,
+        /// How it went.
+        why: String,
+    },
     /// A recording of a leader's was not copied.
     #[error("the copy of recording {recording_id} of member {leader} {what}")]
     NotCopied {

@@ -64,6 +64,16 @@ impl ModuleFiles {
         self.state.recovered()
     }
 
+    /// The same for the election. Where an operator has the log begin anew, promises stay, and what was committed of the old one is forgotten.
+    pub(super) fn node_state_at_start(&mut self) -> Option<(TermProposed, NodeStateEntry)> {
+        let (proposed, mut entry) = self.node_state()?;
+        if self.log.is_seeded() && self.log.recording_id().is_none() {
+            (entry.commit, entry.truncation) = (0, None);
+            self.store_entry(entry);
+        }
+        Some((proposed, entry))
+    }
+
     /// Goes on with what was asked; takes this agent's completions.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let Self { log, state } = self;

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{clock::Now, cycle::Cycle, pacer::Pacer};
-use taranis_transport::client::{ImageHandlers, Pending, Subscription};
+use taranis_transport::client::{Pending, Subscription};
 
 use super::{
-    channels,
     control::Control,
     counters::ModuleCounters,
     error::ModuleError,
@@ -53,7 +52,7 @@ pub(super) struct Member {
     /// All members end, and this one has done its part.
     pub(super) has_ended: bool,
     pub(super) ingress: IngressStream,
-    ingress_pacer: Pacer,
+    pub(super) ingress_pacer: Pacer,
     pub(super) notices: Notices,
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
@@ -213,6 +212,7 @@ impl Member {
         let soon_ns = now_ns.saturating_add(SOON_NS);
         let is_busy = self.control.is_taking()
             || self.control.transfer.is_some()
+            || self.control.node_order.is_some()
             || self.retention.is_busy()
             || self.healing.is_busy();
         if !is_quiet || !self.tasks.is_empty() || is_busy {
@@ -336,6 +336,7 @@ impl Member {
         self.compare_services()?;
         self.answer_tools();
         self.obey();
+        self.obey_node_toggle();
         let time = self.time();
         let mut work = self.sessions.send_answers(time) + self.answer_backups(time);
         if self.leads()
@@ -425,6 +426,7 @@ impl Member {
         self.check_ladder(cycle);
         self.catchups.poll(&mut self.node);
         self.heal(cycle);
+        self.follow_node_order();
         self.tidy(cycle);
         self.delete_leftovers();
         // What no task has taken is of recordings that nobody waits for.
@@ -518,33 +520,6 @@ impl Member {
             | IngressStream::Refused
             | IngressStream::None => 0,
         }
-    }
-
-    /// Hears clients from now on.
-    pub(super) fn open_ingress(&mut self) {
-        let context = &self.node.context;
-        let asked = channels::ingress_subscription(&context.ingress_channel, &self.node.own)
-            .map_err(ModuleError::from)
-            .and_then(|channel| {
-                let handlers = ImageHandlers::default();
-                let stream_id = context.ingress_stream_id;
-                Ok(self
-                    .node
-                    .aeron
-                    .async_add_subscription(&channel, stream_id, handlers)?)
-            });
-        match asked {
-            Ok(pending) => self.ingress = IngressStream::Adding(pending),
-            Err(error) => self.refuse_ingress(error),
-        }
-    }
-
-    fn refuse_ingress(&mut self, error: ModuleError) {
-        self.node.report(error);
-        self.notices
-            .on_retry(self.node.now.mono_ns, "listening for clients");
-        self.ingress = IngressStream::Refused;
-        self.ingress_pacer.failed(self.node.now.mono_ns);
     }
 
     /// The oldest fault of this turn, for people.

@@ -18,8 +18,9 @@
 //! | `node` | what tasks work on: the archive, the services, the log |
 //! | `tasks/` | effects that take longer than a turn, one file each |
 //! | `log`, `destinations` | the log as it is read, and what its events do; where a leader's goes |
-//! | `sessions/`, `ipc_clients` | clients; those that come by shared memory |
+//! | `sessions/`, `ingress` | clients; where they are heard |
 //! | `toggles`, `control`, `snapshot/` | what operators want; what all members do at one place of the log; snapshots |
+//! | `node_control`, `standby` | what operators want of one node; snapshots of standby nodes |
 //! | `retention`, `healing/`, `backups` | how much of its past a member keeps; a member that lacks what its leader has purged; what others are told to copy |
 //! | `replication`, `copying`, `purging` | recordings that come from another archive, and that go |
 //! | `termination`, `transfer`, `held_log` | the end of all members; a leader that hands over, perhaps because a service holds up its log |
@@ -49,13 +50,14 @@ mod error;
 mod files;
 mod healing;
 mod held_log;
-mod ipc_clients;
+mod ingress;
 mod kept;
 mod ladder_check;
 mod log;
 mod lost_log;
 mod member;
 mod node;
+mod node_control;
 mod notices;
 pub(crate) mod orders;
 mod peers;
@@ -70,6 +72,7 @@ pub mod service_messages;
 mod services;
 pub mod sessions;
 mod snapshot;
+mod standby;
 mod start;
 mod tasks;
 mod termination;
@@ -85,8 +88,10 @@ pub use crate::file_writer::WriteFailed;
 pub(crate) use agent::BEGINS_ANEW;
 pub use agent::ConsensusModule;
 pub use context::ModuleContext;
+pub(crate) use context::SERVICES_MAX;
 pub use error::ModuleError;
 pub use files::ModuleFiles;
 pub(crate) use healing::{Offer, Told};
+pub(crate) use node_control::NodeToggle;
 pub(crate) use tasks::first_of_term;
 pub(crate) use transfer::toggle_of as transfer_toggle;

@@ -186,7 +186,13 @@ impl Peers {
                     endings.push_back(Ending::Reached(ack));
                 }
                 Ok(ConsensusMessage::BackupQuery(query)) => {
-                    about_snapshots.push_back(AboutSnapshots::asked(&query));
+                    about_snapshots.push_back(AboutSnapshots::Asked(query.into()));
+                }
+                Ok(ConsensusMessage::HeartbeatRequest(request)) => {
+                    about_snapshots.push_back(AboutSnapshots::Asked(request.into()));
+                }
+                Ok(ConsensusMessage::StandbySnapshot(taken)) => {
+                    about_snapshots.push_back(AboutSnapshots::Asked(taken.into()));
                 }
                 Ok(ConsensusMessage::ChallengeResponse(response)) => {
                     about_snapshots.push_back(AboutSnapshots::proved(&response));

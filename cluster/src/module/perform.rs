@@ -214,6 +214,7 @@ impl Member {
         self.counters.set_toggle(Toggle::Inactive);
         self.catchups.stop_all();
         self.give_up_healing();
+        self.put_node_order_off();
         self.tasks.clear();
         self.check = None;
         let prepare = Prepare::new(&mut self.node);
@@ -286,6 +287,9 @@ impl Member {
     fn complete(&mut self, leader: i32, leadership_term_id: i64) {
         self.counters.set_term(leadership_term_id);
         self.notices.on_elected(leader, leadership_term_id);
+        if !self.has_settled {
+            self.activate_node_toggle();
+        }
         self.has_settled = true;
         self.show_state();
         self.begin_to_tidy();

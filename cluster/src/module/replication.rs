@@ -1,9 +1,11 @@
 //! Has an archive copy a recording of a member's.
 
 use taranis_archive::client::{Replication, ReplicationOptions};
-use taranis_transport::security::Secret;
+use taranis_transport::{security::Secret, uri::ChannelUri};
 
-use super::{archive_link::ArchiveLink, channels, error::ModuleError, node::Node, orders::Order};
+use super::{
+    archive_link::ArchiveLink, error::ModuleError, node::Node, orders::Order, tools::NOBODY,
+};
 
 /// The archive of a member, as this node's reaches it.
 #[derive(Clone, Debug)]
@@ -20,17 +22,26 @@ pub(crate) struct Origin {
 impl Origin {
     /// That of another member; `None` if there is no such member.
     pub(super) fn of(member_id: i32, node: &Node) -> Result<Option<Self>, ModuleError> {
-        let Some(member) = node.members.get(member_id) else {
-            return Ok(None);
-        };
-        let template = &node.context.leader_archive_control_channel;
-        Ok(Some(Self {
+        let member = node.members.get(member_id);
+        member
+            .map(|member| Self::at(member_id, &member.archive, node))
+            .transpose()
+    }
+
+    /// That of a standby node, which is no member.
+    pub(super) fn of_standby(endpoint: &str, node: &Node) -> Result<Self, ModuleError> {
+        Self::at(NOBODY, endpoint, node)
+    }
+
+    fn at(member_id: i32, endpoint: &str, node: &Node) -> Result<Self, ModuleError> {
+        let template = ChannelUri::parse(&node.context.leader_archive_control_channel)?;
+        Ok(Self {
             member_id,
-            control_channel: channels::archive_of(template, member)?,
+            control_channel: template.destination(endpoint)?.to_string(),
             control_stream_id: node.archive_control_stream_id,
             replication_channel: node.context.replication_channel.clone(),
             credentials: node.archive_credentials.clone(),
-        }))
+        })
     }
 
     /// Asks for a recording up to a position (-1: to where it has ended there), behind the own recording of that id, or as a new one. `None` while that can't be sent.

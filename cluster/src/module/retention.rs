@@ -1,7 +1,7 @@
 //! What a node keeps of its past: its last snapshots, and the log from the oldest of them on (09 §19.4 S).
 //!
 //! It starts from the newest, and from the one before if that can't be read. The oldest that is kept has to be on the disk before anything goes: without a sync it is so
-//! after some time. Members that lack what is purged take a snapshot.
+//! after some time. A leader waits for members that it hears, and everybody for who replays the log. Who lacks what is purged all the same takes a snapshot.
 
 use taranis_archive::{client::Session, error::ErrorCode};
 use taranis_runtime::{cycle::Cycle, pacer::Pacer};
@@ -25,6 +25,8 @@ const NS_PER_MS: i64 = 1_000_000;
 pub(crate) struct Retention {
     step: Step,
     pacer: Pacer,
+    /// Since when a member that is behind is waited for.
+    held_ns: Option<i64>,
 }
 
 /// A log that begins later than it did.
@@ -38,6 +40,8 @@ pub(crate) struct Purged {
 #[derive(Debug)]
 enum Step {
     Rest,
+    /// What is before a position may go, as far as this node is concerned.
+    Due(i64),
     /// What was taken before a position goes: entries stay until their recordings are gone, so that who dies in between finds them again.
     Snapshots(i64, Purging),
     /// The log before it is next: where it begins, and in which files it is.
@@ -50,12 +54,13 @@ impl Retention {
         Self {
             step: Step::Rest,
             pacer: PACER,
+            held_ns: None,
         }
     }
 
     /// Whether it waits for the archive.
     pub(crate) const fn is_busy(&self) -> bool {
-        !matches!(self.step, Step::Rest)
+        !matches!(self.step, Step::Rest | Step::Due(_))
     }
 
     /// Has what was before the oldest of `kept` snapshots go, of those that were taken by `settled`.
@@ -71,9 +76,7 @@ impl Retention {
         let snapshots = log.snapshots(services);
         let mut kept = snapshots.iter().skip(last);
         if let Some(oldest) = kept.find(|set| set.at.timestamp <= settled) {
-            let position = oldest.at.log_position;
-            let old = log.recordings_before(position);
-            self.step = Step::Snapshots(position, Purging::new(old));
+            self.step = Step::Due(oldest.at.log_position);
         }
     }
 
@@ -99,6 +102,10 @@ impl Retention {
     ) -> Result<Option<Purged>, ModuleError> {
         match &mut self.step {
             Step::Rest => {}
+            Step::Due(position) => {
+                let old = log.recordings_before(*position);
+                self.step = Step::Snapshots(*position, Purging::new(old));
+            }
             Step::Snapshots(position, purging) => {
                 if purging.poll(archive, now_ns)? {
                     let position = *position;
@@ -154,8 +161,34 @@ impl Member {
         self.retention.begin(&self.files.log, kept, settled);
     }
 
+    /// Whether a member that is there lacks what is due to go. Only a leader knows; and not for ever, or one member's full disk would fill the leader's.
+    fn waits_for_a_member(&mut self) -> bool {
+        let Step::Due(position) = self.retention.step else {
+            return false;
+        };
+        let (member, now_ns) = (self.node.own.id, self.node.now.mono_ns);
+        let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
+        let lacks = |id: &i32| {
+            let told = self.common.evidence_of(*id);
+            told.is_some_and(|told| told.at_ns >= since_ns && told.position < position)
+        };
+        let mut others = self.node.members.others(member).map(|other| other.id);
+        let Some(behind) = others.find(lacks).filter(|_| self.leads()) else {
+            self.retention.held_ns = None;
+            return false;
+        };
+        let held_ns = self.retention.held_ns.get_or_insert_with(|| {
+            tracing::info!(member, behind, "keeps its log for a member that is behind");
+            now_ns
+        });
+        now_ns - *held_ns < self.node.context.purge_patience.0
+    }
+
     /// One turn's work on it.
     pub(super) fn tidy(&mut self, cycle: &mut Cycle<'_>) {
+        if self.waits_for_a_member() {
+            return;
+        }
         let Self {
             node,
             files,

@@ -340,6 +340,8 @@ impl Starting {
             }
             (Step::Find(request), _) => {
                 if let Some(found) = archive.find(request, self.context.log_stream_id)? {
+                    // A log that is begun anew leaves the old one behind on purpose.
+                    let found = found.filter(|_| !files.log.is_seeded());
                     faults.extend(found.map(|log| ModuleError::FilesLost {
                         recording_log: self.context.dir.join(layout::FILE_NAME),
                         archive: self.archive_dir.clone(),
@@ -419,7 +421,7 @@ impl Starting {
     ) -> Result<Box<Member>, ModuleError> {
         let own: &members::Member =
             (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
-        let files = self.files.take().ok_or(ModuleError::AeronClosed)?;
+        let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
         let recording_id = recovering.log.and_then(|_| files.log.recording_id());
         let (log_start, append) = recovering
             .log
@@ -430,7 +432,9 @@ impl Starting {
         // Also where the log has lost what it is of: then this node is known to be damaged.
         let snapshot = files.log.snapshot();
         let recovered = Recovered {
-            node_state: recovering.node_state.or_else(|| files.node_state()),
+            node_state: recovering
+                .node_state
+                .or_else(|| files.node_state_at_start()),
             ladder: files.log.ladder().clone(),
             recording_id,
             log_start,
@@ -443,9 +447,17 @@ impl Starting {
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
         sessions.guard(mem::take(&mut self.guards));
+        if self.context.accept_standby_snapshots {
+            sessions.accept_standby_snapshots();
+        }
         let (mut applied, mut log) = (0, Log::default());
         if let Some(Restored { set, pieces }) = recovering.restored {
-            snapshot::load(&pieces, &mut sessions, &mut recovering.services.asked)?;
+            snapshot::load(
+                &pieces,
+                set.at,
+                &mut sessions,
+                &mut recovering.services.asked,
+            )?;
             (applied, log.time) = (set.at.log_position, set.at.timestamp);
             let member = self.context.member_id;
             tracing::info!(member, log_position = applied, "starts from a snapshot");
@@ -551,14 +563,12 @@ fn check_beginning(
     log: Option<Described>,
     restored: Option<&Restored>,
 ) -> Result<(), ModuleError> {
-    let from = restored.map_or(0, |restored| restored.set.at.log_position);
-    match log {
-        Some(log) if log.start_position > from => Err(ModuleError::SnapshotNeeded {
-            term: files.log.ladder().last_term(),
-            position: log.start_position,
-        }),
-        _ => Ok(()),
+    let position = log.map_or(0, |log| log.start_position);
+    if files.log.is_enough(restored.map(|it| &it.set), position) {
+        return Ok(());
     }
+    let term = files.log.ladder().last_term();
+    Err(ModuleError::SnapshotNeeded { term, position })
 }
 
 /// Whether the archive has no such recording.

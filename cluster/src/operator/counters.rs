@@ -167,7 +167,12 @@ impl View {
 
     /// Whether it was `before`.
     pub(super) fn set_toggle(&self, before: i64, toggle: i64) -> bool {
-        let id = self.find(type_id::CLUSTER_CONTROL_TOGGLE);
+        self.swap(type_id::CLUSTER_CONTROL_TOGGLE, before, toggle)
+    }
+
+    /// The same for a toggle of that type.
+    pub(super) fn swap(&self, type_id: i32, before: i64, toggle: i64) -> bool {
+        let id = self.find(type_id);
         let counter = id.and_then(|id| self.counters.atomic(id));
         counter.is_some_and(|counter| counter.compare_and_set(before, toggle))
     }

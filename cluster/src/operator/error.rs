@@ -1,6 +1,6 @@
 //! Why an operator's order is not followed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
@@ -111,6 +111,40 @@ pub enum OperatorError {
         /// How long it was waited for.
         waited_ms: i64,
     },
+    /// A node has not done what it alone was to do.
+    #[error("{order} has failed; `taranis cluster errors` says why")]
+    Failed {
+        /// What was wanted.
+        order: &'static str,
+    },
+    /// Files are changed only while their node is down.
+    #[error(
+        "{}: in use by {}; end the node first. One of Aeron's that was killed counts as running for 10 s",
+        cluster_dir.display(), pid.map_or_else(|| "a process".to_owned(), |pid| format!("pid {pid}"))
+    )]
+    Running {
+        /// The node's directory.
+        cluster_dir: PathBuf,
+        /// Its process, if that is known.
+        pid: Option<i64>,
+    },
+    /// There is none to be invalidated, or to begin with.
+    #[error("{}: recording.log names no valid snapshot; nothing was changed", cluster_dir.display())]
+    NoSnapshot {
+        /// The node's directory.
+        cluster_dir: PathBuf,
+    },
+}
+
+/// Makes a cause one of that file.
+pub(super) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError
+where
+    E: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    move |cause| OperatorError::File {
+        path: path.to_owned(),
+        cause: cause.into(),
+    }
 }
 
 fn of_cluster(cluster_id: Option<i32>) -> String {

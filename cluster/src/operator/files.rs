@@ -1,14 +1,20 @@
 //! What stands in a cluster's directory, whether its node runs or not.
 
-use std::path::Path;
+use std::{fs, io::ErrorKind, path::Path};
 
-use taranis_runtime::io::{Disk as _, OsDisk};
+use taranis_runtime::mem::{
+    Names,
+    mark_file::{self, MarkFileReader},
+};
 
 use super::{
-    error::OperatorError,
+    error::{OperatorError, of_file},
     table::{Cell, Table},
 };
 use crate::recording_log::layout::{self, Entry, Kind};
+
+/// Name of a consensus module's mark file, without its ending.
+pub(super) const MODULE_MARK: &str = "cluster-mark";
 
 const HEADS: [&str; 9] = [
     "type",
@@ -27,16 +33,31 @@ const HEADS: [&str; 9] = [
 /// # Errors
 /// [`OperatorError::File`].
 pub fn recording_log(cluster_dir: &Path) -> Result<Table, OperatorError> {
-    let path = cluster_dir.join(layout::FILE_NAME);
-    let refused = |cause: Box<dyn std::error::Error + Send + Sync>| {
-        let path = path.clone();
-        OperatorError::File { path, cause }
-    };
-    let file = OsDisk.read(&path).map_err(|error| refused(error.into()))?;
-    let entries = layout::entries(&file).map_err(|problem| refused(problem.into()))?;
+    let entries = entries_in(cluster_dir)?;
     let mut table = Table::new(&HEADS);
     entries.iter().for_each(|entry| table.add(row(entry)));
     Ok(table)
+}
+
+pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError> {
+    let path = cluster_dir.join(layout::FILE_NAME);
+    let file = fs::read(&path).map_err(of_file(&path))?;
+    layout::entries(&file).map_err(of_file(&path))
+}
+
+/// The mark file of that name, if there is one: in the directory, or where a link file of Aeron's says (08 §2.3).
+pub(super) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
+    let link = fs::read_to_string(dir.join(format!("{name}.lnk")));
+    let dir = link.as_ref().map_or(dir, |link| Path::new(link.trim()));
+    let path = dir.join(format!("{name}.dat"));
+    match Names::of_files_to_read().open(&path) {
+        Ok(region) => Ok(MarkFileReader::open(region, mark_file::Kind::Cluster).ok()),
+        // A power cut may leave an empty one.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
+            Ok(None)
+        }
+        Err(error) => Err(of_file(&path)(error)),
+    }
 }
 
 fn row(entry: &Entry) -> Vec<Cell> {

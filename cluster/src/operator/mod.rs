@@ -1,14 +1,19 @@
 //! What an operator has a cluster do: the toggle of its leader, as Aeron's ClusterTool sets it (08 §7.2).
 //!
 //! [`Member::find`] looks at a node through its driver's counters, so it needs neither a client nor the node's files; [`Member::order`] has the leader do something
-//! and waits for what comes of it. The command `taranis cluster` is made of these.
+//! and waits for what comes of it. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, [`Stopped`] changes them. The command
+//! `taranis cluster` is made of these.
 
 mod backup;
 mod condition;
 mod counters;
 mod error;
+mod error_logs;
 mod files;
 mod members;
+mod node_orders;
+mod plan;
+mod stopped;
 mod table;
 mod transfer;
 
@@ -21,8 +26,11 @@ pub use backup::Backup;
 pub use condition::Condition;
 use counters::View;
 pub use error::OperatorError;
+pub use error_logs::ErrorLogs;
 pub use files::recording_log;
 pub use members::{Control, Members};
+pub use plan::recovery_plan;
+pub use stopped::Stopped;
 pub use table::{Cell, Table};
 
 /// Between two looks.
@@ -48,6 +56,8 @@ pub enum Order {
     Shutdown,
     /// End all nodes.
     Abort,
+    /// Have standby nodes take a snapshot, and no member.
+    StandbySnapshot,
 }
 
 impl Order {
@@ -58,6 +68,7 @@ impl Order {
             Self::Snapshot => 4,
             Self::Shutdown => 5,
             Self::Abort => 6,
+            Self::StandbySnapshot => 7,
         }
     }
 
@@ -69,13 +80,18 @@ impl Order {
             Self::Snapshot => "SNAPSHOT",
             Self::Shutdown => "SHUTDOWN",
             Self::Abort => "ABORT",
+            Self::StandbySnapshot => "STANDBY_SNAPSHOT",
         }
     }
 
     const fn needs(self) -> i64 {
         match self {
             Self::Resume => SUSPENDED,
-            Self::Snapshot | Self::Suspend | Self::Shutdown | Self::Abort => ACTIVE,
+            Self::Snapshot
+            | Self::Suspend
+            | Self::Shutdown
+            | Self::Abort
+            | Self::StandbySnapshot => ACTIVE,
         }
     }
 }
@@ -157,14 +173,7 @@ impl Member {
                 aeron_dir: self.view.aeron_dir.clone(),
             });
         }
-        let (state, needed) = (self.view.state(), order.needs());
-        if state != needed {
-            return Err(OperatorError::State {
-                order: order.name(),
-                state: state_name(state),
-                needed: state_name(needed),
-            });
-        }
+        self.check_state(order.name(), order.needs())?;
         let before = (self.view.snapshots(), self.view.commit_position());
         let toggle = match order {
             Order::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
@@ -182,14 +191,18 @@ impl Member {
                 let took_ms = (Now::read().mono_ns - began.mono_ns) / 1_000_000;
                 return done.map(|what| format!("{what} after {took_ms} ms"));
             }
-            let waited_ns = Now::read().mono_ns - began.mono_ns;
-            if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
-                return Err(OperatorError::Timeout {
-                    order: order.name(),
-                    waited_ms: waited_ns / 1_000_000,
-                });
-            }
-            thread::park_timeout(LOOK);
+            wait(order.name(), began.mono_ns, patience)?;
+        }
+    }
+
+    fn check_state(&self, order: &'static str, needed: i64) -> Result<(), OperatorError> {
+        match self.view.state() {
+            state if state == needed => Ok(()),
+            state => Err(OperatorError::State {
+                order,
+                state: state_name(state),
+                needed: state_name(needed),
+            }),
         }
     }
 
@@ -208,7 +221,10 @@ impl Member {
                 let order = order.name();
                 Some(Err(OperatorError::LeaderGone { order }))
             }
-            Order::Suspend | Order::Resume if !is_committed => None,
+            Order::Suspend | Order::Resume | Order::StandbySnapshot if !is_committed => None,
+            Order::StandbySnapshot => {
+                (toggle == NEUTRAL).then_some(Ok("the log asks standby nodes for a snapshot"))
+            }
             Order::Suspend => (state == SUSPENDED).then_some(Ok("the cluster is suspended")),
             Order::Resume => (state == ACTIVE).then_some(Ok("the cluster goes on")),
             Order::Snapshot if toggle != NEUTRAL => None,
@@ -218,6 +234,19 @@ impl Member {
             Order::Snapshot => Some(Err(OperatorError::SnapshotFailed)),
         }
     }
+}
+
+/// One pause, unless it has taken too long.
+fn wait(order: &'static str, began_ns: i64, patience: Duration) -> Result<(), OperatorError> {
+    let waited_ns = Now::read().mono_ns - began_ns;
+    if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
+        return Err(OperatorError::Timeout {
+            order,
+            waited_ms: waited_ns / 1_000_000,
+        });
+    }
+    thread::park_timeout(LOOK);
+    Ok(())
 }
 
 fn state_name(state: i64) -> &'static str {

@@ -1,14 +1,14 @@
 //! Leadership handed over by hand.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
 use taranis_runtime::clock::Now;
 
 use super::{
-    ACTIVE, LOOK, Member, NEUTRAL,
+    ACTIVE, Member, NEUTRAL,
     error::OperatorError,
     members::{Control, Members},
-    state_name,
+    wait,
 };
 use crate::module::transfer_toggle;
 
@@ -29,14 +29,7 @@ impl Member {
             let aeron_dir = self.view.aeron_dir.clone();
             return Err(OperatorError::NotLeader { aeron_dir });
         }
-        let state = self.view.state();
-        if state != ACTIVE {
-            return Err(OperatorError::State {
-                order: ORDER,
-                state: state_name(state),
-                needed: state_name(ACTIVE),
-            });
-        }
+        self.check_state(ORDER, ACTIVE)?;
         let members = self.ask(control, patience)?;
         if let Some(why) = members.objection(to) {
             return Err(OperatorError::NotTransferred { to, why });
@@ -55,7 +48,7 @@ impl Member {
                 let why = self.ask(control, patience)?.standing(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }
-            wait(began_ns, patience)?;
+            wait(ORDER, began_ns, patience)?;
         }
         loop {
             let leader = self.ask(control, patience)?.leader;
@@ -65,7 +58,7 @@ impl Member {
                     return Err(OperatorError::NotTransferred { to, why });
                 }
                 (Some(leader), _) => return Ok(leader),
-                (None, _) => wait(began_ns, patience)?,
+                (None, _) => wait(ORDER, began_ns, patience)?,
             }
         }
     }
@@ -73,17 +66,4 @@ impl Member {
     fn ask(&self, control: &Control, patience: Duration) -> Result<Members, OperatorError> {
         Members::ask(&self.view.aeron_dir, control, patience)
     }
-}
-
-/// One pause, unless it has taken too long.
-fn wait(began_ns: i64, patience: Duration) -> Result<(), OperatorError> {
-    let waited_ns = Now::read().mono_ns - began_ns;
-    if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
-        return Err(OperatorError::Timeout {
-            order: ORDER,
-            waited_ms: waited_ns / 1_000_000,
-        });
-    }
-    thread::park_timeout(LOOK);
-    Ok(())
 }

@@ -175,6 +175,11 @@ pub fn entries(file: &[u8]) -> Result<Vec<Entry>, BadRecordingLog> {
     Ok(decode(file)?.entries)
 }
 
+/// A file of these entries.
+pub(crate) fn image(entries: &[Entry]) -> Vec<u8> {
+    entries.iter().flat_map(Entry::encode).collect()
+}
+
 /// Java reads an entry where at least 49 bytes are left.
 fn is_unwritten(rest: &[u8]) -> bool {
     rest.len() <= FIXED_LENGTH || rest.iter().all(|byte| *byte == 0)
@@ -356,6 +361,11 @@ impl Entry {
             Kind::StandbySnapshot { .. } => STANDBY_SNAPSHOT,
         };
         if self.is_valid { kind } else { kind | INVALID }
+    }
+
+    /// Term and position: what the entries of one snapshot have in common.
+    pub(super) const fn place(&self) -> (i64, i64) {
+        (self.leadership_term_id, self.log_position)
     }
 
     /// A TERM entry that counts.

@@ -3,9 +3,11 @@
 //! Read at start into a [`Ladder`]; from then on every change of the ladder becomes writes of entries, in an order that a crash may end anywhere, and
 //! comes back as the proof that it is on disk.
 
+pub(crate) mod by_hand;
 pub mod layout;
 mod retention;
 mod snapshots;
+mod standby;
 
 use std::{
     cmp::Reverse,
@@ -183,9 +185,8 @@ impl RecordingLog {
 
     /// The file as it is to be, in the place of the old one.
     fn whole_file(&self) -> Step {
-        let entries = self.content.entries.iter();
         Step::Replace {
-            image: entries.flat_map(Entry::encode).collect(),
+            image: layout::image(&self.content.entries),
         }
     }
 

@@ -10,6 +10,8 @@ impl RecordingLog {
     /// Recordings of snapshots that were taken before a position, valid or not, and of nothing else that is named here.
     pub(crate) fn recordings_before(&self, log_position: i64) -> Vec<i64> {
         let entries = self.content.entries.iter();
+        // Ids of standby snapshots are those of other archives.
+        let entries = entries.filter(|entry| !matches!(entry.kind, Kind::StandbySnapshot { .. }));
         let (old, kept): (Vec<&Entry>, Vec<&Entry>) =
             entries.partition(|entry| is_before(entry, log_position));
         let is_kept = |id: i64| kept.iter().any(|entry| entry.recording_id == id);
@@ -20,7 +22,7 @@ impl RecordingLog {
         ids
     }
 
-    /// Drops the entries of these snapshots.
+    /// Drops the entries of these snapshots, and of standby ones that are as old.
     pub(crate) fn forget_before(&mut self, log_position: i64) {
         let entries = self.content.entries.iter();
         let kept = entries.filter(|entry| !is_before(entry, log_position));
@@ -46,5 +48,5 @@ impl RecordingLog {
 }
 
 fn is_before(entry: &Entry, log_position: i64) -> bool {
-    entry.kind == Kind::Snapshot && entry.log_position < log_position
+    entry.kind != Kind::Term && entry.log_position < log_position
 }

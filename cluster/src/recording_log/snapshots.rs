@@ -53,13 +53,29 @@ impl RecordingLog {
         sets
     }
 
-    fn set_of(&self, module: &Entry, services: usize) -> Option<SnapshotSet> {
+    /// Whether the log was begun anew from a snapshot (08 §7.1): no other is at its first byte.
+    pub(crate) fn is_seeded(&self) -> bool {
+        let mut entries = self.content.entries.iter();
+        entries.any(|entry| entry.kind == Kind::Snapshot && entry.log_position == 0)
+    }
+
+    /// Whether that snapshot, or none, and a log that begins at `log_start` have all of the state.
+    pub(crate) fn is_enough(&self, snapshot: Option<&SnapshotSet>, log_start: i64) -> bool {
+        match snapshot {
+            Some(set) => log_start <= set.at.log_position,
+            None => log_start == 0 && !self.is_seeded(),
+        }
+    }
+
+    pub(super) fn set_of(&self, module: &Entry, services: usize) -> Option<SnapshotSet> {
         let part = |service_id| {
             let is_its = |entry: &&Entry| {
-                let place = |entry: &Entry| (entry.leadership_term_id, entry.log_position);
-                entry.service_id == service_id && place(entry) == place(module)
+                entry.is_valid
+                    && entry.kind == module.kind
+                    && entry.service_id == service_id
+                    && entry.place() == module.place()
             };
-            self.valid().filter(is_its).last().map(|entry| Part {
+            self.content.entries.iter().rfind(is_its).map(|entry| Part {
                 service_id,
                 recording_id: entry.recording_id,
                 end: entry.end,

@@ -141,18 +141,18 @@ fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
     }
 }
 
-/// By an INACTIVE toggle Aeron's tools see that a node takes none (08 §6).
+/// By a NEUTRAL toggle Aeron's tools see that a node takes orders (08 §6).
 #[test]
-fn an_operator_finds_both_toggles_inactive() {
+fn an_operator_finds_both_toggles_neutral() {
     let disk = FreshDir::on_disk("bin-toggles");
     let config = config(&disk);
     let node = DriverProcess::start_command("bin-toggles", "node", &["--config", &config]);
-    let inactive = ["Cluster control toggle", "Node control toggle"]
-        .map(|label| format!("{:>26} - {label}", 0));
-    until("both toggles are there, and inactive", || {
+    let neutral = ["Cluster control toggle", "Node control toggle"]
+        .map(|label| format!("{:>26} - {label}", 1));
+    until("both toggles are there, and neutral", || {
         let shown = output(&["stat", "--dir", node.dir()]);
         let report = text(&shown.stdout);
-        inactive
+        neutral
             .iter()
             .all(|line| report.contains(line))
             .then_some(())

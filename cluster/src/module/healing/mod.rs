@@ -14,7 +14,7 @@ use std::mem;
 
 use taranis_runtime::cycle::Cycle;
 
-pub(super) use offer::{AboutSnapshots, Question};
+pub(super) use offer::AboutSnapshots;
 
 pub(crate) use offer::{Offer, Told};
 
@@ -32,8 +32,6 @@ use crate::{
 const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Between two questions for the leader's snapshots.
 const AGAIN_NS: i64 = 500_000_000;
-/// Times of a heartbeat time-out in which nothing may be copied.
-const PATIENCE: i64 = 2;
 /// How long it is waited until the archive has deleted what was before.
 const PURGING_NS: i64 = 5_000_000_000;
 
@@ -144,7 +142,7 @@ impl Member {
             Err(error) => {
                 let ticket = healing.ticket;
                 self.node.report(error);
-                self.forget_copies(healing);
+                self.delete_copies(healing.copied);
                 self.step(cycle, Input::Done(ticket, Outcome::Failed));
             }
         }
@@ -153,14 +151,16 @@ impl Member {
     /// An election begins: what was copied is of no use to the next one, which may have another leader.
     pub(super) fn give_up_healing(&mut self) {
         if let Some(healing) = self.healing.under_way.take() {
-            self.forget_copies(healing);
+            self.delete_copies(healing.copied);
         }
     }
 
-    /// Their replications end with the orders.
-    fn forget_copies(&mut self, healing: Healing) {
-        if !healing.copied.is_empty() {
-            self.healing.leftovers = Some(Purging::new(healing.copied));
+    /// Has recordings go that were made in vain. Their replications end with the orders.
+    pub(super) fn delete_copies(&mut self, recordings: Vec<i64>) {
+        match &mut self.healing.leftovers {
+            Some(leftovers) => leftovers.add(recordings),
+            None if recordings.is_empty() => {}
+            None => self.healing.leftovers = Some(Purging::new(recordings)),
         }
     }
 
@@ -270,8 +270,7 @@ impl Member {
             recording_id: wanted.0,
             what: "has no source: there is no such member",
         })?;
-        let patience_ns = PATIENCE * self.node.context.leader_heartbeat_timeout.0;
-        let copy = Copy::new(self.node.archive.archive_id(), origin, wanted, patience_ns);
+        let copy = Copy::for_member(&self.node, origin, wanted);
         Ok(Step::Copy(offer, parts, Box::new(copy)))
     }
 

@@ -5,11 +5,15 @@ use taranis_transport::uri::{ChannelUri, keys};
 use super::Healing;
 use crate::{
     codecs::{
-        backup::{BackupQuery, BackupResponse, Snapshot},
+        backup::{BackupResponse, Snapshot},
         ingress::ChallengeResponse,
     },
     election::To,
-    module::{error::ModuleError, member::Member},
+    module::{
+        error::ModuleError,
+        member::Member,
+        sessions::{Question, Wish},
+    },
     recording_log::{Part, layout::NO_SERVICE},
     snapshot::At,
 };
@@ -24,19 +28,6 @@ pub(in crate::module) enum AboutSnapshots {
     /// Who was challenged for a question answers that.
     Proved(Proof),
     Told(Told),
-}
-
-/// Somebody asks.
-#[derive(Clone, Debug)]
-pub(in crate::module) struct Question {
-    pub(in crate::module) correlation_id: i64,
-    /// Of the protocol.
-    pub(in crate::module) version: i32,
-    /// Later snapshots are not wanted.
-    pub(in crate::module) up_to: i64,
-    pub(in crate::module) response_channel: String,
-    pub(in crate::module) response_stream_id: i32,
-    pub(in crate::module) encoded_credentials: Vec<u8>,
 }
 
 /// An answer to a challenge.
@@ -74,17 +65,6 @@ pub(crate) struct Offer {
 }
 
 impl AboutSnapshots {
-    pub(in crate::module) fn asked(query: &BackupQuery<'_>) -> Self {
-        Self::Asked(Question {
-            correlation_id: query.correlation_id,
-            version: query.version,
-            up_to: query.log_position.unwrap_or(i64::MAX),
-            response_channel: query.response_channel.to_owned(),
-            response_stream_id: query.response_stream_id,
-            encoded_credentials: query.encoded_credentials.to_vec(),
-        })
-    }
-
     pub(in crate::module) fn proved(response: &ChallengeResponse<'_>) -> Self {
         Self::Proved(Proof {
             correlation_id: response.correlation_id,
@@ -193,19 +173,21 @@ impl Member {
         Ok(Some(offer))
     }
 
-    /// Answers who asks, and keeps what this one is told. Members are answered on their consensus streams, which are there; who else asks is a backup node.
+    /// Answers who asks, and keeps what this one is told. Members are answered on their consensus streams, which are there; who else asks is a backup or standby node.
     pub(in crate::module) fn hear_about_snapshots(&mut self) -> Result<(), ModuleError> {
         while let Some(heard) = self.peers.next_about_snapshots() {
             match heard {
                 AboutSnapshots::Told(told) => self.healing.told = Some(told),
-                AboutSnapshots::Asked(question) => match self.member_at(&question) {
-                    Some(id) => {
-                        let log = self.what_is_here();
-                        let answer = log.answer(question.correlation_id, question.up_to);
-                        self.peers.tell_bytes(To::Member(id), &answer)?;
+                AboutSnapshots::Asked(question) => {
+                    match (self.member_at(&question), &question.wish) {
+                        (Some(id), Wish::Backup { up_to }) => {
+                            let log = self.what_is_here();
+                            let answer = log.answer(question.correlation_id, *up_to);
+                            self.peers.tell_bytes(To::Member(id), &answer)?;
+                        }
+                        _ => self.sessions.on_question(question, self.time()),
                     }
-                    None => self.sessions.on_backup_query(&question, self.time()),
-                },
+                }
                 AboutSnapshots::Proved(response) => {
                     let time = self.time();
                     let response = response.message();

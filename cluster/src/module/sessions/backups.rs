@@ -1,42 +1,77 @@
-//! Backup nodes that ask what there is to copy, of any member: a session that ends with its one answer (09 §6.6).
-
-use taranis_runtime::sbe::Message as _;
+//! Backup and standby nodes that want something of any member: a session that ends with its one answer (09 §6.6).
 
 use super::{
     admission::Standing,
     egress::{Egress, Progress, Response},
     fault::SessionFault,
     pending::{Connecting, is_over},
+    question::{Question, Wish},
     requests::fault_of_version,
     table::{Sessions, Time},
 };
 use crate::{
-    codecs::{CLUSTER, EventCode, backup::BackupQuery},
-    module::healing::Question,
+    codecs::{CLUSTER, EventCode, backup::HeartbeatResponse},
+    recording_log::layout::Entry,
 };
 
 /// Those that are heard at a time. Who is not asks again.
 const BACKUPS_MAX: usize = 16;
+/// Standby snapshots that wait to be noted; the oldest makes room.
+const NOTIFICATIONS_MAX: usize = 64;
 
 /// One that asks.
 #[derive(Debug)]
 pub(super) struct AskingBackup {
     pub(super) request: Connecting,
-    /// Later snapshots are not wanted.
-    up_to: i64,
+    wish: Wish,
     /// Why it is told nothing, if that is known before it listens.
     refusal: Option<(EventCode, String)>,
 }
 
+/// A snapshot that a standby node has told of.
+#[derive(Debug)]
+pub(super) struct Notification {
+    parts: Vec<Entry>,
+    /// Since when its place in the log is committed.
+    committed_ns: Option<i64>,
+}
+
 impl Sessions {
-    /// A backup node asks. It has given up what it asked before.
-    pub(in crate::module) fn on_backup_query(&mut self, question: &Question, time: Time) {
-        let response = Response {
-            channel: question.response_channel.as_str().into(),
-            stream_id: question.response_stream_id,
+    /// Standby nodes may tell of their snapshots from now on.
+    pub(in crate::module) fn accept_standby_snapshots(&mut self) {
+        self.notifications = Some(Vec::new());
+    }
+
+    /// The parts of one whose place has been committed for `delay_ns`.
+    pub(in crate::module) fn next_standby_snapshot(
+        &mut self,
+        committed: i64,
+        now_ns: i64,
+        delay_ns: i64,
+    ) -> Option<Vec<Entry>> {
+        let waiting = self.notifications.as_mut()?;
+        let due = waiting.iter_mut().position(|one| {
+            one.parts.iter().all(|part| part.log_position <= committed)
+                && now_ns - *one.committed_ns.get_or_insert(now_ns) >= delay_ns
+        })?;
+        Some(waiting.remove(due).parts)
+    }
+
+    /// One of them asks. A backup has given up what it asked before.
+    pub(in crate::module) fn on_question(&mut self, question: Question, time: Time) {
+        let response = match self.settings.refine(&question.response_channel) {
+            Ok(channel) => Response {
+                channel: channel.into(),
+                stream_id: question.response_stream_id,
+            },
+            Err(error) => return self.report(SessionFault::ResponseChannel(error)),
         };
-        let mut backups = self.backups.iter();
-        if let Some(before) = backups.position(|one| one.request.response == response) {
+        let is_given_up = |one: &AskingBackup| {
+            let wishes = (&one.wish, &question.wish);
+            one.request.response == response
+                && matches!(wishes, (Wish::Backup { .. }, Wish::Backup { .. }))
+        };
+        if let Some(before) = self.backups.iter().position(is_given_up) {
             let id = self.backups.remove(before).request.id;
             self.settle(id);
         }
@@ -60,7 +95,7 @@ impl Sessions {
                 standing,
                 since_ns: None,
             },
-            up_to: question.up_to,
+            wish: question.wish,
             refusal,
         });
     }
@@ -115,35 +150,54 @@ impl Sessions {
             }
         }
         self.judge(request, time);
-        let refused = |why: &str| Some((EventCode::AuthenticationRejected, why.to_owned()));
-        let refusal = match &request.standing {
+        let rejected = |why| (EventCode::AuthenticationRejected, why);
+        let (template, name) = backup.wish.action();
+        let served = match &request.standing {
             Standing::Asked | Standing::ToChallenge(_) | Standing::Challenged => return true,
-            Standing::Authenticated(principal) if self.may_back_up(principal) => None,
-            Standing::Authenticated(_) => refused("Not authorised for BackupQuery"),
-            Standing::Rejected => backup
-                .refusal
-                .clone()
-                .or_else(|| refused("session failed authentication")),
-        };
-        let is_told = match refusal {
-            None => {
-                let answer = answer(request.correlation_id, backup.up_to);
-                request.egress.send_bytes(&answer)
-            }
-            Some((code, why)) => {
-                let ids = (request.id, request.correlation_id);
-                self.send_event(&request.egress, ids, code, &why)
+            Standing::Authenticated(principal) if self.is_allowed(template, principal) => self
+                .serve(request, &backup.wish, answer)
+                .map_err(|why| (EventCode::Error, why)),
+            Standing::Authenticated(_) => Err(rejected(format!("Not authorised for {name}"))),
+            Standing::Rejected => {
+                let refusal = backup.refusal.clone();
+                Err(refusal.unwrap_or_else(|| rejected("session failed authentication".to_owned())))
             }
         };
-        !is_told
+        let ids = (request.id, request.correlation_id);
+        !served.unwrap_or_else(|(code, why)| self.send_event(&request.egress, ids, code, &why))
     }
 
-    /// Without rules of its own a cluster lets whoever it knows copy what it has, as Aeron's.
-    fn may_back_up(&mut self, encoded_principal: &[u8]) -> bool {
+    /// Whether it is done; or why it never is.
+    fn serve(
+        &mut self,
+        request: &Connecting,
+        wish: &Wish,
+        answer: &impl Fn(i64, i64) -> Vec<u8>,
+    ) -> Result<bool, String> {
+        let (egress, correlation_id) = (&request.egress, request.correlation_id);
+        match wish {
+            Wish::Backup { up_to } => Ok(egress.send_bytes(&answer(correlation_id, *up_to))),
+            Wish::Heartbeat => Ok(egress.send(&HeartbeatResponse { correlation_id })),
+            Wish::StandbySnapshot(parts) => {
+                let waiting = self.notifications.as_mut();
+                let waiting = waiting.ok_or("Not configured to accept StandbySnapshot")?;
+                waiting.push(Notification {
+                    parts: parts.clone()?,
+                    committed_ns: None,
+                });
+                if waiting.len() > NOTIFICATIONS_MAX {
+                    waiting.remove(0);
+                }
+                Ok(true)
+            }
+        }
+    }
+
+    /// Without rules of its own a cluster allows all of this to whoever it knows, as Aeron's.
+    fn is_allowed(&mut self, template: u16, encoded_principal: &[u8]) -> bool {
         let Some(authorisation) = &mut self.guards.authorisation else {
             return true;
         };
-        let template = i32::from(BackupQuery::TEMPLATE_ID);
-        authorisation.is_authorised(CLUSTER.id.into(), template, None, encoded_principal)
+        authorisation.is_authorised(CLUSTER.id.into(), template.into(), None, encoded_principal)
     }
 }

@@ -5,7 +5,7 @@ use taranis_transport::{client::Aeron, security::Guards};
 
 use super::{
     admin::SnapshotRequest,
-    backups::AskingBackup,
+    backups::{AskingBackup, Notification},
     egress::{Egress, Response},
     fault::SessionFault,
     log_publisher::LogPublisher,
@@ -72,6 +72,8 @@ pub struct Sessions {
     pub(super) backups: Vec<AskingBackup>,
     /// Id of the last of them, for the authenticator: below those of sessions.
     pub(super) last_backup_id: i64,
+    /// Snapshots that standby nodes have told of; `None` where they are not accepted.
+    pub(super) notifications: Option<Vec<Notification>>,
     pub(super) uncommitted: Uncommitted,
     /// What authorised clients want.
     pub(super) snapshot_requests: Vec<SnapshotRequest>,
@@ -100,6 +102,7 @@ impl Sessions {
             answers: Vec::new(),
             backups: Vec::new(),
             last_backup_id: -1,
+            notifications: None,
             uncommitted: Uncommitted::default(),
             snapshot_requests: Vec::new(),
             next_session_id: 1,

@@ -74,6 +74,7 @@ impl Content {
 /// Messages of services that do not follow one another.
 pub(in crate::module) fn load(
     pieces: &[Vec<u8>],
+    at: At,
     sessions: &mut Sessions,
     asked: &mut Asked,
 ) -> Result<(), ModuleError> {
@@ -84,7 +85,11 @@ pub(in crate::module) fn load(
             Ok(SnapshotRecord::ConsensusModule(module)) => {
                 next_session_id = module.next_session_id;
             }
-            Ok(SnapshotRecord::ClusterSession(session)) => sessions.load_session(&session),
+            Ok(SnapshotRecord::ClusterSession(mut session)) => {
+                // In a log that was begun anew it would count as not committed.
+                session.opened_log_position = session.opened_log_position.min(at.log_position);
+                sessions.load_session(&session);
+            }
             Ok(SnapshotRecord::Timer(timer)) => {
                 asked.timers.load(timer.correlation_id, timer.deadline);
             }

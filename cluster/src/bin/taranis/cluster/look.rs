@@ -1,11 +1,11 @@
 //! What a cluster tells of itself.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
     node::NodeError,
-    operator::{Backup, Cell, Control, Member, Members as Answer, Table, recording_log},
+    operator::{Backup, Cell, Control, Member, Members as Answer, Table},
 };
 
 use super::Node;
@@ -38,20 +38,12 @@ pub(super) struct Members {
 pub(super) struct Leader {
     #[command(flatten)]
     members: Members,
-}
-
-/// A node's files.
-#[derive(Debug, Args)]
-pub(super) struct RecordingLog {
-    /// The node's cluster.dir.
-    #[arg(long, value_name = "DIR", default_value = "aeron-cluster")]
-    dir: PathBuf,
-    /// As JSON.
+    /// End with status 1 unless this very node leads.
     #[arg(long)]
-    json: bool,
+    check: bool,
 }
 
-fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
+pub(super) fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
     let text = if json {
         table.to_json()
     } else {
@@ -114,12 +106,7 @@ impl Leader {
         } else {
             crate::VOICE.say(&format!("{leader}\n"))?;
         }
-        Ok(ExitCode::SUCCESS)
-    }
-}
-
-impl RecordingLog {
-    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
-        show(&recording_log(&self.dir)?, self.json)
+        let is_another = leader != answer.member_id;
+        Ok(ExitCode::from(u8::from(self.check && is_another)))
     }
 }

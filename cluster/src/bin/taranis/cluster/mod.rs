@@ -1,5 +1,6 @@
 //! `taranis cluster`: what an operator has a cluster do, and wants to know of it.
 
+mod files;
 mod look;
 mod order;
 mod transfer;
@@ -9,11 +10,11 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, Subcommand};
 use taranis_cluster::{
     node::{Flag, NodeError, NodeSettings},
-    operator::Order,
+    operator::{Member, Order, Stopped},
 };
 use taranis_runtime::config::system_environment;
 
-/// Have a cluster take a snapshot, pause or end, through the node that leads it; look at its members.
+/// Have a cluster take a snapshot, pause or end, through the node that leads it; look at its members, and mend their files.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis cluster snapshot --dir /dev/shm/aeron-0")]
 pub(crate) struct Cluster {
@@ -24,17 +25,24 @@ pub(crate) struct Cluster {
 #[derive(Debug, Subcommand)]
 enum Sub {
     /// Have all nodes take a snapshot, from which they start again.
-    Snapshot(order::Leader),
+    Snapshot(order::To),
     /// Take nothing more from clients.
-    Suspend(order::Leader),
+    Suspend(order::To),
     /// Go on after suspend.
-    Resume(order::Leader),
+    Resume(order::To),
     /// Have another member lead, before this node is stopped or upgraded.
     Transfer(transfer::Transfer),
     /// Have all nodes take a snapshot, and end.
-    Shutdown(order::Leader),
+    Shutdown(order::To),
     /// Have all nodes end, without a snapshot.
-    Abort(order::Leader),
+    Abort(order::To),
+    /// Have standby nodes take a snapshot, and no member.
+    StandbySnapshot(order::To),
+    /// Have one node copy the newest snapshot that a standby node has told it of.
+    ReplicateStandbySnapshot(order::To),
+    /// Have one node mark snapshots as invalid that its archive has lost.
+    #[command(alias = "validate-recording-log")]
+    Validate(order::To),
     /// Show what a node does: role, term, commit position, snapshots; or how far a backup is.
     Describe(look::Describe),
     /// Show all members, as a node knows them.
@@ -42,7 +50,22 @@ enum Sub {
     /// Show who leads; fails if nobody does.
     Leader(look::Leader),
     /// Show the terms and snapshots of a node, which need not run.
-    RecordingLog(look::RecordingLog),
+    RecordingLog(files::Files),
+    /// Show what went wrong in the consensus module, driver and services of a node, which need not run.
+    Errors(files::Errors),
+    /// Show the snapshot and the log that a node would start from.
+    RecoveryPlan(files::RecoveryPlan),
+    /// Mark the newest snapshot of a node that is down as invalid.
+    #[command(alias = "invalidate-latest-snapshot")]
+    Invalidate(files::Files),
+    /// Have a node that is down begin a new log from its newest snapshot; what came later is lost.
+    #[command(alias = "seed-recording-log-from-snapshot")]
+    Seed(files::Files),
+    /// Put the recording log of a node that is down in the order of its log.
+    #[command(alias = "sort-recording-log")]
+    Sort(files::Files),
+    /// Mark snapshots of a node that is down as invalid that its archive has lost; drop a torn last entry.
+    Repair(files::WithArchive),
 }
 
 /// A node, by its driver.
@@ -81,10 +104,19 @@ impl Cluster {
             Sub::Transfer(transfer) => transfer.run(),
             Sub::Shutdown(leader) => leader.order(Order::Shutdown),
             Sub::Abort(leader) => leader.order(Order::Abort),
+            Sub::StandbySnapshot(leader) => leader.order(Order::StandbySnapshot),
+            Sub::ReplicateStandbySnapshot(node) => node.give(Member::replicate_standby_snapshot),
+            Sub::Validate(node) => node.give(Member::validate_recording_log),
             Sub::Describe(describe) => describe.run(),
             Sub::Members(members) => members.run(),
             Sub::Leader(leader) => leader.run(),
-            Sub::RecordingLog(log) => log.run(),
+            Sub::RecordingLog(files) => files.list(),
+            Sub::Errors(errors) => errors.run(),
+            Sub::RecoveryPlan(plan) => plan.run(),
+            Sub::Invalidate(files) => files.change(Stopped::invalidate_latest_snapshot),
+            Sub::Seed(files) => files.change(Stopped::seed_from_snapshot),
+            Sub::Sort(files) => files.change(Stopped::sort),
+            Sub::Repair(files) => files.repair(),
         }
     }
 }

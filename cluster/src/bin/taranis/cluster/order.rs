@@ -1,28 +1,44 @@
-//! Orders to a cluster.
+//! Orders to a cluster, or to one of its nodes.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
 use taranis_cluster::{
     node::NodeError,
-    operator::{Member, Order},
+    operator::{Cell, Member, OperatorError, Order},
 };
 
 use super::Node;
 
-/// The node that leads.
+/// The node that takes an order.
 #[derive(Debug, Args)]
-pub(super) struct Leader {
+pub(super) struct To {
     #[command(flatten)]
     node: Node,
+    /// As JSON.
+    #[arg(long)]
+    json: bool,
 }
 
-impl Leader {
-    /// Says what came of it.
+impl To {
+    /// One for the whole cluster.
     pub(super) fn order(self, order: Order) -> Result<ExitCode, NodeError> {
+        self.give(|leader, patience| leader.order(order, patience))
+    }
+
+    /// Says what came of it.
+    pub(super) fn give<T: AsRef<str>>(
+        self,
+        order: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,
+    ) -> Result<ExitCode, NodeError> {
         let member = Member::find(&self.node.dir()?, self.node.cluster_id)?;
-        let done = member.order(order, self.node.patience())?;
-        crate::VOICE.say(&format!("{done}\n"))?;
+        let done = order(&member, self.node.patience())?;
+        let done = done.as_ref();
+        crate::VOICE.say(&if self.json {
+            Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]).to_json()
+        } else {
+            format!("{done}\n")
+        })?;
         Ok(ExitCode::SUCCESS)
     }
 }

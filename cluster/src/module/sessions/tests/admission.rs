@@ -12,7 +12,7 @@ use crate::codecs::{
 
 /// Knows `ann`, challenges `bob`, cannot decide on `eve`, takes `max` for somebody with a long name, and rejects everybody else.
 #[derive(Default)]
-struct Doorman {
+pub(super) struct Doorman {
     asked: Vec<(i64, Vec<u8>)>,
 }
 

@@ -5,6 +5,7 @@ mod admission;
 mod elections;
 mod ingress;
 mod lifetime;
+mod standby;
 mod world;
 
 #[global_allocator]

@@ -1,0 +1,92 @@
+//! A node's files: looked at, or changed while it is down.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use clap::{Args, value_parser};
+use taranis_cluster::{
+    node::NodeError,
+    operator::{ErrorLogs, OperatorError, Stopped, Table, recording_log, recovery_plan},
+};
+
+use super::look::show;
+use crate::stat::printable;
+
+/// A node's own files.
+#[derive(Debug, Args)]
+pub(super) struct Files {
+    /// The node's cluster.dir.
+    #[arg(long, value_name = "DIR", default_value = "aeron-cluster")]
+    dir: PathBuf,
+    /// As JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Those, and its archive's.
+#[derive(Debug, Args)]
+pub(super) struct WithArchive {
+    #[command(flatten)]
+    files: Files,
+    /// The node's archive.dir.
+    #[arg(long, value_name = "DIR")]
+    archive_dir: PathBuf,
+}
+
+/// All that a start depends on.
+#[derive(Debug, Args)]
+pub(super) struct RecoveryPlan {
+    #[command(flatten)]
+    node: WithArchive,
+    /// The node's cluster.service_count.
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = value_parser!(u8).range(..=10))]
+    service_count: u8,
+}
+
+/// A node's mark files.
+#[derive(Debug, Args)]
+pub(super) struct Errors {
+    #[command(flatten)]
+    files: Files,
+    /// End with status 1 if there are any.
+    #[arg(long)]
+    check: bool,
+}
+
+impl Files {
+    pub(super) fn list(&self) -> Result<ExitCode, NodeError> {
+        show(&recording_log(&self.dir)?, self.json)
+    }
+
+    pub(super) fn change(
+        &self,
+        change: impl FnOnce(Stopped) -> Result<Table, OperatorError>,
+    ) -> Result<ExitCode, NodeError> {
+        show(&change(Stopped::hold(&self.dir)?)?, self.json)
+    }
+}
+
+impl WithArchive {
+    pub(super) fn repair(self) -> Result<ExitCode, NodeError> {
+        self.files.change(|node| node.repair(&self.archive_dir))
+    }
+}
+
+impl RecoveryPlan {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        let WithArchive { files, archive_dir } = self.node;
+        let plan = recovery_plan(&files.dir, &archive_dir, self.service_count.into())?;
+        show(&plan, files.json)
+    }
+}
+
+impl Errors {
+    pub(super) fn run(self) -> Result<ExitCode, NodeError> {
+        let logs = ErrorLogs::find(&self.files.dir)?;
+        crate::VOICE.say(&if self.files.json {
+            logs.to_table().to_json()
+        } else {
+            printable(&logs.to_text())
+        })?;
+        Ok(ExitCode::from(u8::from(self.check && logs.has_errors())))
+    }
+}

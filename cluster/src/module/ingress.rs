@@ -1,0 +1,60 @@
+//! Where a member hears clients (09 §6.1).
+
+use taranis_transport::client::ImageHandlers;
+
+use super::{
+    channels,
+    error::ModuleError,
+    member::{IngressStream, Member},
+};
+
+const IPC: &str = "aeron:ipc";
+
+impl Member {
+    /// Hears clients from now on. In a multicast group only the leader does: followers would send on every client that it takes.
+    pub(super) fn open_ingress(&mut self) {
+        let context = &self.node.context;
+        if !self.leads() && channels::is_multicast(&context.ingress_channel) {
+            return;
+        }
+        let asked = channels::ingress_subscription(&context.ingress_channel, &self.node.own)
+            .map_err(ModuleError::from)
+            .and_then(|channel| {
+                let handlers = ImageHandlers::default();
+                let stream_id = context.ingress_stream_id;
+                Ok(self
+                    .node
+                    .aeron
+                    .async_add_subscription(&channel, stream_id, handlers)?)
+            });
+        match asked {
+            Ok(pending) => self.ingress = IngressStream::Adding(pending),
+            Err(error) => self.refuse_ingress(error),
+        }
+    }
+
+    pub(super) fn refuse_ingress(&mut self, error: ModuleError) {
+        self.node.report(error);
+        self.notices
+            .on_retry(self.node.now.mono_ns, "listening for clients");
+        self.ingress = IngressStream::Refused;
+        self.ingress_pacer.failed(self.node.now.mono_ns);
+    }
+
+    /// Hears clients on the leader's own driver beside the others, from the leader's election on. What the driver refuses is said once, and not tried again in this term.
+    pub(super) fn hear_ipc_clients(&mut self) {
+        let context = &self.node.context;
+        let IngressStream::There(ingress) = &mut self.ingress else {
+            return;
+        };
+        if !context.ingress_ipc_allowed {
+            return;
+        }
+        let (aeron, stream_id) = (&self.node.aeron, context.ingress_stream_id);
+        let heard = ingress
+            .hear_beside(|| aeron.async_add_subscription(IPC, stream_id, ImageHandlers::default()));
+        if let Err(error) = heard {
+            self.node.report(error);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What an operator wants of one node, leader or not: its own toggle (09 §4.3, §17.6).
+
+use super::{
+    archive_link::Request, error::ModuleError, member::Member, retention::Retention,
+    standby::Fetching,
+};
+use crate::{election::State, recording_log::SnapshotSet};
+
+/// Values of counter 233.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeToggle {
+    /// The node's first election is not over, or it has ended.
+    Inactive = 0,
+    Neutral = 1,
+    ReplicateStandbySnapshot = 2,
+    ValidateRecordingLog = 3,
+}
+
+/// An order that is being followed. The toggle keeps it until it is done, so that whoever gave it can tell what came of it.
+#[derive(Debug)]
+pub(super) enum NodeOrder {
+    /// The parts that the archive is still to be asked for, from the last.
+    Validate(Vec<SnapshotSet>, Request),
+    Fetch(Box<Fetching>),
+}
+
+impl Member {
+    /// The first election is over. Standby snapshots are copied only now: no start waits for an archive that may be gone.
+    pub(super) fn activate_node_toggle(&self) {
+        self.counters
+            .set_node_toggle(if self.node.context.accept_standby_snapshots {
+                NodeToggle::ReplicateStandbySnapshot
+            } else {
+                NodeToggle::Neutral
+            });
+    }
+
+    /// A look at it, outside elections.
+    pub(super) fn obey_node_toggle(&mut self) {
+        let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
+        if !is_settled || self.control.node_order.is_some() {
+            return;
+        }
+        self.note_standby_snapshots();
+        let toggle = self.counters.node_toggle();
+        if toggle == NodeToggle::ValidateRecordingLog as i64 {
+            let sets = self.files.log.snapshots(self.node.context.service_count);
+            self.control.node_order = Some(NodeOrder::Validate(sets, Request::Unsent));
+        } else if toggle == NodeToggle::ReplicateStandbySnapshot as i64 {
+            self.control.node_order = Some(NodeOrder::Fetch(Box::new(self.begin_to_fetch())));
+        }
+    }
+
+    /// One turn's work on an order.
+    pub(super) fn follow_node_order(&mut self) {
+        let Some(mut order) = self.control.node_order.take() else {
+            return;
+        };
+        let is_done = match &mut order {
+            NodeOrder::Validate(sets, request) => self.validate(sets, request),
+            NodeOrder::Fetch(fetching) => self.fetch(fetching),
+        };
+        if is_done {
+            self.counters.set_node_toggle(NodeToggle::Neutral);
+        } else {
+            self.control.node_order = Some(order);
+        }
+    }
+
+    /// An election begins, and waits until nothing is copied. The order stays in the toggle, and is followed anew afterwards.
+    pub(super) fn put_node_order_off(&mut self) {
+        if let Some(NodeOrder::Fetch(mut fetching)) = self.control.node_order.take() {
+            self.delete_copies(fetching.give_up());
+        }
+    }
+
+    /// Whether it is done: a turn after its last finding, which has been counted by then.
+    fn validate(&mut self, sets: &mut Vec<SnapshotSet>, request: &mut Request) -> bool {
+        sets.pop_if(|set| set.parts.is_empty());
+        let Some((part, set)) = sets
+            .last_mut()
+            .and_then(|set| Some((*set.parts.last()?, set)))
+        else {
+            return true;
+        };
+        match self.node.archive.describe(request, part.recording_id) {
+            Ok(None) => return false,
+            Ok(Some(Some(it))) if it.stop_position < 0 || Some(it.stop_position) >= part.end => {
+                set.parts.pop();
+            }
+            Ok(Some(_)) => {
+                self.files.log.invalidate_snapshot(set.at);
+                // A purge that is due may count on it.
+                self.retention = Retention::new();
+                self.begin_to_tidy();
+                self.node.report(ModuleError::SnapshotLost {
+                    log_position: set.at.log_position,
+                    recording_id: part.recording_id,
+                });
+                set.parts.clear();
+            }
+            Err(error) => {
+                self.node.report(error);
+                sets.clear();
+            }
+        }
+        *request = Request::Unsent;
+        false
+    }
+}

@@ -1,0 +1,138 @@
+//! What backup and standby nodes want of a member, on its consensus stream (08 §1.8, 09 §6.6).
+
+use taranis_runtime::sbe::Message as _;
+use taranis_transport::uri::{HostPort, keys};
+
+use super::table::PROTOCOL_VERSION;
+use crate::{
+    codecs::backup::{BackupQuery, HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
+    module::SERVICES_MAX,
+    recording_log::layout::{ENDPOINT_LENGTH_MAX, Entry, Kind, NO_SERVICE},
+};
+
+/// Somebody asks.
+#[derive(Clone, Debug)]
+pub(in crate::module) struct Question {
+    pub(in crate::module) correlation_id: i64,
+    /// Of the protocol.
+    pub(super) version: i32,
+    pub(in crate::module) wish: Wish,
+    pub(in crate::module) response_channel: String,
+    pub(super) response_stream_id: i32,
+    pub(super) encoded_credentials: Vec<u8>,
+}
+
+/// What for.
+#[derive(Clone, Debug)]
+pub(in crate::module) enum Wish {
+    /// What there is to copy; later snapshots are not wanted.
+    Backup { up_to: i64 },
+    /// A sign of life.
+    Heartbeat,
+    /// That the parts of a snapshot in its archive are noted; or why they can't be.
+    StandbySnapshot(Result<Vec<Entry>, String>),
+}
+
+impl Wish {
+    /// The template by which it is authorised, and Aeron's name of it.
+    pub(super) const fn action(&self) -> (u16, &'static str) {
+        match self {
+            Self::Backup { .. } => (BackupQuery::TEMPLATE_ID, "BackupQuery"),
+            Self::Heartbeat => (HeartbeatRequest::TEMPLATE_ID, "Heartbeat"),
+            Self::StandbySnapshot(_) => (StandbySnapshot::TEMPLATE_ID, "StandbySnapshot"),
+        }
+    }
+}
+
+impl From<BackupQuery<'_>> for Question {
+    fn from(query: BackupQuery<'_>) -> Self {
+        Self {
+            correlation_id: query.correlation_id,
+            version: query.version,
+            wish: Wish::Backup {
+                up_to: query.log_position.unwrap_or(i64::MAX),
+            },
+            response_channel: query.response_channel.to_owned(),
+            response_stream_id: query.response_stream_id,
+            encoded_credentials: query.encoded_credentials.to_vec(),
+        }
+    }
+}
+
+impl From<HeartbeatRequest<'_>> for Question {
+    fn from(request: HeartbeatRequest<'_>) -> Self {
+        Self {
+            correlation_id: request.correlation_id,
+            version: PROTOCOL_VERSION,
+            wish: Wish::Heartbeat,
+            response_channel: request.response_channel.to_owned(),
+            response_stream_id: request.response_stream_id,
+            encoded_credentials: request.encoded_credentials.to_vec(),
+        }
+    }
+}
+
+impl From<StandbySnapshot<'_>> for Question {
+    fn from(taken: StandbySnapshot<'_>) -> Self {
+        let (count, most) = (taken.snapshots.iter().count(), SERVICES_MAX + 1);
+        let parts = if (1..=most).contains(&count) {
+            taken.snapshots.iter().map(|part| entry_of(&part)).collect()
+        } else {
+            Err(format!(
+                "StandbySnapshot of {count} parts is refused; allowed are 1 to {most}"
+            ))
+        };
+        Self {
+            correlation_id: taken.correlation_id,
+            version: taken.version,
+            wish: Wish::StandbySnapshot(parts),
+            response_channel: taken.response_channel.to_owned(),
+            response_stream_id: taken.response_stream_id,
+            encoded_credentials: taken.encoded_credentials.to_vec(),
+        }
+    }
+}
+
+/// Nothing gets into `recording.log` for which the next start would refuse that file.
+fn entry_of(part: &StandbySnapshotEntry<'_>) -> Result<Entry, String> {
+    for (field, value, least) in [
+        ("recordingId", part.recording_id, 0),
+        ("leadershipTermId", part.leadership_term_id, 0),
+        ("termBaseLogPosition", part.term_base_log_position, 0),
+        (
+            "logPosition",
+            part.log_position,
+            part.term_base_log_position,
+        ),
+        ("serviceId", part.service_id.into(), NO_SERVICE.into()),
+    ] {
+        if value < least {
+            return Err(format!(
+                "{field}={value} is refused; allowed is {least} or more"
+            ));
+        }
+    }
+    let endpoint = part.archive_endpoint;
+    let fits = endpoint.len() <= ENDPOINT_LENGTH_MAX
+        && endpoint.bytes().all(|byte| byte.is_ascii_graphic());
+    if !fits || HostPort::parse(keys::ENDPOINT, endpoint).is_err() {
+        return Err(format!(
+            "archiveEndpoint=`{endpoint:.100}` is refused; allowed is host:port"
+        ));
+    }
+    Ok(Entry {
+        index: 0,
+        at: 0,
+        recording_id: part.recording_id,
+        leadership_term_id: part.leadership_term_id,
+        term_base_log_position: part.term_base_log_position,
+        log_position: part.log_position,
+        timestamp: part.timestamp,
+        service_id: part.service_id,
+        kind: Kind::StandbySnapshot {
+            endpoint: endpoint.to_owned(),
+        },
+        is_valid: true,
+        end: None,
+    })
+}

@@ -1,0 +1,127 @@
+//! What standby nodes may say to a member (08 §7.4; 09 §6.6, §17.5).
+
+use taranis_transport::security::{AuthorisationService, Guards};
+
+use super::{
+    admission::Doorman,
+    world::{IPC, SECOND, World},
+};
+use crate::{
+    codecs::backup::{HeartbeatRequest, StandbySnapshot, StandbySnapshotEntry},
+    module::sessions::Question,
+};
+
+const PART: StandbySnapshotEntry<'static> = StandbySnapshotEntry {
+    recording_id: 4,
+    leadership_term_id: 5,
+    term_base_log_position: 64,
+    log_position: 960,
+    timestamp: 1,
+    service_id: -1,
+    archive_endpoint: "standby:8010",
+};
+
+fn taken(parts: &[StandbySnapshotEntry<'_>], encoded_credentials: &[u8]) -> Question {
+    Question::from(StandbySnapshot {
+        correlation_id: 1,
+        version: 3 << 8,
+        response_stream_id: 102,
+        snapshots: parts.into(),
+        response_channel: IPC,
+        encoded_credentials,
+    })
+}
+
+fn ask(world: &mut World, question: Question) {
+    world.sessions.on_question(question, world.time);
+    world.until("it is served", |world| {
+        (world.sessions.answer_backups(world.time, |_, _| Vec::new()) == 1).then_some(())
+    });
+}
+
+fn is_refused(world: &mut World, question: Question, why: &str) {
+    ask(world, question);
+    let heard = world.until("it is told", |world| world.heard().pop());
+    assert!(heard.contains(why), "{heard}");
+    assert_eq!(world.sessions.next_standby_snapshot(i64::MAX, 0, 0), None);
+}
+
+#[test]
+fn a_standby_snapshot_is_noted_once_its_place_has_been_committed_for_the_delay() {
+    let mut world = World::leader("standby-noted");
+    is_refused(
+        &mut world,
+        taken(&[PART], b""),
+        "Not configured to accept StandbySnapshot",
+    );
+    world.sessions.accept_standby_snapshots();
+    ask(&mut world, taken(&[PART], b""));
+    let noted = [(928, 0), (960, 5), (960, 6), (960, 7), (960, 9)].map(|(committed, seconds)| {
+        world
+            .sessions
+            .next_standby_snapshot(committed, seconds * SECOND, 2 * SECOND)
+            .is_some()
+    });
+    assert_eq!(noted, [false, false, false, true, false]);
+}
+
+#[test]
+fn what_no_recording_log_may_hold_is_refused() {
+    let mut world = World::leader("standby-bad");
+    world.sessions.accept_standby_snapshots();
+    for (parts, why) in [
+        (&[][..], "of 0 parts"),
+        (&[PART; 12], "of 12 parts"),
+        (
+            &[StandbySnapshotEntry {
+                log_position: -1,
+                ..PART
+            }],
+            "logPosition=-1",
+        ),
+        (
+            &[StandbySnapshotEntry {
+                archive_endpoint: "a b:1",
+                ..PART
+            }],
+            "allowed is host:port",
+        ),
+    ] {
+        is_refused(&mut world, taken(parts, b""), why);
+    }
+}
+
+struct OnlyBackups;
+
+impl AuthorisationService for OnlyBackups {
+    fn is_authorised(&mut self, _: i32, action_id: i32, _: Option<i32>, _: &[u8]) -> bool {
+        action_id == 77
+    }
+}
+
+#[test]
+fn a_standby_node_has_to_be_known_and_allowed() {
+    let mut world = World::leader("standby-guarded");
+    world.sessions.accept_standby_snapshots();
+    world.sessions.guard(Guards {
+        authenticator: Some(Box::<Doorman>::default()),
+        authorisation: Some(Box::new(OnlyBackups)),
+    });
+    let heartbeat = HeartbeatRequest {
+        correlation_id: 2,
+        response_stream_id: 102,
+        response_channel: IPC,
+        encoded_credentials: b"ann",
+    };
+    is_refused(&mut world, heartbeat.into(), "Not authorised for Heartbeat");
+    is_refused(
+        &mut world,
+        taken(&[PART], b"ann"),
+        "Not authorised for StandbySnapshot",
+    );
+    is_refused(
+        &mut world,
+        taken(&[PART], b"joe"),
+        "session failed authentication",
+    );
+}

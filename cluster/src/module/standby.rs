@@ -1,0 +1,138 @@
+//! Snapshots that standby nodes have taken: noted when they tell of them, copied when an operator wants it (09 §17.4, §17.5).
+
+use std::{collections::VecDeque, mem};
+
+use super::{copying::Copy, error::ModuleError, member::Member, node::Node, replication::Origin};
+use crate::{
+    recording_log::{Part, SnapshotSet},
+    snapshot::At,
+};
+
+/// A standby snapshot on its way here.
+#[derive(Debug)]
+pub(super) struct Fetching {
+    /// By the endpoint of their archive. The first is being copied; the next one is if that fails.
+    sources: VecDeque<(String, SnapshotSet)>,
+    /// Of the first, as they are here.
+    parts: Vec<Part>,
+    copy: Option<Copy>,
+    /// All of one is here, and its entries are being written.
+    is_named: bool,
+}
+
+impl Fetching {
+    /// Goes on to the next source; gives the recordings that were made in vain.
+    pub(super) fn give_up(&mut self) -> Vec<i64> {
+        self.sources.pop_front();
+        let last = self.copy.take().and_then(|copy| copy.recording_id());
+        let whole = self.parts.drain(..).map(|part| part.recording_id);
+        whole.chain(last).collect()
+    }
+
+    /// One step further; the snapshot, once all of it is here.
+    fn poll(&mut self, node: &mut Node) -> Result<Option<SnapshotSet>, ModuleError> {
+        let Some((endpoint, set)) = self.sources.front() else {
+            return Ok(None);
+        };
+        let Some(part) = set.parts.get(self.parts.len()) else {
+            return Ok(Some(SnapshotSet {
+                at: set.at,
+                parts: mem::take(&mut self.parts),
+            }));
+        };
+        let Some(copy) = &mut self.copy else {
+            let origin = Origin::of_standby(endpoint, node)?;
+            self.copy = Some(Copy::for_member(node, origin, (part.recording_id, None)));
+            return Ok(None);
+        };
+        let archive = (&mut node.archive, &mut node.signals);
+        if let Some(copied) = copy.poll(archive, node.aeron.counters(), node.now.mono_ns)? {
+            self.parts.push(Part {
+                recording_id: copied.id,
+                end: Some(copied.end),
+                ..*part
+            });
+            self.copy = None;
+        }
+        Ok(None)
+    }
+}
+
+impl Member {
+    /// Writes down what standby nodes have told of, once this member has come to that place in the log.
+    pub(super) fn note_standby_snapshots(&mut self) {
+        let delay_ns = self
+            .node
+            .context
+            .standby_snapshot_notification_processing_delay
+            .0;
+        let (applied, now_ns) = (self.node.applied, self.node.now.mono_ns);
+        while let Some(parts) = self
+            .sessions
+            .next_standby_snapshot(applied, now_ns, delay_ns)
+        {
+            self.files.log.write_standby_snapshot(&parts);
+            self.counters.on_standby_snapshot();
+        }
+    }
+
+    pub(super) fn begin_to_fetch(&self) -> Fetching {
+        let mut sources = self
+            .files
+            .log
+            .standby_snapshots(self.node.context.service_count);
+        sources.retain(|(_, set)| self.has_applied(set.at));
+        Fetching {
+            sources: sources.into(),
+            parts: Vec::new(),
+            copy: None,
+            is_named: false,
+        }
+    }
+
+    /// Whether that is a place of this member's log. With a snapshot of any other it would take itself for damaged at its next start.
+    fn has_applied(&self, at: At) -> bool {
+        let term = self.common.ladder().entry(at.leadership_term_id);
+        let applied = self.node.applied;
+        term.is_some_and(|term| {
+            let end = term.end.map_or(applied, |end| end.min(applied));
+            at.log_position > term.base && at.log_position <= end
+        })
+    }
+
+    /// One turn's work on it; whether it is done.
+    pub(super) fn fetch(&mut self, fetching: &mut Fetching) -> bool {
+        if fetching.is_named {
+            let counts = self.files.log.has_written_snapshots();
+            if counts {
+                self.counters.on_snapshot(0);
+                self.begin_to_tidy();
+            }
+            return counts;
+        }
+        let polled = fetching.poll(&mut self.node);
+        let Some((endpoint, _)) = fetching.sources.front() else {
+            return true;
+        };
+        match polled {
+            Ok(None) => {}
+            Ok(Some(set)) => {
+                let (member, log_position) = (self.node.own.id, set.at.log_position);
+                tracing::info!(member, log_position, endpoint, "copied a standby snapshot");
+                self.files.log.write_snapshot(&set);
+                fetching.is_named = true;
+            }
+            Err(error) => {
+                let why = match error {
+                    ModuleError::NotCopied { what, .. } => format!("the copy {what}"),
+                    other => other.to_string(),
+                };
+                let endpoint = endpoint.clone();
+                self.node
+                    .report(ModuleError::StandbySnapshotNotCopied { endpoint, why });
+                self.delete_copies(fetching.give_up());
+            }
+        }
+        false
+    }
+}

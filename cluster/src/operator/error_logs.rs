@@ -1,0 +1,110 @@
+//! What went wrong in the parts of a node, which need not run any more (08 §2.6, §7.1).
+
+use std::path::{Path, PathBuf};
+
+use taranis_runtime::mem::{
+    Names,
+    error_log::ErrorLogReader,
+    mark_file::{MarkFileReader, layout},
+};
+use taranis_transport::{
+    cnc::{CNC_FILE, Glance, glance},
+    tools::errors::{DistinctError, text},
+};
+
+use super::{
+    error::{OperatorError, of_file},
+    files::{MODULE_MARK, mark_at},
+    table::{Cell, Table},
+};
+use crate::module::SERVICES_MAX;
+
+/// Which of a mark file's texts they are (08 §2.2).
+const AERON_DIR: usize = 0;
+const SERVICES_DIR: usize = 5;
+
+/// The error logs of a node's consensus module, driver and services, since each was last started.
+#[derive(Debug)]
+pub struct ErrorLogs(Vec<(String, ErrorLogReader)>);
+
+impl ErrorLogs {
+    /// Finds them by the mark files of a `cluster.dir`, ours or Aeron's. A driver whose directory is gone is left out.
+    ///
+    /// # Errors
+    /// [`OperatorError::File`].
+    pub fn find(cluster_dir: &Path) -> Result<Self, OperatorError> {
+        let lacks =
+            "there is no cluster-mark.dat; needed is the cluster.dir of a node that has run";
+        let module = mark_at(cluster_dir, MODULE_MARK)?
+            .ok_or(lacks)
+            .map_err(of_file(cluster_dir))?;
+        let mut logs = vec![("consensus module".to_owned(), module.error_log())];
+        if let Some(dir) = directory(&module, AERON_DIR)
+            && let Ok(Glance::Found(cnc)) = glance(&Names::of_files_to_read(), &dir.join(CNC_FILE))
+        {
+            logs.push(("driver".to_owned(), Some(cnc.error_log().clone())));
+        }
+        let elsewhere = directory(&module, SERVICES_DIR);
+        for id in 0..SERVICES_MAX {
+            let name = format!("{MODULE_MARK}-service-{id}");
+            let mark = match (mark_at(cluster_dir, &name)?, &elsewhere) {
+                (None, Some(dir)) => mark_at(dir, &name)?,
+                (here, _) => here,
+            };
+            logs.extend(mark.map(|mark| (format!("service {id}"), mark.error_log())));
+        }
+        let logs = logs
+            .into_iter()
+            .filter_map(|(part, log)| Some((part, ErrorLogReader::new(log?))));
+        Ok(Self(logs.collect()))
+    }
+
+    /// Whether anything went wrong.
+    pub fn has_errors(&self) -> bool {
+        self.0.iter().any(|(_, log)| log.has_errors())
+    }
+
+    /// Part by part, each error once, with how often and when it was seen.
+    pub fn to_text(&self) -> String {
+        let of_part = |(part, log): &(String, ErrorLogReader)| {
+            format!(
+                "{part}:\n{}",
+                text(&DistinctError::all_of(log)).trim_start()
+            )
+        };
+        self.0.iter().map(of_part).collect::<Vec<_>>().join("\n")
+    }
+
+    /// The same as rows.
+    pub fn to_table(&self) -> Table {
+        let mut table = Table::new(&["part", "count", "first_ms", "last_ms", "text"]);
+        for (part, log) in &self.0 {
+            log.read(0, |seen| {
+                table.add(vec![
+                    Cell::Text(part.clone()),
+                    Cell::Number(seen.count.into()),
+                    Cell::Number(seen.first_ms),
+                    Cell::Number(seen.last_ms),
+                    Cell::Text(seen.lossy_text()),
+                ]);
+            });
+        }
+        table
+    }
+}
+
+/// The text of that number, if the file has it.
+fn directory(mark: &MarkFileReader, number: usize) -> Option<PathBuf> {
+    let mut texts = vec![0; layout::HEADER_LEN - layout::VARIABLE_DATA_OFFSET];
+    mark.region()
+        .read(layout::VARIABLE_DATA_OFFSET, &mut texts)
+        .ok()?;
+    let (mut text, mut rest) = (&[][..], &texts[..]);
+    for _ in 0..=number {
+        let (length, behind) = rest.split_first_chunk()?;
+        (text, rest) =
+            behind.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
+    }
+    let text = str::from_utf8(text).ok()?;
+    (!text.is_empty() && !mark.is_legacy()).then(|| text.into())
+}

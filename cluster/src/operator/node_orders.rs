@@ -1,0 +1,70 @@
+//! What one node is to do, whether it leads or not: its own toggle (09 §4.3).
+
+use std::time::Duration;
+
+use taranis_runtime::clock::Now;
+use taranis_transport::counters::type_id::NODE_CONTROL_TOGGLE;
+
+use super::{ACTIVE, Member, NEUTRAL, error::OperatorError, wait};
+use crate::module::NodeToggle;
+
+impl Member {
+    /// Has the node mark snapshots as invalid that its archive has lost; says what came of it. A node of Aeron's answers when it begins.
+    ///
+    /// # Errors
+    /// As [`Self::order`].
+    pub fn validate_recording_log(
+        &self,
+        patience: Duration,
+    ) -> Result<&'static str, OperatorError> {
+        let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
+        Ok(if self.order_node(order, patience)? {
+            "the recording log is validated; `taranis cluster errors` says what was found"
+        } else {
+            "the recording log is validated"
+        })
+    }
+
+    /// Has the node copy the newest snapshot that a standby node has told it of; says what came of it. A node of Aeron's answers when it begins.
+    ///
+    /// # Errors
+    /// As [`Self::order`].
+    pub fn replicate_standby_snapshot(
+        &self,
+        patience: Duration,
+    ) -> Result<&'static str, OperatorError> {
+        let order = "REPLICATE_STANDBY_SNAPSHOT";
+        let before = self.view.snapshots();
+        let has_complained =
+            self.order_node((order, NodeToggle::ReplicateStandbySnapshot), patience)?;
+        match (self.view.snapshots() > before, has_complained) {
+            (true, _) => Ok("the node has a new snapshot"),
+            (false, false) => Ok(
+                "the node has copied nothing: only a standby snapshot that is newer than its own is",
+            ),
+            (false, true) => Err(OperatorError::Failed { order }),
+        }
+    }
+
+    /// Whether the node has recorded an error until it was done.
+    fn order_node(
+        &self,
+        (order, toggle): (&'static str, NodeToggle),
+        patience: Duration,
+    ) -> Result<bool, OperatorError> {
+        self.check_state(order, ACTIVE)?;
+        let errors = self.view.errors();
+        if !self.view.swap(NODE_CONTROL_TOGGLE, NEUTRAL, toggle as i64) {
+            let toggle = self.view.value(NODE_CONTROL_TOGGLE);
+            return Err(OperatorError::Busy { order, toggle });
+        }
+        let began_ns = Now::read().mono_ns;
+        while self.view.value(NODE_CONTROL_TOGGLE) == toggle as i64 {
+            wait(order, began_ns, patience)?;
+        }
+        if self.view.value(NODE_CONTROL_TOGGLE) == NodeToggle::Inactive as i64 {
+            return Err(OperatorError::Failed { order });
+        }
+        Ok(self.view.errors() > errors)
+    }
+}

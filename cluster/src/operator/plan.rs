@@ -1,0 +1,134 @@
+//! What a node would start from (09 §2.3). Read from its files, since who asks that often has a node that does not start.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use taranis_archive::catalog::{Catalog, Recording, layout};
+use taranis_runtime::io::{Durability, OsDisk};
+
+use super::{
+    error::{OperatorError, of_file},
+    files::entries_in,
+    table::{Cell, Table},
+};
+use crate::recording_log::{RecordingLog, SnapshotSet};
+
+/// The recordings of an archive, which need not run.
+pub(super) struct Archived {
+    path: PathBuf,
+    catalog: Catalog,
+}
+
+impl Archived {
+    pub(super) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
+        let path = archive_dir.join(layout::FILE_NAME);
+        let file = fs::read(&path).map_err(of_file(&path))?;
+        let catalog = Catalog::decode(&file, None).map_err(of_file(&path))?;
+        Ok(Self { path, catalog })
+    }
+
+    pub(super) fn log(&self, recording_id: i64) -> Result<&Recording, OperatorError> {
+        let lacks = || {
+            format!(
+                "no recording {recording_id}, which is the node's log; needed is the archive.dir of the same node"
+            )
+        };
+        self.catalog
+            .get(recording_id)
+            .ok_or_else(lacks)
+            .map_err(of_file(&self.path))
+    }
+
+    /// Whether a recording is there, and not known to stop before `end`.
+    pub(super) fn has(&self, recording_id: i64, end: Option<i64>) -> bool {
+        let recording = self.catalog.get(recording_id);
+        recording.is_some_and(|it| it.stop.is_none_or(|stop| Some(stop.position) >= end))
+    }
+}
+
+/// The snapshot that a node of so many services would load, and the log that it would apply behind that. The log's end is -1 while it is recorded, and after a
+/// crash until the archive has started again. Changes nothing.
+///
+/// # Errors
+/// [`OperatorError::File`].
+pub fn recovery_plan(
+    cluster_dir: &Path,
+    archive_dir: &Path,
+    services: usize,
+) -> Result<Table, OperatorError> {
+    // A file that is missing would be made by opening it.
+    entries_in(cluster_dir)?;
+    let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
+    let files = files.map_err(of_file(cluster_dir))?;
+    let archive = Archived::read(archive_dir)?;
+    let log = files.recording_id().map(|id| archive.log(id)).transpose()?;
+    let end = log.map_or(Some(0), |log| log.stop.map(|stop| stop.position));
+    let snapshot = files.snapshots(services).into_iter().find(|set| {
+        let mut parts = set.parts.iter();
+        end.is_none_or(|end| set.at.log_position <= end)
+            && parts.all(|part| archive.has(part.recording_id, part.end))
+    });
+    let (term, from) = snapshot.as_ref().map_or((-1, 0), |set| {
+        (set.at.leadership_term_id, set.at.log_position)
+    });
+    let last = files.ladder().last();
+    let log_start = log.map_or(0, |log| log.start_position);
+    let mut table = Table::new(&[
+        "can_start",
+        "last_leadership_term_id",
+        "last_term_base_log_position",
+        "appended_log_position",
+        "snapshots",
+        "log",
+    ]);
+    table.add(vec![
+        Cell::Is(files.is_enough(snapshot.as_ref(), log_start)),
+        Cell::Number(last.map_or(term, |last| last.term)),
+        Cell::Number(last.map_or(0, |last| last.base)),
+        Cell::Number(end.unwrap_or(-1)),
+        Cell::Rows(parts(snapshot.as_ref())),
+        Cell::Rows(replayed(log, from.max(log_start))),
+    ]);
+    Ok(table)
+}
+
+fn parts(snapshot: Option<&SnapshotSet>) -> Table {
+    let mut table = Table::new(&[
+        "service_id",
+        "recording_id",
+        "leadership_term_id",
+        "log_position",
+    ]);
+    if let Some(SnapshotSet { at, parts }) = snapshot {
+        for part in parts {
+            let row = [
+                part.service_id.into(),
+                part.recording_id,
+                at.leadership_term_id,
+                at.log_position,
+            ];
+            table.add(row.map(Cell::Number).to_vec());
+        }
+    }
+    table
+}
+
+fn replayed(log: Option<&Recording>, from: i64) -> Table {
+    let mut table = Table::new(&[
+        "recording_id",
+        "start_position",
+        "stop_position",
+        "mtu_length",
+    ]);
+    if let Some(log) = log {
+        let stop = log.stop.map_or(-1, |stop| stop.position);
+        table.add(
+            [log.id, from, stop, log.mtu_length.into()]
+                .map(Cell::Number)
+                .to_vec(),
+        );
+    }
+    table
+}

@@ -1,0 +1,189 @@
+//! Changes to the `recording.log` of a node that is down (08 §7.1).
+
+use std::{
+    fs::{self, Metadata, OpenOptions},
+    io::{self, Write as _},
+    os::unix::fs::{MetadataExt as _, fchown},
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::{
+    clock::Now,
+    mem::{
+        dir_lock::{DirectoryLock, LockError, Owner},
+        mark_file::layout::{PID, START_TIMESTAMP},
+    },
+};
+
+use super::{
+    error::{OperatorError, of_file},
+    files::{MODULE_MARK, entries_in, mark_at},
+    plan::Archived,
+    table::{Cell, Table},
+};
+use crate::{
+    mark::LIVENESS_MS,
+    recording_log::{
+        by_hand,
+        layout::{Entry, FILE_NAME, image},
+    },
+};
+
+/// The `cluster.dir` of a node that is down. No node of ours starts on it while this lives.
+///
+/// Each change writes a new `recording.log`, so that a power cut leaves that or the old one, and keeps the old one as `recording.log.bak`.
+#[derive(Debug)]
+pub struct Stopped {
+    dir: PathBuf,
+    entries: Vec<Entry>,
+    /// `None` where the file system has no locks.
+    _lock: Option<DirectoryLock>,
+}
+
+impl Stopped {
+    /// Takes the directory.
+    ///
+    /// # Errors
+    /// [`OperatorError::Running`] if a node lives there, ours or Aeron's; [`OperatorError::File`].
+    pub fn hold(cluster_dir: &Path) -> Result<Self, OperatorError> {
+        // A directory that is no cluster's gets no lock file.
+        let path = cluster_dir.join(FILE_NAME);
+        fs::metadata(&path).map_err(of_file(&path))?;
+        let running = |pid| OperatorError::Running {
+            cluster_dir: cluster_dir.to_owned(),
+            pid,
+        };
+        let me = Owner {
+            pid: std::process::id(),
+            start_ms: Now::read().epoch_ms(),
+        };
+        let lock = match DirectoryLock::acquire(cluster_dir, me) {
+            Ok(lock) => Some(lock),
+            Err(LockError::Unsupported { .. }) => None,
+            Err(LockError::Held { holder, .. }) => {
+                return Err(running(holder.map(|it| it.pid.into())));
+            }
+            Err(error) => return Err(of_file(cluster_dir)(error)),
+        };
+        // Aeron's nodes hold no lock. One of ours that has held it is dead, however fresh its mark is.
+        if let Some(mark) = mark_at(cluster_dir, MODULE_MARK)? {
+            let signed = (mark.get64(PID), mark.get64(START_TIMESTAMP));
+            let previous = lock
+                .as_ref()
+                .map(DirectoryLock::previous)
+                .unwrap_or_default();
+            let is_dead = previous
+                .iter()
+                .any(|it| signed == (Some(it.pid.into()), Some(it.start_ms)));
+            if !is_dead && mark.is_active(me.start_ms, LIVENESS_MS) {
+                return Err(running(signed.0));
+            }
+        }
+        Ok(Self {
+            dir: cluster_dir.to_owned(),
+            entries: entries_in(cluster_dir)?,
+            _lock: lock,
+        })
+    }
+
+    /// Marks the newest snapshot as invalid: the node starts from the one before, or from the log's beginning.
+    ///
+    /// # Errors
+    /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
+    pub fn invalidate_latest_snapshot(mut self) -> Result<Table, OperatorError> {
+        let position = by_hand::invalidate_latest(&mut self.entries);
+        self.write(&["changed", "invalidated"], &[self.found(position)?])
+    }
+
+    /// Has the node begin a new log with the state of its newest snapshot. What came after that is lost.
+    ///
+    /// # Errors
+    /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
+    pub fn seed_from_snapshot(mut self) -> Result<Table, OperatorError> {
+        let position = by_hand::seed(&mut self.entries);
+        self.write(&["changed", "seeds"], &[self.found(position)?])
+    }
+
+    /// Puts the entries in the order of the log.
+    ///
+    /// # Errors
+    /// [`OperatorError::File`].
+    pub fn sort(mut self) -> Result<Table, OperatorError> {
+        by_hand::sort(&mut self.entries);
+        let mut table = Table::new(&["changed"]);
+        table.add(vec![Cell::Is(self.store()?)]);
+        Ok(table)
+    }
+
+    /// Marks snapshots as invalid of which the archive in that directory lacks something, and drops what a crash has left of a last entry.
+    ///
+    /// # Errors
+    /// [`OperatorError::File`], also for an archive without this node's log.
+    pub fn repair(mut self, archive_dir: &Path) -> Result<Table, OperatorError> {
+        let archive = Archived::read(archive_dir)?;
+        if let Some(term) = self.entries.iter().find(|entry| entry.is_valid_term()) {
+            archive.log(term.recording_id)?;
+        }
+        let is_lost = |entry: &Entry| !archive.has(entry.recording_id, entry.end);
+        let lost = by_hand::invalidate_lost(&mut self.entries, is_lost);
+        self.write(&["changed", "invalidated"], &lost)
+    }
+
+    fn found(&self, snapshot: Option<i64>) -> Result<i64, OperatorError> {
+        snapshot.ok_or_else(|| OperatorError::NoSnapshot {
+            cluster_dir: self.dir.clone(),
+        })
+    }
+
+    /// Stores the entries, and tells of the snapshots at these positions.
+    fn write(
+        &self,
+        heads: &'static [&'static str; 2],
+        positions: &[i64],
+    ) -> Result<Table, OperatorError> {
+        let mut snapshots = Table::new(&["log_position"]);
+        for position in positions {
+            snapshots.add(vec![Cell::Number(*position)]);
+        }
+        let mut table = Table::new(heads);
+        table.add(vec![Cell::Is(self.store()?), Cell::Rows(snapshots)]);
+        Ok(table)
+    }
+
+    /// Whether the file is another one now. A command that is given twice keeps the copy of its first time.
+    fn store(&self) -> Result<bool, OperatorError> {
+        let path = self.dir.join(FILE_NAME);
+        let old = fs::read(&path).map_err(of_file(&path))?;
+        let new = image(&self.entries);
+        // Entries are compared, and not bytes: Aeron leaves anything in their padding.
+        if old.len() == new.len() && entries_in(&self.dir)? == self.entries {
+            return Ok(false);
+        }
+        let like = fs::metadata(&path).map_err(of_file(&path))?;
+        for (path, bytes) in [(path.with_extension("log.bak"), old), (path, new)] {
+            self.replace(&path, &bytes, &like).map_err(of_file(&path))?;
+        }
+        Ok(true)
+    }
+
+    /// The bytes are on the disk before they have the name, and that before this returns. The file stays the node's, also if root does this.
+    fn replace(&self, path: &Path, bytes: &[u8], like: &Metadata) -> io::Result<()> {
+        let draft = self.dir.join(FILE_NAME).with_extension("log.tmp");
+        match fs::remove_file(&draft) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .open(&draft)?;
+        if file.metadata()?.uid() != like.uid() {
+            fchown(&file, Some(like.uid()), Some(like.gid()))?;
+        }
+        file.set_permissions(like.permissions())?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&draft, path)?;
+        OpenOptions::new().read(true).open(&self.dir)?.sync_all()
+    }
+}
