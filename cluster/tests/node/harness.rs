@@ -26,6 +26,12 @@ use crate::hosts::Hosts;
 /// Ports of one member.
 const PORTS: usize = 5;
 
+/// Aeron's time-out, for tests in which nobody is to be missed.
+pub(crate) const CALM: [(&str, &str); 2] = [
+    ("cluster", "leader_heartbeat_timeout = \"10s\""),
+    ("cluster", "startup_canvass_timeout = \"20s\""),
+];
+
 /// What the auction of one node says (its counters 1201 to 1203).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Auction {

@@ -10,8 +10,9 @@ use taranis_transport::counters::type_id;
 
 use crate::{
     bidder::Bidder,
-    harness::Nodes,
-    snapshots::{order_to, taken},
+    harness::{CALM, Nodes},
+    purged_logs::{SETTINGS, log_start_in},
+    snapshots::{order_to, take_snapshot, taken},
     tally::Shown,
     with_several_services::{end, start_services},
 };
@@ -131,4 +132,36 @@ fn clients_are_served_while_a_snapshot_waits_for_a_service_c058() {
     bidder.hold_and_compare(&nodes);
     await_all(&nodes, &bidder);
     assert_eq!((terms(), bidder.sessions()), (before, 1));
+}
+
+#[test]
+fn a_leader_purges_nothing_that_a_member_lacks_which_it_hears() {
+    let test = "node-purge-waits";
+    let (mut nodes, mut second) = start(test, &[SETTINGS, &CALM].concat());
+    let leader = nodes.await_leader();
+    let (behind, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
+    second.signal(&[behind], "STOP");
+    let bidder = Bidder::start(test, &nodes, (400, 1_200));
+    bidder.await_more(&nodes, SOME / 4);
+    bidder.hold(&nodes);
+    (0..2).for_each(|before| take_snapshot(&nodes, &others, before));
+    nodes.until("the leader waits", || {
+        nodes
+            .log(leader)
+            .contains("keeps its log for a member")
+            .then_some(())
+    });
+    let archives = [0, 1, 2].map(|id| nodes.archive_dir(id));
+    let has_purged = |id: usize| log_start_in(&archives[id]) > 0;
+    nodes.until("who does not know of it purges", || {
+        has_purged(others[1]).then_some(())
+    });
+    assert!(!has_purged(leader), "{}", nodes.logs());
+    nodes.kill(behind);
+    end(&mut second.0[behind]);
+    nodes.start_node(behind);
+    second.0[behind] = Some(start_services(&nodes, behind, "1"));
+    bidder.hold_and_compare(&nodes);
+    nodes.until("the leader purges", || has_purged(leader).then_some(()));
+    assert!(!nodes.log(behind).contains("its snapshot is copied"));
 }
