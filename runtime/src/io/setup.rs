@@ -148,22 +148,13 @@ impl Disk for OsDisk {
         }
         // Not every file system can, and none that is full. Only what is not zero is written: blocks stay allocated, holes stay
         // holes.
-        let mut chunk = vec![0; 1 << 20];
-        let mut from = at;
-        while let Some(data) = next_data(&file, from)? {
-            let count = file.read_at(&mut chunk, data)?;
-            if count == 0 {
-                break;
+        for page in pages_with_data(&file, at)? {
+            if !is_zero(&file, &page)? {
+                file.write_all_at(
+                    &[0; ZERO_BYTES][..(page.end - page.start) as usize],
+                    page.start,
+                )?;
             }
-            for (page, bytes) in (data..)
-                .step_by(ZERO_BYTES)
-                .zip(chunk[..count].chunks(ZERO_BYTES))
-            {
-                if bytes.iter().any(|byte| *byte != 0) {
-                    file.write_all_at(&[0; ZERO_BYTES][..bytes.len()], page)?;
-                }
-            }
-            from = data + count as u64;
         }
         Ok(())
     }
@@ -203,12 +194,52 @@ fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
     }
 }
 
-/// Where the next bytes are that were ever written, from byte `from` on: all others read as zeros, and may be many. `None`
-/// when there are none up to the end.
-fn next_data(file: &impl AsRawFd, from: u64) -> io::Result<Option<u64>> {
+/// Whether there is nothing but zeros from byte `at` on. Reads only what was written.
+pub(super) fn is_zero_from(path: &Path, at: u64) -> io::Result<bool> {
+    let file = OpenOptions::new().read(true).open(path)?;
+    for page in pages_with_data(&file, at)? {
+        if !is_zero(&file, &page)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn is_zero(file: &impl FileExt, page: &Range<u64>) -> io::Result<bool> {
+    let bytes = &mut [0; ZERO_BYTES][..(page.end - page.start) as usize];
+    file.read_exact_at(bytes, page.start)?;
+    Ok(*bytes == [0; ZERO_BYTES][..bytes.len()])
+}
+
+/// What may ever have been written from byte `from` on, in pieces of [`ZERO_BYTES`] at most: all else reads as zeros, and may be much.
+///
+/// All are found before any is read, and nothing is read ahead: in allocated blocks the system takes whatever it has in its cache for
+/// data, so who reads and asks in turn is led to the file's end.
+fn pages_with_data(
+    file: &impl AsRawFd,
+    mut from: u64,
+) -> io::Result<impl Iterator<Item = Range<u64>>> {
+    // SAFETY: a system call on an open descriptor, without pointers. Advice that is refused changes no result.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
+    let mut ranges = Vec::new();
+    while let Some(data) = seek(file, from, libc::SEEK_DATA)?
+        && let Some(hole) = seek(file, data, libc::SEEK_HOLE)?
+    {
+        ranges.push(data..hole);
+        from = hole;
+    }
+    Ok(ranges.into_iter().flat_map(|Range { start, end }| {
+        (start..end)
+            .step_by(ZERO_BYTES)
+            .map(move |at| at..end.min(at + ZERO_BYTES as u64))
+    }))
+}
+
+/// Where the next data, or the next hole, begins. `None` when there is none up to the end.
+fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<u64>> {
     let from = libc::off_t::try_from(from).map_err(|_| io::ErrorKind::FileTooLarge)?;
     // SAFETY: a system call on an open descriptor, without pointers.
-    let at = unsafe { libc::lseek(file.as_raw_fd(), from, libc::SEEK_DATA) };
+    let at = unsafe { libc::lseek(file.as_raw_fd(), from, what) };
     match u64::try_from(at) {
         Ok(at) => Ok(Some(at)),
         Err(_) => match io::Error::last_os_error() {
@@ -216,24 +247,6 @@ fn next_data(file: &impl AsRawFd, from: u64) -> io::Result<Option<u64>> {
             error => Err(error),
         },
     }
-}
-
-/// Whether there is nothing but zeros from byte `at` on. Reads only what was written.
-pub(super) fn is_zero_from(path: &Path, at: u64) -> io::Result<bool> {
-    let file = OpenOptions::new().read(true).open(path)?;
-    let mut chunk = vec![0; 64 << 10];
-    let mut from = at;
-    while let Some(data) = next_data(&file, from)? {
-        let count = file.read_at(&mut chunk, data)?;
-        if chunk[..count].iter().any(|byte| *byte != 0) {
-            return Ok(false);
-        }
-        if count == 0 {
-            break;
-        }
-        from = data + count as u64;
-    }
-    Ok(true)
 }
 
 /// Bytes that are made zero in one write.
@@ -382,6 +395,26 @@ mod tests {
         let missing = disk.read(&path).unwrap_err();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
         assert!(disk.write_at(&path, 0, b"x").is_err());
+    }
+
+    /// Every election extends the log's recording, and waits for this.
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn a_look_behind_the_end_does_not_read_what_was_only_allocated() {
+        const LENGTH: u64 = 64 << 20;
+        let directory = FreshDir::on_disk("zero-from");
+        let path = directory.join("segment");
+        OsDisk.create(&path, &[7; 5_000], LENGTH).unwrap();
+        let file = OpenOptions::new().read(true).open(&path).unwrap();
+        let is_known = || seek(&file, LENGTH / 2, libc::SEEK_DATA).unwrap().is_some();
+        if is_known() {
+            return left_out("this file system does not tell what was written");
+        }
+        assert!(is_zero_from(&path, 5_000).unwrap());
+        assert!(!is_known(), "the second half was read");
+        assert!(!is_zero_from(&path, 4_999).unwrap());
+        OsDisk.write_at(&path, LENGTH - 1, &[7]).unwrap();
+        assert!(!is_zero_from(&path, 5_000).unwrap());
     }
 
     #[test]
