@@ -149,6 +149,15 @@ impl Knocker {
         }
     }
 
+    /// The word that is zero as long as [`Self::knock`], or [`Self::knock_for_readers`], would wake nobody.
+    pub fn sleepers(&self, only_readers: bool) -> Word64 {
+        if only_readers {
+            self.readers.clone()
+        } else {
+            self.waiting.clone()
+        }
+    }
+
     #[cold]
     fn wake(&self) {
         // Relaxed: it says nothing of other memory.

@@ -1,6 +1,9 @@
 //! What is the same of every publication, whoever may write to it.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{Ordering, compiler_fence},
+};
 
 use taranis_runtime::{bells::Knocker, mem::Word64};
 
@@ -27,6 +30,8 @@ pub struct PublicationFacts {
     link: Arc<Link>,
     /// Has the driver send what was appended, or those read it who share its threads.
     knocker: Option<Arc<Knocker>>,
+    /// Zero while none of them waits.
+    sleepers: Word64,
     is_ipc: bool,
 }
 
@@ -51,6 +56,7 @@ impl PublicationFacts {
     ) -> Self {
         let is_ipc = ids.stream.channel.starts_with(IPC);
         let knocker = link.knocker.clone();
+        let sleepers = knocker.as_ref().map(|knocker| knocker.sleepers(is_ipc));
         Self {
             ids,
             shape: *log.shape(),
@@ -58,6 +64,7 @@ impl PublicationFacts {
             limit,
             lifeline,
             knocker,
+            sleepers: sleepers.unwrap_or_else(|| Word64::alone(0)),
             is_ipc,
             link,
         }
@@ -166,13 +173,15 @@ impl PublicationFacts {
     /// Says that something was appended, or would have been: who waits may be what it waits for.
     #[inline]
     pub(super) fn tell(&self) {
-        if self.knocker.is_some() {
+        // Why this is enough: see `Knocker::knock`.
+        compiler_fence(Ordering::SeqCst);
+        if self.sleepers.load_relaxed() != 0 {
             self.tell_somebody();
         }
     }
 
     /// Apart, so that offering stays as short as it is for who tells nobody.
-    #[inline(never)]
+    #[cold]
     fn tell_somebody(&self) {
         if let Some(news) = self.news() {
             news.tell();

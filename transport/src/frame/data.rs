@@ -309,8 +309,17 @@ impl<'a> DataDatagram<'a> {
         {
             let header = DataHeader::decode(frame)?;
             let (aligned, end) = place(&header, expected, term_length)?;
+            let room = end.wrapping_sub(expected);
             expected = end;
             at = at.saturating_add(aligned);
+            // Frames that begin as this one does break no rule but that of their place.
+            while let Some(next) = self.bytes.get(at..)
+                && is_like(next, frame, expected)
+                && expected <= term_length.wrapping_sub(room)
+            {
+                expected = expected.wrapping_add(room);
+                at = at.wrapping_add(aligned);
+            }
             ends_in_padding = header.is_padding;
         }
         if at > self.bytes.len() && !ends_in_padding {
@@ -334,6 +343,14 @@ impl<'a> DataDatagram<'a> {
             at: 0,
         }
     }
+}
+
+/// Whether a frame has the length, version, flags and type of another, and says that it lies at `term_offset`.
+#[inline]
+fn is_like(frame: &[u8], other: &[u8], term_offset: i32) -> bool {
+    let header = frame.first_chunk::<DATA_HEADER_LENGTH>();
+    frame.first_chunk::<TERM_OFFSET>() == other.first_chunk()
+        && header.is_some_and(|header| i32_at::<TERM_OFFSET, _>(header) == term_offset)
 }
 
 /// Checks a frame that has to start at `expected`, and gives the bytes it takes and the offset after it.

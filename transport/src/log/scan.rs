@@ -70,6 +70,8 @@ impl Scanner {
                 let padding = room - to_send;
                 return Available::Bytes { length, padding };
             }
+            let end = place.offset + limit;
+            length = term.behind_equals(offset + room, frame_length, end) - place.offset;
         }
         if length == 0 {
             Available::Nothing

@@ -19,7 +19,7 @@ use std::{
 use taranis_runtime::mem::{OutOfRegion, Region, Span};
 
 use super::{
-    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords},
+    frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, TYPE_PAD, aligned, type_of},
     shape::{PARTITIONS, Partition, Shape},
 };
 
@@ -110,6 +110,21 @@ impl<'a> Term<'a> {
     pub(super) fn committed(self, offset: i32) -> Option<i32> {
         let length = self.frame_word(offset);
         (length > 0).then(|| self.clamp(offset, length))
+    }
+
+    /// Where the committed frames end that begin at `offset`, are no padding and have `frame_length` each; not behind `end`.
+    ///
+    /// Who follows lengths waits for each frame's line before it knows the next. Here the processor knows them all at once.
+    #[inline]
+    pub(super) fn behind_equals(self, mut offset: i32, frame_length: i32, end: i32) -> i32 {
+        let room = aligned(frame_length);
+        while offset <= end - room
+            && self.frame_word(offset) == frame_length
+            && type_of(self.kind(offset)) != TYPE_PAD
+        {
+            offset += room;
+        }
+        offset
     }
 
     /// A frame length from outside, made to fit at `offset`.
@@ -295,19 +310,34 @@ impl<'a> Term<'a> {
 /// `into` has room for it, and lies elsewhere.
 #[inline]
 unsafe fn copy(message: &[u8], into: *mut u8) {
-    type Piece = [u8; 16];
-    const PIECE: usize = size_of::<Piece>();
-    let (from, length) = (message.as_ptr(), message.len());
-    if !(PIECE..=2 * PIECE).contains(&length) {
-        // SAFETY: the caller's promise.
-        return unsafe { ptr::copy_nonoverlapping(from, into, length) };
-    }
-    let last = length - PIECE;
-    // SAFETY: both pieces lie inside the message and inside its room.
+    // SAFETY: the caller's promise; each length is from one to two times that of the pieces.
     unsafe {
-        let begin = from.cast::<Piece>().read();
-        let end = from.add(last).cast::<Piece>().read();
-        into.cast::<Piece>().write(begin);
-        into.add(last).cast::<Piece>().write(end);
+        match message.len() {
+            16..=32 => copy_ends::<16>(message, into),
+            33..=64 => copy_ends::<32>(message, into),
+            length => ptr::copy_nonoverlapping(message.as_ptr(), into, length),
+        }
+    }
+}
+
+/// Copies the first and the last `PIECE` bytes, word by word. A message has mostly been written a moment ago, field by field. A load
+/// that spans two such stores waits until they are in the cache, and they wait for the message before, whose line another core has.
+///
+/// # Safety
+/// As [`copy`], and the message has `PIECE` bytes at least, a multiple of 8.
+#[inline]
+unsafe fn copy_ends<const PIECE: usize>(message: &[u8], into: *mut u8) {
+    #[repr(C, packed)]
+    struct Word(u64);
+    for begin in [0, message.len() - PIECE] {
+        for word in 0..PIECE / size_of::<Word>() {
+            let at = begin + word * size_of::<Word>();
+            // SAFETY: the word lies inside the message and inside its room, and needs no alignment. Volatile, or the compiler
+            // joins the loads again.
+            unsafe {
+                let word = message.as_ptr().add(at).cast::<Word>().read_volatile();
+                into.add(at).cast::<Word>().write(word);
+            }
+        }
     }
 }

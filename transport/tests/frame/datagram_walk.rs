@@ -25,6 +25,22 @@ fn a_batch_of_frames_is_one_span_of_the_term() {
 }
 
 #[test]
+fn equal_frames_are_judged_as_all_others() {
+    let equal = datagram(TERM_LENGTH - 320, &[(40, false); 5]);
+    assert_eq!(walk(&equal).unwrap().length, 320);
+    assert!(walk(&equal[..288]).is_err(), "the last one is cut off");
+    let beyond = datagram(TERM_LENGTH - 288, &[(40, false); 5]);
+    assert!(walk(&beyond).is_err(), "the last one leaves the term");
+    for at in (64..320).step_by(64) {
+        for (field, value) in [(0, 8), (4, 0x0003_0000), (8, 0)] {
+            let mut bytes = equal.clone();
+            set(&mut bytes, at + field, value);
+            assert!(walk(&bytes).is_err(), "{at} + {field}");
+        }
+    }
+}
+
+#[test]
 fn a_padding_counts_whole_though_only_its_header_travels() {
     let bytes = datagram(TERM_LENGTH - 1024, &[(96, false), (928, true)]);
     assert_eq!(

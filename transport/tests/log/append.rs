@@ -35,6 +35,19 @@ fn a_message_is_one_frame_with_every_header_field() {
     }
 }
 
+#[test]
+fn short_messages_of_every_length_are_copied_whole_and_nothing_behind_them() {
+    let bytes: Vec<u8> = (1..=70).collect();
+    let mut log = log(Kind::Exclusive);
+    let mut producer = Producer::of(&mut log);
+    for length in (1..70).step_by(if cfg!(miri) { 9 } else { 1 }) {
+        let (position, mut expected) = (producer.position(), bytes[1..=length].to_vec());
+        producer.must_offer(&bytes[1..=length]);
+        expected.resize(96, 0);
+        assert_eq!(frame_bytes(&log, position, 128)[32..], expected);
+    }
+}
+
 /// 02 §4.4: an empty message is legal
 #[test]
 fn an_empty_message_is_a_header() {

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use taranis_transport::log::{Action, Appender, Kind, Latch, LogBuffer};
+use taranis_transport::log::{Action, Appender, Available, Kind, Latch, LogBuffer};
 
 use crate::harness::{TERM, counter, drain, log, reader_at};
 
@@ -183,6 +183,18 @@ fn a_block_is_whole_frames_or_one_padding() {
     assert_eq!(length, 1056);
     assert_eq!(reader.block_poll(1 << 40, |_| {}), 64);
     assert_eq!(reader.position(), 256 + 1056 + 64);
+}
+
+#[test]
+fn a_padding_as_long_as_the_frames_before_it_is_not_taken_for_one_of_them() {
+    let (log, mut appender) = four();
+    appender.append_padding(1, i64::MAX).unwrap();
+    assert_eq!(reader_at(&log, 0).block_poll(usize::MAX, |_| {}), 256);
+    let (length, padding) = (256 + 32, 32);
+    assert_eq!(
+        log.scanner().scan(0, 1_408),
+        Available::Bytes { length, padding }
+    );
 }
 
 /// Several blocks in flight: each from where the last ended, over a term's end; the position moves on commit alone.
