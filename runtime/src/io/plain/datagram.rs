@@ -86,7 +86,7 @@ impl Message {
         self.header.msg_namelen = self.name.size_of();
         self.header.msg_name = (&raw mut self.name).cast();
         self.header.msg_control = (&raw mut self.control).cast();
-        self.header.msg_controllen = size_of::<SegmentControl>();
+        self.header.msg_controllen = size_of::<SegmentControl>() as _;
         self.header.msg_flags = 0;
         &raw mut self.header
     }
@@ -101,13 +101,13 @@ impl Message {
     fn put_segment(&mut self, segment: u16) {
         self.header.msg_control = (&raw mut self.control).cast();
         // SAFETY: pure arithmetic on a constant length.
-        self.header.msg_controllen = unsafe { libc::CMSG_SPACE(2) } as usize;
+        self.header.msg_controllen = unsafe { libc::CMSG_SPACE(2) } as _;
         // SAFETY: the control buffer has room for one message of two bytes, so there is a first header with data behind it.
         unsafe {
             let first = libc::CMSG_FIRSTHDR(&raw const self.header);
             (*first).cmsg_level = libc::SOL_UDP;
             (*first).cmsg_type = libc::UDP_SEGMENT;
-            (*first).cmsg_len = libc::CMSG_LEN(2) as usize;
+            (*first).cmsg_len = libc::CMSG_LEN(2) as _;
             libc::CMSG_DATA(first)
                 .cast::<u16>()
                 .write_unaligned(segment);
