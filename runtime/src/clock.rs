@@ -24,30 +24,32 @@ impl Now {
     }
 }
 
-/// The clocks of a thread. How far the epoch is ahead of the monotonic clock is read once per loop, so that a turn costs one reading.
+/// The clocks of a thread. How far the epoch is ahead of the monotonic clock is read now and then, so that a turn costs one reading.
 #[derive(Debug)]
 pub(crate) struct Clocks {
-    epoch_ahead_ns: i64,
+    /// Both, when they were last compared.
+    compared: Now,
 }
+
+/// For so long it may go unnoticed that somebody has set the epoch's clock.
+const COMPARED_EVERY_NS: i64 = 100_000;
 
 impl Clocks {
     pub(crate) fn new() -> Self {
-        let mut clocks = Self { epoch_ahead_ns: 0 };
-        clocks.compare();
-        clocks
+        Self {
+            compared: Now::read(),
+        }
     }
 
-    /// Looks whether somebody has set the epoch's clock.
-    pub(crate) fn compare(&mut self) {
-        let now = Now::read();
-        self.epoch_ahead_ns = now.epoch_ns - now.mono_ns;
-    }
-
-    pub(crate) fn now(&self) -> Now {
+    pub(crate) fn now(&mut self) -> Now {
         let mono_ns = read(libc::CLOCK_MONOTONIC);
+        if mono_ns - self.compared.mono_ns > COMPARED_EVERY_NS {
+            let epoch_ns = read(libc::CLOCK_REALTIME);
+            self.compared = Now { mono_ns, epoch_ns };
+        }
         Now {
             mono_ns,
-            epoch_ns: mono_ns + self.epoch_ahead_ns,
+            epoch_ns: self.compared.epoch_ns + (mono_ns - self.compared.mono_ns),
         }
     }
 }

@@ -2,8 +2,13 @@
 
 use std::{
     mem::ManuallyDrop,
-    thread::{self, Thread},
+    thread::{self, Thread, ThreadId},
 };
+
+thread_local! {
+    /// Asking the thread's handle counts a reference up and down, in every cycle.
+    static THIS: ThreadId = thread::current().id();
+}
 
 /// A value that only the thread that made it can reach. Elsewhere it can be moved about and dropped; then it is leaked.
 ///
@@ -41,7 +46,7 @@ impl<T> ThreadBound<T> {
 
     /// Whether the caller is on that thread.
     pub(crate) fn is_here(&self) -> bool {
-        thread::current().id() == self.owner.id()
+        THIS.with(|this| *this == self.owner.id())
     }
 }
 

@@ -103,7 +103,7 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
         (wake_ns, schedule.limit_ns, schedule.running > 0, is_rung)
     });
     world.with(|world| {
-        world.look_at_all_words();
+        world.look_at_last_words();
         let now_ns = world.now_ns;
         assert!(
             limit_ns.is_none_or(|limit| now_ns < limit),

@@ -332,11 +332,9 @@ impl Inner {
         }
     }
 
-    /// Notes what was stored in the words of all hosts.
-    pub(super) fn look_at_all_words(&mut self) {
-        for host in 0..self.hosts.len() {
-            self.look_at(HostId(host as u16));
-        }
+    /// Notes what the last turn stored. The words of other hosts are looked at before anybody there sees them.
+    pub(super) fn look_at_last_words(&mut self) {
+        self.look_at(self.last_host);
     }
 
     /// Notes an agent's fault, and keeps it for whoever asks.

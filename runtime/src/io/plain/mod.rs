@@ -175,7 +175,6 @@ impl Backend for PlainBackend {
     }
 
     fn collect(&mut self) {
-        self.clocks.compare();
         self.chores_turn();
         self.flushes_turn();
         match self.watch.look(&mut self.work) {
@@ -189,7 +188,6 @@ impl Backend for PlainBackend {
         if !self.watch.sees_all() {
             return self.collect();
         }
-        self.clocks.compare();
         self.chores_turn();
         self.flushes_turn();
         // What the last park found, if this is the first turn since.

@@ -341,7 +341,6 @@ impl Backend for RingBackend {
     }
 
     fn collect(&mut self) {
-        self.clocks.compare();
         self.chores_turn();
         // The kernel may have put off to say which polls fired.
         self.shared.ring.flush();
@@ -352,9 +351,12 @@ impl Backend for RingBackend {
     }
 
     fn deliver(&mut self, desk: &mut Desk) {
-        desk.mail.recycle(self.shared.receives.pool());
         let at = self.agent(desk.agent);
         let io = &mut self.agents[at];
+        if desk.mail.is_empty() && io.inbox.is_empty() {
+            return;
+        }
+        desk.mail.recycle(self.shared.receives.pool());
         mem::swap(&mut desk.mail, &mut io.inbox);
         desk.chores.ended(mem::take(&mut io.chores_ended));
     }
