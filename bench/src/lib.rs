@@ -19,6 +19,7 @@ mod hgrm;
 mod measured;
 mod pair;
 pub mod part;
+mod picture;
 mod report;
 mod rig;
 mod round_trip;

@@ -50,6 +50,9 @@ enum Sub {
         /// Write the distribution in HdrHistogram's format; those of the floor go beside it.
         #[arg(long, value_name = "FILE")]
         hgrm: Option<PathBuf>,
+        /// Draw the distribution, and those of the floor.
+        #[arg(long, value_name = "FILE")]
+        svg: Option<PathBuf>,
         #[command(flatten)]
         flags: Flags,
     },
@@ -71,6 +74,7 @@ enum Sub {
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 struct Compare {
     /// What to compare; everything, unless told. `--list` names all.
     rows: Vec<String>,
@@ -89,6 +93,9 @@ struct Compare {
     /// Draw distributions of times into this folder, as SVG.
     #[arg(long, value_name = "DIR")]
     svg: Option<PathBuf>,
+    /// Say where the processor's time of Taranis goes in each row; needs `perf`.
+    #[arg(long)]
+    profile: bool,
     /// Name the rows, and measure nothing.
     #[arg(long)]
     list: bool,
@@ -186,8 +193,13 @@ fn main() -> ExitCode {
         Err(error) => return VOICE.refuse(&error),
     };
     let done = match command.program {
-        Sub::Rtt { rate, hgrm, flags } => measure((Program::RoundTrip, rate, hgrm), flags),
-        Sub::Throughput { flags } => measure((Program::Throughput, None, None), flags),
+        Sub::Rtt {
+            rate,
+            hgrm,
+            svg,
+            flags,
+        } => measure((Program::RoundTrip, rate, hgrm), svg.as_deref(), flags),
+        Sub::Throughput { flags } => measure((Program::Throughput, None, None), None, flags),
         Sub::Compare(flags) => compare(flags),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
@@ -210,7 +222,12 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
         c: flags.c,
         signals: Some(signals),
     };
-    let comparison = Comparison::run(&options, &mut |what| {
+    let run = if flags.profile {
+        Comparison::profile
+    } else {
+        Comparison::run
+    };
+    let comparison = run(&options, &mut |what| {
         VOICE.note(&format!("comparing: {what}"))
     })?;
     VOICE.say(&comparison.to_text())?;
@@ -226,16 +243,17 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
 
 fn measure(
     what: (Program, Option<u64>, Option<PathBuf>),
+    svg: Option<&Path>,
     flags: Flags,
 ) -> Result<ExitCode, BenchError> {
     // Before there is anything that a signal could leave behind.
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
     let (settings, json) = flags.settings(what, signals);
     // A place that can't be written to is found now, not when all is done.
-    let files = [settings.hgrm.as_deref(), json.as_deref()].map(|path| path.map(prepare));
-    let [hgrm, json] = files.map(Option::transpose);
+    let files = [settings.hgrm.as_deref(), json.as_deref(), svg].map(|path| path.map(prepare));
+    let [hgrm, json, svg] = files.map(Option::transpose);
     drop(hgrm?);
-    let json = json?;
+    let (json, svg) = (json?, svg?);
     let report = taranis_bench::run(&settings, &mut |what| {
         VOICE.note(&format!("measuring: {what}"));
     })?;
@@ -246,6 +264,11 @@ fn measure(
     if let Some(file) = json {
         file.write(&report.to_json())
             .map_err(BenchError::system("--json"))?;
+    }
+    match (svg, report.to_svg()) {
+        (Some(file), Some(svg)) => file.write(&svg).map_err(BenchError::system("--svg"))?,
+        (Some(_), None) => VOICE.note("--svg: too few round trips for a drawing"),
+        (None, _) => {}
     }
     if report.holds() {
         return Ok(ExitCode::SUCCESS);

@@ -12,6 +12,7 @@ use crate::{
     error::BenchError,
     hgrm,
     measured::{Allocated, Flow, Trips},
+    picture::{self, Curve},
     settings::{Program, Settings},
 };
 
@@ -171,6 +172,7 @@ impl Report {
             let (columns, beside) = (measurement.columns(), run.beside(measurement));
             let _ = writeln!(text, "  {name:NAME_WIDTH$}{columns}{beside}");
         }
+        text.push_str(&picture::text("  How many took how long", self.curves()));
         let Allocated { near, far, others } = self.allocated;
         let _ = writeln!(
             text,
@@ -178,6 +180,20 @@ impl Report {
             near + far
         );
         text
+    }
+
+    /// The round trips over their percentiles, those of the floor too; `None` without enough of them.
+    pub fn to_svg(&self) -> Option<String> {
+        picture::svg(self.headline().lines().next()?, self.curves())
+    }
+
+    fn curves(&self) -> Vec<Curve<'_>> {
+        let rows = [&self.run].into_iter().chain(&self.floor);
+        rows.filter_map(|row| match &row.measurement {
+            Measurement::Trips(trips) => Some((row.name.as_str(), trips.histogram().clone())),
+            Measurement::Flow(_) => None,
+        })
+        .collect()
     }
 
     fn headline(&self) -> String {

@@ -71,9 +71,18 @@ impl Contender {
         Ok((sample, cost))
     }
 
+    /// Its processes, the client last.
+    pub(super) fn pids(&self) -> Vec<u32> {
+        self.servers
+            .iter()
+            .copied()
+            .chain([self.client.pid()])
+            .collect()
+    }
+
     /// Processor time so far, the client's last.
     fn used(&self) -> Vec<Option<u64>> {
-        let pids = self.servers.iter().copied().chain([self.client.pid()]);
+        let pids = self.pids().into_iter();
         pids.map(|pid| cpu_ns_of(pid)?.try_into().ok()).collect()
     }
 
@@ -83,13 +92,7 @@ impl Contender {
         command: &str,
         place: &Place,
     ) -> Result<Option<f64>, BenchError> {
-        let pids: Vec<_> = self
-            .servers
-            .iter()
-            .copied()
-            .chain([self.client.pid()])
-            .collect();
-        let Some(counting) = SystemCalls::begin(&pids, place.join("system-calls")) else {
+        let Some(counting) = SystemCalls::begin(&self.pids(), place.join("system-calls")) else {
             return Ok(None);
         };
         let (sample, _) = self.measure(command, &mut |_| {})?;

@@ -14,8 +14,8 @@ mod contender;
 mod memory;
 mod outcome;
 mod pairs;
-mod picture;
 mod ports;
+mod profile;
 mod rows;
 mod sample;
 mod table;
@@ -31,6 +31,7 @@ use clusters::{Cluster, MAKES};
 use contender::{Contender, Programs, START};
 use outcome::{Column, Cost, Outcome};
 use pairs::Contenders;
+use profile::Profile;
 use rows::{ROWS, Row, Shows, Stage};
 use sample::Sample;
 use taranis_cluster::command_line::ResultFile;
@@ -38,6 +39,7 @@ use taranis_runtime::{pin, signals::Signals};
 
 use crate::{
     error::BenchError,
+    picture,
     rig::{self, Place},
 };
 
@@ -72,6 +74,7 @@ pub struct Options {
 #[derive(Clone, Debug)]
 pub struct Comparison {
     outcomes: Vec<Outcome>,
+    profiles: Vec<Profile>,
     rounds: usize,
     /// In words.
     machine: String,
@@ -88,6 +91,22 @@ impl Comparison {
     /// # Errors
     /// [`BenchError`].
     pub fn run(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
+        Self::measure(options, tell, None)
+    }
+
+    /// As [`Self::run`], with one more measurement of Taranis in each row, which `perf` takes samples of.
+    ///
+    /// # Errors
+    /// [`BenchError`], also where there is no `perf`.
+    pub fn profile(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
+        Self::measure(options, tell, Some(Vec::new()))
+    }
+
+    fn measure(
+        options: &Options,
+        tell: &mut dyn FnMut(&str),
+        profiles: Option<Vec<Profile>>,
+    ) -> Result<Self, BenchError> {
         let names = row_names();
         if let Some(name) = options
             .rows
@@ -104,6 +123,7 @@ impl Comparison {
             programs: Programs::new(&options.program, options.c.as_deref()),
             options,
             tell,
+            profiles,
             next_stream: Cell::new(FIRST_STREAM),
         };
         let mut outcomes = session.side_by_side(Stage::Drivers, Contenders::drivers)?;
@@ -113,6 +133,7 @@ impl Comparison {
         }
         Ok(Self {
             outcomes,
+            profiles: session.profiles.unwrap_or_default(),
             rounds: options.rounds,
             machine,
         })
@@ -120,12 +141,14 @@ impl Comparison {
 
     /// Tables in Markdown, and pictures of the times.
     pub fn to_text(&self) -> String {
+        let draw = |outcome: &Outcome| picture::text(outcome.title, outcome.curves());
         format!(
-            "\n{}\n{}{}\nMedians of {} measurements each, alternating, on {}. In bold: how many times that taranis has, or takes.\n\
+            "\n{}\n{}{}{}\nMedians of {} measurements each, alternating, on {}. In bold: how many times that taranis has, or takes.\n\
              Drivers on one thread each, clients on two that are pinned and yield, system calls without yields.\n",
             table::figures(&self.outcomes),
             table::costs(&self.outcomes),
-            picture::text(&self.outcomes),
+            profile::table(&self.profiles),
+            self.outcomes.iter().map(draw).collect::<String>(),
             self.rounds,
             self.machine
         )
@@ -142,7 +165,7 @@ impl Comparison {
     /// [`BenchError::System`] naming the file that can't be written.
     pub fn draw(&self, folder: &Path) -> Result<(), BenchError> {
         for outcome in &self.outcomes {
-            if let Some(svg) = picture::svg(outcome) {
+            if let Some(svg) = picture::svg(outcome.title, outcome.curves()) {
                 let path = folder.join(format!("{}.svg", outcome.name));
                 let written = ResultFile::prepare(&path).and_then(|file| file.write(&svg));
                 written.map_err(BenchError::system(path.display().to_string()))?;
@@ -156,6 +179,8 @@ struct Session<'a> {
     programs: Programs,
     options: &'a Options,
     tell: &'a mut dyn FnMut(&str),
+    /// Where they are asked for.
+    profiles: Option<Vec<Profile>>,
     /// Each measurement has streams of its own: what is left of the one before is not its business.
     next_stream: Cell<i32>,
 }
@@ -205,6 +230,7 @@ impl Session<'_> {
                     } else {
                         // Counting slows them down, and so has a round of its own.
                         entry.system_calls = contender.system_calls(&command, &contenders.place)?;
+                        self.profile(row, contender, &contenders.place)?;
                     }
                 }
             }
@@ -260,6 +286,9 @@ impl Session<'_> {
                         entry.system_calls =
                             cluster.contender.system_calls(&command, &cluster.place)?;
                     }
+                    if round == 0 && row.shows != Shows::Outage {
+                        self.profile(row, &mut cluster.contender, &cluster.place)?;
+                    }
                 }
             }
             for (row, outcome) in rows.iter().zip(&mut outcomes) {
@@ -270,6 +299,21 @@ impl Session<'_> {
             }
         }
         Ok(outcomes)
+    }
+
+    fn profile(
+        &mut self,
+        row: &Row,
+        contender: &mut Contender,
+        place: &Place,
+    ) -> Result<(), BenchError> {
+        if contender.column == Column::Taranis
+            && let Some(command) = self.command(row, Column::Taranis)
+            && let Some(profiles) = &mut self.profiles
+        {
+            profiles.push(Profile::take(row.title, contender, &command, place)?);
+        }
+        Ok(())
     }
 
     /// What a contender is told to do for a row, with how long it lasts, and where.

@@ -3,8 +3,9 @@
 use super::{
     contender::Contender,
     rows::Row,
-    sample::{Kind, Sample},
+    sample::{Kind, Sample, merged},
 };
+use crate::picture::Curve;
 
 /// Where a contender stands in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +115,15 @@ impl Outcome {
             self.entries.len() - 1
         });
         &mut self.entries[at]
+    }
+
+    /// The times of all contenders that have some.
+    pub(super) fn curves(&self) -> Vec<Curve<'static>> {
+        let times = |entry: &Entry| merged(entry.samples.iter().map(|(sample, _)| sample));
+        let entries = self.entries.iter();
+        entries
+            .filter_map(|entry| Some((entry.label, times(entry)?)))
+            .collect()
     }
 
     /// Who did best in a column.

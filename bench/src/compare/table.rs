@@ -111,7 +111,7 @@ fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
 }
 
 /// A table whose columns are as wide as their widest cell.
-fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
+pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
     let widths: [usize; N] = std::array::from_fn(|column| {
         let cells = rows.iter().map(|row| row[column].chars().count());
         cells.max().unwrap_or(0)

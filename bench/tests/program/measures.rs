@@ -54,11 +54,24 @@ fn total_count(file: &Path) -> u64 {
 #[test]
 fn round_trips_over_ipc_stand_beside_the_cache_line() {
     let fresh = FreshDir::on_disk("bench-rtt-ipc");
-    let hgrm = fresh.join("rtt.hgrm");
+    let (hgrm, svg) = (fresh.join("rtt.hgrm"), fresh.join("rtt.svg"));
     let (table, json) = measured(
         &fresh,
-        &["rtt", "--floor", "--hgrm", hgrm.to_str().unwrap()],
+        &[
+            "rtt",
+            "--floor",
+            "--hgrm",
+            hgrm.to_str().unwrap(),
+            "--svg",
+            svg.to_str().unwrap(),
+        ],
     );
+    let drawn = fs::read_to_string(svg).unwrap();
+    assert!(
+        drawn.contains("<polyline") && drawn.contains(">taranis ipc<"),
+        "{drawn}"
+    );
+    assert!(table.contains('█'), "{table}");
     assert!(table.contains("taranis ipc"), "{table}");
     assert!(table.contains("floor: cache line"), "{table}");
     assert!(

@@ -5,11 +5,6 @@ use std::fmt::Write as _;
 use hdrhistogram::Histogram;
 use taranis_cluster::command_line::time;
 
-use super::{
-    outcome::{Entry, Outcome},
-    sample::merged,
-};
-
 /// Steps between the shortest and the longest time, each longer than the one before by the same factor.
 const STEPS: usize = 60;
 /// Fewer make no distribution.
@@ -28,16 +23,16 @@ const COLOURS: [&str; 7] = [
 const NINES: f64 = 4.0;
 const POINTS: u32 = 120;
 
-fn times(outcome: &Outcome) -> Vec<(&Entry, Histogram<u64>)> {
-    let all = outcome.entries.iter().filter_map(|entry| {
-        let times = merged(entry.samples.iter().map(|(sample, _)| sample))?;
-        (times.len() >= LEAST).then_some((entry, times))
-    });
-    all.collect()
+/// Whose times, and these.
+pub(crate) type Curve<'a> = (&'a str, Histogram<u64>);
+
+fn distributions(mut curves: Vec<Curve<'_>>) -> Vec<Curve<'_>> {
+    curves.retain(|(_, times)| times.len() >= LEAST);
+    curves
 }
 
 /// The least and the greatest of all.
-fn range(times: &[(&Entry, Histogram<u64>)]) -> Option<(f64, f64)> {
+fn range(times: &[Curve<'_>]) -> Option<(f64, f64)> {
     let least = times.iter().map(|(_, times)| times.min()).min()?.max(1);
     let greatest = times
         .iter()
@@ -47,46 +42,43 @@ fn range(times: &[(&Entry, Histogram<u64>)]) -> Option<(f64, f64)> {
 }
 
 /// A line for each contender: how many of its messages took how long.
-pub(super) fn text(outcomes: &[Outcome]) -> String {
+pub(crate) fn text(title: &str, curves: Vec<Curve<'_>>) -> String {
     let mut text = String::new();
-    for outcome in outcomes {
-        let times = times(outcome);
-        let Some((least, greatest)) = range(&times) else {
-            continue;
-        };
-        let edge = |step: usize| least * (greatest / least).powf(step as f64 / STEPS as f64);
-        // Writing into a string can't fail.
-        let _ = writeln!(
-            text,
-            "\n{}, from {} to {}\n",
-            outcome.title,
-            time(least as u64),
-            time(greatest as u64)
-        );
-        for (entry, times) in &times {
-            let counts: Vec<_> = (0..STEPS)
-                .map(|step| {
-                    times.count_between(
-                        edge(step) as u64 + u64::from(step > 0),
-                        edge(step + 1) as u64,
-                    )
-                })
-                .collect();
-            let most = counts.iter().copied().max().unwrap_or(0).max(1) as f64;
-            let blocks: String = counts
-                .iter()
-                .map(|count| BLOCKS[(*count as f64 / most * 8.0).ceil() as usize])
-                .collect();
-            let _ = writeln!(text, "    {:LABEL$}|{blocks}|", entry.label);
-        }
+    let times = distributions(curves);
+    let Some((least, greatest)) = range(&times) else {
+        return text;
+    };
+    let edge = |step: usize| least * (greatest / least).powf(step as f64 / STEPS as f64);
+    // Writing into a string can't fail.
+    let _ = writeln!(
+        text,
+        "\n{title}, from {} to {}\n",
+        time(least as u64),
+        time(greatest as u64)
+    );
+    for (label, times) in &times {
+        let counts: Vec<_> = (0..STEPS)
+            .map(|step| {
+                times.count_between(
+                    edge(step) as u64 + u64::from(step > 0),
+                    edge(step + 1) as u64,
+                )
+            })
+            .collect();
+        let most = counts.iter().copied().max().unwrap_or(0).max(1) as f64;
+        let blocks: String = counts
+            .iter()
+            .map(|count| BLOCKS[(*count as f64 / most * 8.0).ceil() as usize])
+            .collect();
+        let _ = writeln!(text, "    {label:LABEL$}|{blocks}|");
     }
     text
 }
 
 /// A curve for each contender: how long which part of its messages took at most. Both axes are logarithmic, that of the percentiles
 /// towards 100 %.
-pub(super) fn svg(outcome: &Outcome) -> Option<String> {
-    let times = times(outcome);
+pub(crate) fn svg(title: &str, curves: Vec<Curve<'_>>) -> Option<String> {
+    let times = distributions(curves);
     let (least, greatest) = range(&times)?;
     let x = |nines: f64| MARGIN + nines / NINES * (WIDTH - 2.0 * MARGIN);
     let y = |ns: f64| {
@@ -94,8 +86,7 @@ pub(super) fn svg(outcome: &Outcome) -> Option<String> {
     };
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n<text x=\"{MARGIN}\" y=\"24\" font-size=\"16\">{}</text>\n",
-        outcome.title
+         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n<text x=\"{MARGIN}\" y=\"24\" font-size=\"16\">{title}</text>\n"
     );
     for (nines, name) in [
         (0.0, "0 %"),
@@ -120,7 +111,7 @@ pub(super) fn svg(outcome: &Outcome) -> Option<String> {
             time(ns as u64)
         );
     }
-    for (at, (entry, times)) in times.iter().enumerate() {
+    for (at, (label, times)) in times.iter().enumerate() {
         let colour = COLOURS[at % COLOURS.len()];
         let points: Vec<_> = (0..=POINTS)
             .map(|point| {
@@ -132,11 +123,10 @@ pub(super) fn svg(outcome: &Outcome) -> Option<String> {
         let _ = writeln!(
             svg,
             "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\" points=\"{}\"/>\
-             <text x=\"{:.0}\" y=\"{}\" fill=\"{colour}\">{}</text>",
+             <text x=\"{:.0}\" y=\"{}\" fill=\"{colour}\">{label}</text>",
             points.join(" "),
             MARGIN + 10.0,
             MARGIN + 16.0 * (at as f64 + 1.0),
-            entry.label
         );
     }
     svg.push_str("</svg>\n");
@@ -146,29 +136,21 @@ pub(super) fn svg(outcome: &Outcome) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compare::outcome::{
-        Column,
-        tests::{entry, times},
-    };
+    use crate::measured::Trips;
 
-    fn many(us: u64) -> String {
-        times(us).replace(":1", ":100")
+    fn many(us: &[u64]) -> Histogram<u64> {
+        let mut trips = Trips::new();
+        us.iter().for_each(|us| trips.record_many(us * 1_000, 100));
+        trips.histogram().clone()
     }
 
     #[test]
     fn each_contender_has_its_line_and_its_curve() {
-        let outcome = Outcome {
-            name: "trip",
-            title: "Round trip",
-            entries: vec![
-                entry(Column::Taranis, "taranis", &[&many(5), &many(9)]),
-                entry(Column::C, "C driver", &[&many(40)]),
-            ],
-        };
-        let svg = svg(&outcome).unwrap();
+        let curves = vec![("taranis", many(&[5, 9])), ("C driver", many(&[40]))];
+        let svg = svg("Round trip", curves.clone()).unwrap();
         assert_eq!(svg.matches("<polyline").count(), 2);
         assert!(!svg.contains("NaN") && !svg.contains("inf"), "{svg}");
-        let text = text(&[outcome]);
+        let text = text("Round trip", curves);
         assert_eq!(text.matches('█').count(), 3, "{text}");
         let line = text.lines().last().unwrap();
         assert!(line.contains("C driver") && line.ends_with("█|"), "{text}");
