@@ -29,6 +29,12 @@ impl Mail {
         self.datagrams.iter().map(Received::run)
     }
 
+    /// The same, each with the time at which the kernel got it, in ns since the epoch: `None` but on sockets of the system that
+    /// were [asked for it](SocketToken::time_arrivals).
+    pub fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
+        self.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
+    }
+
     /// Takes the completions, in order of completion. An operation's ticket comes back exactly once.
     pub fn take_completions(&mut self) -> Drain<'_, Completion> {
         self.completions.drain(..)
@@ -170,6 +176,7 @@ pub(crate) struct Received {
     pub(crate) len: usize,
     /// Length of each datagram but the last; `None` when there is one.
     pub(crate) segment: Option<u16>,
+    pub(crate) arrived_ns: Option<i64>,
 }
 
 /// Memory for one receive; owned by the kernel's side while a receive is under way, by the mail afterwards.

@@ -13,6 +13,7 @@ pub struct SocketToken {
     pub(crate) source: SocketSource,
     pub(crate) local: SocketAddr,
     pub(crate) options: SocketOptions,
+    pub(crate) times_arrivals: bool,
 }
 
 pub(crate) enum SocketSource {
@@ -34,6 +35,11 @@ impl SocketSource {
 }
 
 impl SocketToken {
+    /// Once it is adopted, the kernel says when its datagrams arrive (`SO_TIMESTAMPNS`): see [`Mail::timed_runs`](super::Mail::timed_runs).
+    pub fn time_arrivals(&mut self) {
+        self.times_arrivals = true;
+    }
+
     /// The address it is bound to, with the port the system chose for port 0.
     pub fn local_address(&self) -> SocketAddr {
         self.local

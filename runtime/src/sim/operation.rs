@@ -260,6 +260,7 @@ impl Inner {
                     source: SocketSource::Simulated(handle),
                     local,
                     options,
+                    times_arrivals: false,
                 }))
             }
             Chore::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),

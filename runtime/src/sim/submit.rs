@@ -450,5 +450,6 @@ fn joined(socket: Socket, packets: &[Packet]) -> Received {
         buffer: bytes.into_boxed_slice(),
         // A datagram is shorter than 64 KiB.
         segment: (packets.len() > 1).then_some(first.bytes.len() as u16),
+        arrived_ns: None,
     }
 }

@@ -86,26 +86,38 @@ impl SendStamps {
 /// Where a receive endpoint stamps messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiveStamps {
-    channel: TimestampOffset,
+    media: Option<TimestampOffset>,
+    channel: Option<TimestampOffset>,
 }
 
 impl ReceiveStamps {
     /// `None` for a channel that asks for none.
     pub(super) fn of(uri: &ChannelUri) -> Result<Option<Self>, UriError> {
         let channel = uri.timestamp_offset(keys::CHANNEL_RCV_TS_OFFSET)?;
-        Ok(channel.map(|channel| Self { channel }))
+        let media = uri.timestamp_offset(keys::MEDIA_RCV_TS_OFFSET)?;
+        Ok(media.or(channel).map(|_| Self { media, channel }))
+    }
+
+    /// Whether the kernel is to say when datagrams arrive.
+    pub(super) fn needs_arrivals(self) -> bool {
+        self.media.is_some()
     }
 
     /// A copy of datagrams to be taken in their place.
     pub(super) fn stamped<'a>(
         self,
-        run: Run<'_>,
+        (run, arrived_ns): (Run<'_>, Option<i64>),
         scratch: &'a mut Vec<u8>,
         epoch_ns: i64,
     ) -> Run<'a> {
         run.bytes.clone_into(scratch);
         for datagram in scratch.chunks_mut(run.segment.max(1)) {
-            stamp(datagram, self.channel, epoch_ns);
+            if let Some(offset) = self.media {
+                stamp(datagram, offset, arrived_ns.unwrap_or(epoch_ns));
+            }
+            if let Some(offset) = self.channel {
+                stamp(datagram, offset, epoch_ns);
+            }
         }
         Run {
             socket: run.socket,

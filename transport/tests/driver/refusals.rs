@@ -18,11 +18,12 @@ use crate::{
 const UDP: &str = "aeron:udp?endpoint=10.0.0.1:20000";
 
 #[test]
-fn the_kernels_time_stamps_are_refused_with_their_name() {
+fn options_of_images_are_refused_before_there_is_one() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
-    for (code, text) in refusals(&mut world, &format!("{UDP}|media-rcv-ts-offset=0")) {
-        assert_eq!(code, ErrorCode::NotSupported);
-        assert!(text.contains("media-rcv-ts-offset is not"), "{text}");
+    for key in ["cc", "nak-delay"] {
+        for (_, text) in refusals(&mut world, &format!("{UDP}|{key}=odd")) {
+            assert!(text.contains("odd"), "{text}");
+        }
     }
 }
 

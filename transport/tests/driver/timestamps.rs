@@ -3,6 +3,7 @@
 use taranis_runtime::sim::Settings;
 
 use crate::{
+    harness::{OurDriver, until},
     loss::{CHANNEL, Line, STREAM},
     refusals::refusals,
     world::World,
@@ -81,4 +82,30 @@ fn other_time_stamps_on_a_shared_endpoint_are_refused() {
             );
         }
     }
+}
+
+/// Messages of several datagrams, so that the kernel has to say both when they came and where it joined them.
+#[test]
+fn the_kernel_tells_when_a_message_arrived() {
+    let driver = OurDriver::start("media-stamps");
+    let mut client = driver.client();
+    let channel = "aeron:udp?endpoint=127.0.0.1:0|channel-snd-ts-offset=0|media-rcv-ts-offset=8|channel-rcv-ts-offset=16";
+    let mut subscription = client.add_subscription(channel, STREAM).unwrap();
+    let channel = until("it has a port", || {
+        subscription.try_resolve_channel_endpoint_port()
+    });
+    let mut publication = client.add_exclusive_publication(&channel, STREAM).unwrap();
+    // The kernel begins to take the time a little after it is asked to.
+    until("a message arrived between sending and receiving", || {
+        publication.offer(&[FILL; 5_000]).ok()?;
+        let [sent, arrived, received] = until("it is read", || {
+            let mut times = None;
+            subscription.poll(64, |message| {
+                assert_eq!(message.payload[24..], [FILL; 5_000 - 24]);
+                times = Some([0, 8, 16].map(|at| time_at(message.payload, at)));
+            });
+            times
+        });
+        (sent < arrived && arrived < received).then_some(())
+    });
 }

@@ -53,6 +53,7 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
         source: SocketSource::Os(OwnedFd::from(socket)),
         local,
         options: granted,
+        times_arrivals: false,
     })
 }
 

@@ -22,13 +22,13 @@ pub(crate) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 pub(crate) struct Message {
     header: libc::msghdr,
     part: libc::iovec,
-    control: SegmentControl,
+    control: Control,
     name: SockAddrStorage,
 }
 
-/// Control-message space for one `u16` or `i32`, aligned as the kernel wants it.
+/// Control-message space for a segment length and a time, aligned as the kernel wants it.
 #[repr(C, align(8))]
-struct SegmentControl([u8; 24]);
+struct Control([u8; 56]);
 
 impl Message {
     pub(crate) fn new() -> Self {
@@ -39,7 +39,7 @@ impl Message {
                 iov_base: ptr::null_mut(),
                 iov_len: 0,
             },
-            control: SegmentControl([0; 24]),
+            control: Control([0; 56]),
             name: SockAddrStorage::zeroed(),
         }
     }
@@ -86,7 +86,7 @@ impl Message {
         self.header.msg_namelen = self.name.size_of();
         self.header.msg_name = (&raw mut self.name).cast();
         self.header.msg_control = (&raw mut self.control).cast();
-        self.header.msg_controllen = size_of::<SegmentControl>() as _;
+        self.header.msg_controllen = size_of::<Control>() as _;
         self.header.msg_flags = 0;
         &raw mut self.header
     }
@@ -115,24 +115,38 @@ impl Message {
     }
 
     fn joined(&self) -> Option<u16> {
-        // SAFETY: the kernel filled the control buffer that the header names, up to msg_controllen.
-        let first = unsafe { libc::CMSG_FIRSTHDR(&raw const self.header) };
-        if first.is_null() {
-            return None;
+        let value = self.control_data(libc::SOL_UDP, libc::UDP_GRO)?;
+        let segment = u16::try_from(i32::from_ne_bytes(*value.first_chunk()?)).ok();
+        segment.filter(|segment| *segment > 0)
+    }
+
+    /// After a receive: when the kernel got it, in ns since the epoch, if it was asked to say.
+    pub(crate) fn arrived_ns(&self) -> Option<i64> {
+        let time = self.control_data(libc::SOL_SOCKET, libc::SCM_TIMESTAMPNS)?;
+        let (seconds, nanos) = time.split_first_chunk()?;
+        Some(
+            i64::from_ne_bytes(*seconds) * 1_000_000_000
+                + i64::from_ne_bytes(*nanos.first_chunk()?),
+        )
+    }
+
+    /// What the kernel's control message of that kind says.
+    fn control_data(&self, level: libc::c_int, kind: libc::c_int) -> Option<&[u8]> {
+        const HEADER: usize = size_of::<libc::cmsghdr>();
+        // The lengths are narrower with musl.
+        let filled: usize = self.header.msg_controllen as _;
+        let mut rest = self.control.0.get(..filled)?;
+        while rest.len() >= HEADER {
+            // SAFETY: there are as many bytes as a header has, and any bytes are a valid one.
+            let header = unsafe { rest.as_ptr().cast::<libc::cmsghdr>().read_unaligned() };
+            let length: usize = header.cmsg_len as _;
+            let data = rest.get(HEADER..length)?;
+            if (header.cmsg_level, header.cmsg_type) == (level, kind) {
+                return Some(data);
+            }
+            rest = rest.get(length.next_multiple_of(size_of::<usize>())..)?;
         }
-        // SAFETY: a first header exists, so it and its data lie in the control buffer.
-        let (level, kind, value) = unsafe {
-            (
-                (*first).cmsg_level,
-                (*first).cmsg_type,
-                libc::CMSG_DATA(first).cast::<i32>().read_unaligned(),
-            )
-        };
-        let joined = level == libc::SOL_UDP && kind == libc::UDP_GRO;
-        joined
-            .then(|| u16::try_from(value).ok())
-            .flatten()
-            .filter(|segment| *segment > 0)
+        None
     }
 }
 
@@ -168,14 +182,22 @@ pub(crate) fn receive(
 }
 
 /// Asks the kernel to hand over runs of equal datagrams in one receive (`UDP_GRO`). A kernel that can't goes on as before.
-pub(crate) fn join_arrivals(fd: RawFd) {
+/// With `are_timed` it says when they arrived, too.
+pub(crate) fn prepare_arrivals(fd: RawFd, are_timed: bool) {
+    switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
+    if are_timed {
+        switch_on(fd, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS);
+    }
+}
+
+fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) {
     let on: libc::c_int = 1;
     // SAFETY: an open descriptor, and an int that outlives the call. A refusal changes nothing, so the result is not read.
     unsafe {
         libc::setsockopt(
             fd,
-            libc::SOL_UDP,
-            libc::UDP_GRO,
+            level,
+            option,
             (&raw const on).cast(),
             size_of::<libc::c_int>() as libc::socklen_t,
         )

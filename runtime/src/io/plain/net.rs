@@ -140,7 +140,7 @@ impl AgentSockets {
         let fd = token.source.into_os();
         let raw = fd.as_raw_fd();
         if interest == Interest::Receive {
-            datagram::join_arrivals(raw);
+            datagram::prepare_arrivals(raw, token.times_arrivals);
         }
         let slot = usize::from(handle.slot);
         if self.open.len() <= slot {
@@ -276,6 +276,7 @@ impl OpenSocket {
                         buffer,
                         len,
                         segment,
+                        arrived_ns: message.arrived_ns(),
                     });
                 }
                 Err(_) => {

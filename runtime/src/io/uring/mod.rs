@@ -284,6 +284,7 @@ impl RingBackend {
                 buffer: asked.buffer,
                 len,
                 segment,
+                arrived_ns: message.arrived_ns(),
             });
             None
         });

@@ -11,7 +11,7 @@ use crate::io::{
     burst::Burst,
     mail::{Mail, Outcome},
     net::{NetOp, NetOut},
-    plain::datagram::join_arrivals,
+    plain::datagram::prepare_arrivals,
     socket::{Interest, Socket, SocketToken},
 };
 
@@ -153,7 +153,7 @@ impl AgentSockets {
         let fd = token.source.into_os();
         let poll = match interest {
             Interest::Receive => {
-                join_arrivals(fd.as_raw_fd());
+                prepare_arrivals(fd.as_raw_fd(), token.times_arrivals);
                 ring.take_poll()
             }
             Interest::SendOnly => None,

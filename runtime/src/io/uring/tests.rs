@@ -108,6 +108,7 @@ fn token(fd: OwnedFd) -> SocketToken {
         source: SocketSource::Os(fd),
         local: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         options: SocketOptions::UNICAST,
+        times_arrivals: false,
     }
 }
 

@@ -211,7 +211,7 @@ impl Core {
     ) -> Result<Progress, Refusal> {
         check_publication(&channel)?;
         self.check_correlation(&add.params)?;
-        check_supported(&channel.uri, &add.channel)?;
+        check_supported(&channel.uri)?;
         let Some(endpoint) = self.find_send_endpoint(&channel)? else {
             check_original_publication(&channel)?;
             let chore = self.bind_send(&channel)?;

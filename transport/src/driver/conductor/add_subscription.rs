@@ -110,15 +110,13 @@ impl Core {
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         check_subscription(&channel)?;
-        check_supported(&channel.uri, &add.channel)?;
+        check_supported(&channel.uri)?;
         if let Some(endpoint) = self.find_receive_endpoint(&channel)? {
             self.check_options(endpoint, &add)?;
             if let Some(existing) = self.receive_endpoints.get(endpoint.0) {
-                confirm_timestamp(
-                    keys::CHANNEL_RCV_TS_OFFSET,
-                    &existing.channel.uri,
-                    &channel.uri,
-                )?;
+                for key in [keys::MEDIA_RCV_TS_OFFSET, keys::CHANNEL_RCV_TS_OFFSET] {
+                    confirm_timestamp(key, &existing.channel.uri, &channel.uri)?;
+                }
                 let has_one_socket = existing.destinations.len() == 1;
                 if has_one_socket && channel.control_mode != Some(ControlMode::Manual) {
                     self.confirm_buffers(&existing.channel.uri, &channel.uri, false)?;
@@ -286,15 +284,10 @@ pub(super) fn new_destination(
     }
 }
 
-/// What a channel may say but this driver does not do is refused when it is said, not passed over.
-pub(super) fn check_supported(uri: &ChannelUri, channel: &str) -> Result<(), Refusal> {
+/// What only an image would look at is refused when it is said.
+pub(super) fn check_supported(uri: &ChannelUri) -> Result<(), Refusal> {
     uri.nak_delay_ns()?;
     uri.congestion_control()?;
-    let key = keys::MEDIA_RCV_TS_OFFSET;
-    if uri.contains(key) {
-        let text = format!("{key} is not supported: channel={channel}");
-        return Err(Refusal::new(ErrorCode::NotSupported, text));
-    }
     Ok(())
 }
 

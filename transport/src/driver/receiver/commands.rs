@@ -12,7 +12,7 @@ use crate::driver::{
         Forgotten, FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
         ReceiverSeed, ToReceiver,
     },
-    timestamps::RUN_BYTES_MAX,
+    timestamps::{RUN_BYTES_MAX, ReceiveStamps},
 };
 
 /// Commands taken in one turn.
@@ -146,12 +146,15 @@ impl Receiver {
     fn add_destination(
         &mut self,
         id: ReceiveEndpointId,
-        seed: ReceiveDestination,
+        mut seed: ReceiveDestination,
         cycle: &mut Cycle<'_>,
     ) {
         let Some(endpoint) = self.endpoints.get_mut(id.0) else {
             return;
         };
+        if endpoint.stamps.is_some_and(ReceiveStamps::needs_arrivals) {
+            seed.socket.time_arrivals();
+        }
         match cycle.net.adopt(seed.socket, Interest::Receive) {
             Ok(socket) => {
                 let mut destination =

@@ -139,11 +139,11 @@ impl Receiver {
         let mut bytes = 0;
         let mut received = 0;
         let mut stamped = self.stamped.take();
-        for mut run in cycle.mail.runs() {
+        for (mut run, arrived_ns) in cycle.mail.timed_runs() {
             if let Some(scratch) = &mut stamped
                 && let Some(stamps) = self.stamps_of(run.socket)
             {
-                run = stamps.stamped(run, scratch, cycle.now.epoch_ns);
+                run = stamps.stamped((run, arrived_ns), scratch, cycle.now.epoch_ns);
             }
             bytes += run.bytes.len();
             let mut left = Some(run);
