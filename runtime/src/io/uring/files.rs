@@ -451,7 +451,7 @@ fn reads_wait(fd: RawFd) -> bool {
             libc::BTRFS_SUPER_MAGIC,
             libc::F2FS_SUPER_MAGIC,
         ]
-        .contains(&system.f_type)
+        .contains(&(system.f_type as _))
 }
 
 #[cfg(test)]
