@@ -148,19 +148,23 @@ impl<'c> AeronCluster<'c> {
                     return Err(ClusterError::NotTaken(refused));
                 }
                 Err(_) => {
-                    self.poll(&mut handler)?;
+                    let polled = self.session().poll(Now::read(), &mut handler)?;
+                    self.client.idle(polled);
                 }
             }
         }
     }
 
-    /// Takes egress; gives the number of fragments. Without any the client works, or pauses as [`ClusterContext::idle_strategy`] says.
+    /// Takes egress; gives the number of fragments. Without any the client works, or other threads do. It never sleeps, as the
+    /// caller's loop may have other work; [`Self::idle_for`] does.
     ///
     /// # Errors
     /// As [`ClusterSession::poll`].
     pub fn poll(&mut self, handler: impl FnMut(Egress<'_>)) -> Result<usize, ClusterError> {
         let polled = self.session().poll(Now::read(), handler)?;
-        self.client.idle(polled);
+        if polled == 0 && self.client.invoke() == 0 {
+            std::thread::yield_now();
+        }
         Ok(polled)
     }
 
