@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::{
-    chores::{Entry, read_directory, sync_directory_of, unlink},
+    chores::{Entry, read_directory, rename, sync_directory_of, unlink},
     extents::next_unwritten,
 };
 use crate::mem::space::allocate;
@@ -81,6 +81,14 @@ pub trait Disk {
     /// # Errors
     /// As the system reports it.
     fn sync(&mut self, path: &Path) -> io::Result<()>;
+
+    /// Gives a file another name in its directory, in place of a file of that name. All names of the directory survive a power cut.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Unsupported`] for a disk that can't; else as the system reports it.
+    fn rename(&mut self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Removes a name; one that does not exist counts as removed.
     ///
@@ -166,6 +174,10 @@ impl Disk for OsDisk {
 
     fn sync(&mut self, path: &Path) -> io::Result<()> {
         OpenOptions::new().write(true).open(path)?.sync_all()
+    }
+
+    fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        rename(from, to)
     }
 
     fn remove(&mut self, path: &Path) -> io::Result<()> {
@@ -336,6 +348,12 @@ impl Disk for MemoryDisk {
 
     fn sync(&mut self, path: &Path) -> io::Result<()> {
         self.file(path).map(|_| ())
+    }
+
+    fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        let content = self.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        self.files.insert(to.to_owned(), content);
+        Ok(())
     }
 
     fn remove(&mut self, path: &Path) -> io::Result<()> {

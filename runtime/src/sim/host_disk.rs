@@ -93,6 +93,10 @@ impl Disk for HostDisk {
         Ok(())
     }
 
+    fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+        self.with(|tree| tree.rename(from, to))
+    }
+
     fn remove(&mut self, path: &Path) -> io::Result<()> {
         match self.with(|tree| tree.unlink(path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -10,7 +10,10 @@ use taranis_runtime::{io::Disk, mem::error_log::ErrorLogReader};
 use crate::tools::{date, errors::report_of};
 
 /// Writes all errors of `log` to `<directory>-<time>-error.log`; returns the file, or `None` when there are no errors.
-pub(super) fn save(
+///
+/// # Errors
+/// The file, and what the system says of it.
+pub fn save(
     directory: &Path,
     log: &ErrorLogReader,
     disk: &mut dyn Disk,

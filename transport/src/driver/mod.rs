@@ -37,6 +37,7 @@ mod timestamps;
 
 pub use conductor::{DriverConductor, TerminationValidator, ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
+pub use error_file::save as save_errors;
 pub use event_log::EventLogReader;
 pub use flow::GroupFlowControl;
 pub use name_settings::{NameResolver, Threshold};

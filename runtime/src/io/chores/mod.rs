@@ -14,7 +14,7 @@ use std::{net::SocketAddr, path::PathBuf};
 pub(crate) use desk_agent::{ADDRESS_IN_USE_NS, LOOK_AGAIN_NS};
 pub use desk_agent::{ChoreCounter, ChoreDesk};
 pub(crate) use link::ChoreLink;
-pub(crate) use perform::{perform, read_directory, sync_directory_of, unlink};
+pub(crate) use perform::{perform, read_directory, rename, sync_directory_of, unlink};
 
 use super::{
     files::{Durability, FileAccess},

@@ -113,7 +113,7 @@ fn clear_way(file: &fs::File, len: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_directory_of(to)
 }

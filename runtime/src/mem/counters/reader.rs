@@ -170,6 +170,12 @@ impl Counter<'_> {
         self.arrays.values.load_relaxed64(at)
     }
 
+    /// Says what it refers to: for the client the counter was made for.
+    pub fn refer_to(&self, reference_id: i64) {
+        let at = self.slot.value + REFERENCE_ID_OFFSET;
+        self.arrays.values.store_relaxed64(at, reference_id);
+    }
+
     /// Its key, filled up with zeros.
     pub fn key(&self) -> [u8; MAX_KEY_LEN] {
         let mut key = [0; MAX_KEY_LEN];
