@@ -21,6 +21,7 @@ pub mod control;
 pub mod error;
 mod frame;
 mod frame_check;
+mod gauge;
 mod io_failure;
 mod mark;
 mod publication;

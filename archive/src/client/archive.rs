@@ -11,7 +11,9 @@ use super::{
     context::ArchiveContext,
     error::ArchiveError,
     request::Replay,
+    route::ResponseRoute,
     session::{Incoming, Response, Session, Signal},
+    subscriptions::RecordingSubscription,
 };
 use crate::codecs::{ControlResponseCode, SourceLocation};
 use crate::recorder::RecPos;
@@ -261,9 +263,12 @@ impl<'c> Archive<'c> {
     /// # Errors
     /// Refused, or no answer; the subscription's own errors.
     pub fn replay(&mut self, replay: &Replay<'_>) -> Result<Subscription, ArchiveError> {
+        let mut channel = taranis_transport::uri::ChannelUri::parse(replay.channel)?;
+        if channel.has_control_mode_response() {
+            return self.replay_as_response(replay);
+        }
         let correlation_id = self.session.replay(replay)?;
         let replay_session_id = self.wait("replay", correlation_id)?;
-        let mut channel = taranis_transport::uri::ChannelUri::parse(replay.channel)?;
         // The low half is the session id of the stream.
         channel.set_session_id(replay_session_id as i32)?;
         Ok(self
@@ -271,24 +276,93 @@ impl<'c> Archive<'c> {
             .add_subscription(&channel.to_string(), replay.stream_id)?)
     }
 
+    fn replay_as_response(&mut self, replay: &Replay<'_>) -> Result<Subscription, ArchiveError> {
+        let mut subscription = self
+            .client
+            .add_subscription(replay.channel, replay.stream_id)?;
+        let mut route = ResponseRoute::to(subscription.registration_id());
+        let deadline_ns = self.deadline();
+        let correlation_id = loop {
+            if let Some(sent) = route.ask(&mut self.session, replay, None)? {
+                break sent;
+            }
+            let polled = self.poll(|incoming| route.hear(&incoming))?;
+            self.idle(polled, "replay token", deadline_ns)?;
+        };
+        self.wait("replay", correlation_id)?;
+        while !subscription.is_connected() {
+            self.idle(0, "replay image", deadline_ns)?;
+        }
+        Ok(subscription)
+    }
+
+    /// Moves all segments of a stopped recording to the begin or the end of another; gives how many.
+    ///
+    /// # Errors
+    /// Refused, or no answer.
+    pub fn migrate_segments(
+        &mut self,
+        src_recording_id: i64,
+        dst_recording_id: i64,
+    ) -> Result<i64, ArchiveError> {
+        let correlation_id = self
+            .session
+            .migrate_segments(src_recording_id, dst_recording_id)?;
+        self.wait("migrate segments", correlation_id)
+    }
+
+    /// All subscriptions that are recorded from whose channel contains `channel`, of one stream or of all.
+    ///
+    /// # Errors
+    /// Refused, or no answer.
+    pub fn list_recording_subscriptions(
+        &mut self,
+        channel: &str,
+        stream_id: Option<i32>,
+    ) -> Result<Vec<RecordingSubscription>, ArchiveError> {
+        let correlation_id =
+            self.session
+                .list_recording_subscriptions((0, i32::MAX), channel, stream_id)?;
+        let end = self.response("list recording subscriptions", correlation_id)?;
+        if end.code != ControlResponseCode::SubscriptionUnknown {
+            end.into_result()?;
+        }
+        Ok(self.session.take_recording_subscriptions())
+    }
+
     /// Waits for the answer to a request of [`Self::session`].
     ///
     /// # Errors
     /// Refused, or no answer within the message timeout.
     pub fn wait(&mut self, what: &'static str, correlation_id: i64) -> Result<i64, ArchiveError> {
+        self.response(what, correlation_id)?.into_result()
+    }
+
+    /// Signals are kept for [`Self::take_signals`].
+    fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, ArchiveError> {
+        self.session.poll(|incoming| match incoming {
+            Incoming::Signal(signal) => self.signals.push(signal),
+            other => handler(other),
+        })
+    }
+
+    fn response(
+        &mut self,
+        what: &'static str,
+        correlation_id: i64,
+    ) -> Result<Response, ArchiveError> {
         let deadline_ns = self.deadline();
         loop {
-            let mut found: Option<Response> = None;
-            let signals = &mut self.signals;
-            let polled = self.session.poll(|incoming| match incoming {
-                Incoming::Response(response) if response.correlation_id == correlation_id => {
-                    found = Some(response)
+            let mut found = None;
+            let polled = self.poll(|incoming| {
+                if let Incoming::Response(response) = incoming
+                    && response.correlation_id == correlation_id
+                {
+                    found = Some(response);
                 }
-                Incoming::Signal(signal) => signals.push(signal),
-                Incoming::Response(_) | Incoming::Descriptor(_) | Incoming::Challenged => {}
             })?;
             match found {
-                Some(response) => return response.into_result(),
+                Some(response) => return Ok(response),
                 None => self.idle(polled, what, deadline_ns)?,
             }
         }

@@ -70,6 +70,21 @@ enum Step {
 struct Channels {
     request: String,
     response: String,
+    /// Answers come back the way that requests took, and need no session id to be told from others'.
+    is_response_mode: bool,
+}
+
+impl Channels {
+    fn request_answered_on(&self, subscription: &Subscription) -> Result<String, ArchiveError> {
+        let mut uri = ChannelUri::parse(&self.request)?;
+        if self.is_response_mode {
+            uri.put(
+                keys::RESPONSE_CORRELATION_ID,
+                &subscription.registration_id().to_string(),
+            )?;
+        }
+        Ok(uri.to_string())
+    }
 }
 
 impl Connect {
@@ -166,8 +181,8 @@ impl Connect {
                 subscription,
             } => {
                 let stream_id = self.context.control_stream_id;
-                let pending =
-                    aeron.async_add_exclusive_publication(&channels.request, stream_id)?;
+                let channel = channels.request_answered_on(&subscription)?;
+                let pending = aeron.async_add_exclusive_publication(&channel, stream_id)?;
                 Step::Publication {
                     channels,
                     subscription,
@@ -216,6 +231,8 @@ impl Connect {
     /// Both channels with the session id the driver gave, and the control streams' settings where they say nothing.
     fn channels(&self, session_id: i32) -> Result<Channels, ArchiveError> {
         let context = &self.context;
+        let is_response_mode =
+            ChannelUri::parse(&context.control_response_channel)?.has_control_mode_response();
         let complete = |channel: &str| -> Result<String, ArchiveError> {
             let mut uri = ChannelUri::parse(channel)?;
             let settings = [
@@ -231,12 +248,15 @@ impl Connect {
                     uri.put(key, &value)?;
                 }
             }
-            uri.set_session_id(session_id)?;
+            if !is_response_mode {
+                uri.set_session_id(session_id)?;
+            }
             Ok(uri.to_string())
         };
         Ok(Channels {
             request: complete(&context.control_channel)?,
             response: complete(&context.control_response_channel)?,
+            is_response_mode,
         })
     }
 

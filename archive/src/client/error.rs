@@ -53,6 +53,20 @@ pub enum ArchiveError {
         /// The message timeout.
         timeout_ms: i64,
     },
+    /// A channel that can't serve for what it was given for.
+    #[error("channel {channel} is refused; allowed is {allowed}")]
+    Unsuitable {
+        /// The channel.
+        channel: String,
+        /// What would do.
+        allowed: &'static str,
+    },
+    /// A replay ended before the live stream was joined.
+    #[error("the replay ended at position {position}, before the live stream was joined")]
+    ReplayLost {
+        /// How far it was read.
+        position: i64,
+    },
     /// The archive is gone.
     #[error("the connection to the archive is lost")]
     Disconnected,

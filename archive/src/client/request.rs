@@ -5,16 +5,16 @@ use crate::codecs::{
     SourceLocation,
     control::{
         BoundedReplayRequest, ExtendRecordingRequest2, KeepAliveRequest, ReplayRequest,
-        ReplicateRequest2, StartRecordingRequest2, StopAllReplaysRequest,
+        ReplayTokenRequest, ReplicateRequest2, StartRecordingRequest2, StopAllReplaysRequest,
         StopRecordingByIdentityRequest, StopRecordingRequest, StopRecordingSubscriptionRequest,
         StopReplayRequest, StopReplicationRequest,
     },
     records::{
         AttachSegmentsRequest, DeleteDetachedSegmentsRequest, DetachSegmentsRequest,
         FindLastMatchingRecordingRequest, ListRecordingRequest, ListRecordingsForUriRequest,
-        ListRecordingsRequest, MaxRecordedPositionRequest, PurgeRecordingRequest,
-        PurgeSegmentsRequest, RecordingPositionRequest, StartPositionRequest, StopPositionRequest,
-        TruncateRecordingRequest, UpdateChannelRequest,
+        ListRecordingsRequest, MaxRecordedPositionRequest, MigrateSegmentsRequest,
+        PurgeRecordingRequest, PurgeSegmentsRequest, RecordingPositionRequest,
+        StartPositionRequest, StopPositionRequest, TruncateRecordingRequest, UpdateChannelRequest,
     },
 };
 
@@ -170,6 +170,24 @@ impl Session {
         replay: &Replay<'_>,
         file_io_max_length: Option<i32>,
     ) -> Result<i64, ArchiveError> {
+        self.replay_with_token(replay, file_io_max_length, -1)
+    }
+
+    /// Answer: a token with which a replay of that recording may be asked for on another publication, as [`ResponseRoute`](super::ResponseRoute) does.
+    pub fn replay_token(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
+        ask!(
+            self,
+            "replay token request",
+            ReplayTokenRequest { recording_id }
+        )
+    }
+
+    pub(super) fn replay_with_token(
+        &mut self,
+        replay: &Replay<'_>,
+        file_io_max_length: Option<i32>,
+        replay_token: i64,
+    ) -> Result<i64, ArchiveError> {
         let Replay {
             recording_id,
             position,
@@ -190,7 +208,7 @@ impl Session {
                     limit_counter_id,
                     replay_stream_id: stream_id,
                     file_io_max_length,
-                    replay_token: -1,
+                    replay_token,
                     replay_channel: channel,
                 }
             ),
@@ -203,7 +221,7 @@ impl Session {
                     length,
                     replay_stream_id: stream_id,
                     file_io_max_length,
-                    replay_token: -1,
+                    replay_token,
                     replay_channel: channel,
                 }
             ),
@@ -415,6 +433,23 @@ impl Session {
             PurgeSegmentsRequest {
                 recording_id,
                 new_start_position
+            }
+        )
+    }
+
+    /// Moves all segments of a stopped recording to the begin or the end of another, which it must meet at a segment's border. Answer:
+    /// segments moved.
+    pub fn migrate_segments(
+        &mut self,
+        src_recording_id: i64,
+        dst_recording_id: i64,
+    ) -> Result<i64, ArchiveError> {
+        ask!(
+            self,
+            "migrate segments request",
+            MigrateSegmentsRequest {
+                src_recording_id,
+                dst_recording_id
             }
         )
     }

@@ -6,7 +6,7 @@ use taranis_transport::{
     log::Action,
 };
 
-use super::error::ArchiveError;
+use super::{error::ArchiveError, subscriptions::RecordingSubscription};
 use crate::codecs::{
     ControlResponseCode, RecordingSignal,
     catalog::RecordingDescriptor,
@@ -25,14 +25,16 @@ const OFFERS: usize = 3;
 /// Belongs to one agent or application thread.
 #[derive(Debug)]
 pub struct Session {
-    publication: ExclusivePublication,
+    pub(super) publication: ExclusivePublication,
     subscription: Subscription,
-    aeron: Aeron,
+    pub(super) aeron: Aeron,
     buffer: Vec<u8>,
     pub(super) control_session_id: i64,
     archive_id: Option<i64>,
     /// What the archive asks a client that connects, and the session it gets.
     pub(super) challenge: Option<(i64, Vec<u8>)>,
+    /// The last listing of recording subscriptions: its correlation id, and what of it was not taken yet.
+    pub(super) listed: (i64, Vec<RecordingSubscription>),
 }
 
 /// Something the archive said to this session.
@@ -115,6 +117,7 @@ impl Session {
             control_session_id: -1,
             archive_id: None,
             challenge: None,
+            listed: (-1, Vec::new()),
         }
     }
 
@@ -214,6 +217,11 @@ impl Session {
             .subscription
             .controlled_poll(FRAGMENT_LIMIT, |message| {
                 match ControlReply::decode(message.payload) {
+                    Ok(ControlReply::RecordingSubscriptionDescriptor(one)) => {
+                        if (one.control_session_id, one.correlation_id) == (mine, self.listed.0) {
+                            self.listed.1.push(RecordingSubscription::of(&one));
+                        }
+                    }
                     Ok(reply) => {
                         if let ControlReply::Challenge(one) = &reply {
                             let challenge = one.encoded_challenge.to_vec();

@@ -1,0 +1,306 @@
+//! Replay-merge: a replay and the live stream feed one image, and the replay is left once it has caught up (06 §9).
+
+use taranis_runtime::clock::Now;
+use taranis_transport::{
+    client::{Image, Pending, Subscription},
+    log::Fragment,
+    uri::{ChannelUri, keys},
+};
+
+use super::{
+    error::ArchiveError,
+    questions::Question,
+    request::Replay,
+    session::{Incoming, Session},
+};
+use crate::codecs::ControlResponseCode;
+
+/// Farthest that the live stream may be ahead when it is joined, in bytes; a quarter of a term if that is less.
+const LIVE_ADD_WINDOW_MAX: i64 = 32 << 20;
+/// Between two questions how far the recording is.
+const ASK_AGAIN_NS: i64 = 8_000_000;
+/// Aeron's default.
+const PROGRESS_TIMEOUT_NS: i64 = 5_000_000_000;
+
+/// What is merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Merge<'a> {
+    /// The recording of the live stream.
+    pub recording_id: i64,
+    /// Where reading begins.
+    pub start_position: i64,
+    /// The replay's channel, with the live stream's session id; its endpoint is taken from the destination.
+    pub replay_channel: &'a str,
+    /// Where the replay is received; port 0 lets the system choose.
+    pub replay_destination: &'a str,
+    /// Where the live stream is received.
+    pub live_destination: &'a str,
+}
+
+/// Reads a UDP stream from a position in its past, and goes on with the live stream without a gap. Nothing in it waits.
+///
+/// Until it [is merged](Self::is_merged) it takes all that its session hears.
+#[derive(Debug)]
+pub struct ReplayMerge {
+    subscription: Subscription,
+    recording_id: i64,
+    /// How far it has read.
+    position: i64,
+    replay_channel: ChannelUri,
+    replay_destination: String,
+    live_destination: String,
+    /// The destination that the driver has not answered for yet.
+    adding: Option<Pending<()>>,
+    state: State,
+    question: Question,
+    replay_id: Option<i64>,
+    has_had_image: bool,
+    /// How far the recording was, and when it is asked again at the earliest.
+    target: i64,
+    ask_at_ns: i64,
+    progress_ns: i64,
+    timeout_ns: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    ResolvingPort,
+    StartingReplay,
+    CatchingUp,
+    Joining,
+    Merged,
+}
+
+impl ReplayMerge {
+    /// Begins on a subscription with `control-mode=manual` that has no destinations yet.
+    ///
+    /// # Errors
+    /// [`ArchiveError::Unsuitable`] and [`ArchiveError::Channel`]; a client that is closed.
+    pub fn new(
+        subscription: Subscription,
+        merge: &Merge<'_>,
+        now: Now,
+    ) -> Result<Self, ArchiveError> {
+        if udp(subscription.channel())?.get(keys::CONTROL_MODE) != Some("manual") {
+            return Err(unsuitable(
+                subscription.channel(),
+                "one with control-mode=manual",
+            ));
+        }
+        udp(merge.live_destination)?;
+        let destination = udp(merge.replay_destination)?;
+        let endpoint = destination
+            .get(keys::ENDPOINT)
+            .ok_or_else(|| unsuitable(merge.replay_destination, "one with an endpoint"))?;
+        let mut replay_channel = udp(merge.replay_channel)?;
+        // The replay's end must not be taken for the stream's.
+        for (key, value) in [
+            (keys::ENDPOINT, endpoint),
+            (keys::LINGER, "0"),
+            (keys::EOS, "false"),
+        ] {
+            replay_channel.put(key, value)?;
+        }
+        Ok(Self {
+            adding: Some(subscription.async_add_destination(merge.replay_destination)?),
+            subscription,
+            recording_id: merge.recording_id,
+            position: merge.start_position,
+            replay_channel,
+            replay_destination: merge.replay_destination.to_owned(),
+            live_destination: merge.live_destination.to_owned(),
+            state: State::ResolvingPort,
+            question: Question::default(),
+            replay_id: None,
+            has_had_image: false,
+            target: merge.start_position,
+            ask_at_ns: now.mono_ns,
+            progress_ns: now.mono_ns,
+            timeout_ns: PROGRESS_TIMEOUT_NS,
+        })
+    }
+
+    /// Fails after that long without progress, instead of after 5 s.
+    #[must_use]
+    pub fn with_progress_timeout_ns(mut self, timeout_ns: i64) -> Self {
+        self.timeout_ns = timeout_ns;
+        self
+    }
+
+    /// Takes the merge a step further and gives whole messages to the handler; returns how many fragments it took.
+    ///
+    /// # Errors
+    /// The archive refuses or is gone, the driver refuses a destination, the replay ends, or nothing moves. [Close](Self::close) it then.
+    pub fn poll(
+        &mut self,
+        session: &mut Session,
+        now: Now,
+        fragment_limit: usize,
+        handler: impl FnMut(Fragment<'_>),
+    ) -> Result<usize, ArchiveError> {
+        if !self.is_merged() {
+            self.work(session, now.mono_ns)?;
+        }
+        Ok(self
+            .image()
+            .map_or(0, |image| image.poll(fragment_limit, handler)))
+    }
+
+    /// Whether the live stream alone feeds the image.
+    pub fn is_merged(&self) -> bool {
+        self.state == State::Merged
+    }
+
+    /// Whether the live destination was added.
+    pub fn is_live_added(&self) -> bool {
+        matches!(self.state, State::Joining | State::Merged)
+    }
+
+    /// The stream's image, once the replay has begun.
+    pub fn image(&mut self) -> Option<&mut Image> {
+        // The low half is the session id of the stream.
+        self.subscription
+            .image_by_session_id(self.replay_id? as i32)
+    }
+
+    /// Stops a replay that still runs, and gives the subscription back, with the live destination if that was added.
+    pub fn close(self, session: &mut Session) -> Subscription {
+        if !self.is_merged() {
+            self.leave_replay(session);
+        }
+        self.subscription
+    }
+
+    /// What can't be asked any more is not missed: a closed client has no destinations, and a replay ends when nobody listens.
+    fn leave_replay(&self, session: &mut Session) {
+        drop(
+            self.subscription
+                .async_remove_destination(&self.replay_destination),
+        );
+        if let Some(id) = self.replay_id {
+            let _ = session.stop_replay(id);
+        }
+    }
+
+    fn work(&mut self, session: &mut Session, now_ns: i64) -> Result<(), ArchiveError> {
+        self.listen(session)?;
+        if let Some(adding) = &mut self.adding
+            && adding.poll()?.is_some()
+        {
+            self.adding = None;
+        }
+        let before = (self.state, self.position);
+        let waiting_for = match self.state {
+            State::ResolvingPort => self
+                .resolve_port()
+                .map(|()| "binding the replay's destination"),
+            State::StartingReplay => self.start_replay(session).map(|()| "starting the replay"),
+            State::CatchingUp => self
+                .catch_up(session, now_ns)
+                .map(|()| "catching up with the recording"),
+            State::Joining | State::Merged => self
+                .catch_up(session, now_ns)
+                .map(|()| "joining the live stream"),
+        }?;
+        if before != (self.state, self.position) {
+            self.progress_ns = now_ns;
+        } else if now_ns - self.progress_ns > self.timeout_ns {
+            return Err(ArchiveError::Timeout {
+                waiting_for,
+                timeout_ms: self.timeout_ns / 1_000_000,
+            });
+        }
+        Ok(())
+    }
+
+    /// Any error ends the merge: a replay's may come long after its answer.
+    fn listen(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
+        let mut refused = None;
+        let polled = session.poll(|incoming| match incoming {
+            Incoming::Response(response) if response.code == ControlResponseCode::Error => {
+                refused = Some(response)
+            }
+            other => self.question.hear(&other),
+        })?;
+        if polled == 0 && !session.hears() {
+            return Err(ArchiveError::Disconnected);
+        }
+        refused.map_or(Ok(()), |response| response.into_result().map(drop))
+    }
+
+    fn resolve_port(&mut self) -> Result<(), ArchiveError> {
+        if self.adding.is_none()
+            && let Some(bound) = self.subscription.local_socket_addresses().first()
+        {
+            self.replay_channel.replace_endpoint_wildcard_port(bound)?;
+            self.state = State::StartingReplay;
+        }
+        Ok(())
+    }
+
+    fn start_replay(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
+        self.replay_id = self.question.ask(|| {
+            session.replay(&Replay {
+                recording_id: self.recording_id,
+                position: self.position,
+                length: i64::MAX,
+                channel: &self.replay_channel.to_string(),
+                stream_id: self.subscription.stream_id(),
+                limit_counter_id: None,
+            })
+        })?;
+        if self.replay_id.is_some() {
+            self.state = State::CatchingUp;
+        }
+        Ok(())
+    }
+
+    fn catch_up(&mut self, session: &mut Session, now_ns: i64) -> Result<(), ArchiveError> {
+        let Some(image) = self.image().filter(|image| !image.is_closed()) else {
+            return if self.has_had_image {
+                Err(ArchiveError::ReplayLost {
+                    position: self.position,
+                })
+            } else {
+                Ok(())
+            };
+        };
+        let window = i64::from(image.info().shape().term_length() / 4).min(LIVE_ADD_WINDOW_MAX);
+        let hears_both = image.info().active_transport_count() >= 2;
+        self.position = image.position();
+        self.has_had_image = true;
+        if self.position < self.target || now_ns < self.ask_at_ns {
+            return Ok(());
+        }
+        let Some(recorded) = self
+            .question
+            .ask(|| session.max_recorded_position(self.recording_id))?
+        else {
+            return Ok(());
+        };
+        (self.target, self.ask_at_ns) = (recorded, now_ns + ASK_AGAIN_NS);
+        if self.state == State::CatchingUp && recorded <= self.position + window {
+            self.adding = Some(
+                self.subscription
+                    .async_add_destination(&self.live_destination)?,
+            );
+            self.state = State::Joining;
+        } else if self.state == State::Joining && recorded <= self.position && hears_both {
+            self.leave_replay(session);
+            self.state = State::Merged;
+        }
+        Ok(())
+    }
+}
+
+fn udp(channel: &str) -> Result<ChannelUri, ArchiveError> {
+    let uri = Some(ChannelUri::parse(channel)?).filter(ChannelUri::is_udp);
+    uri.ok_or_else(|| unsuitable(channel, "a UDP channel"))
+}
+
+fn unsuitable(channel: &str, allowed: &'static str) -> ArchiveError {
+    ArchiveError::Unsuitable {
+        channel: channel.to_owned(),
+        allowed,
+    }
+}

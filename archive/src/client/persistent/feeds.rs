@@ -1,0 +1,200 @@
+//! Where a persistent subscription's messages come from: the live stream, or a replay.
+
+use taranis_transport::{
+    client::{Aeron, Image, ImageHandlers, Pending, Subscription},
+    uri::{ChannelUri, keys},
+};
+
+use super::PersistentContext;
+use crate::client::{
+    ArchiveError, Incoming, Replay, Response, ResponseRoute, Session,
+    questions::{Question, sent},
+};
+
+/// A subscription and its first image.
+#[derive(Debug)]
+pub(super) struct Feed {
+    pending: Pending<Subscription>,
+    pub(super) image: Option<Image>,
+    subscription: Option<Subscription>,
+}
+
+impl Feed {
+    pub(super) fn add(aeron: &Aeron, channel: &str, stream_id: i32) -> Result<Self, ArchiveError> {
+        let pending = aeron.async_add_subscription(channel, stream_id, ImageHandlers::default())?;
+        Ok(Self {
+            pending,
+            image: None,
+            subscription: None,
+        })
+    }
+
+    pub(super) fn is_added(&self) -> bool {
+        self.subscription.is_some()
+    }
+
+    /// The image, once it is there. It stays when it is closed.
+    pub(super) fn poll(&mut self) -> Result<Option<&mut Image>, ArchiveError> {
+        match &mut self.subscription {
+            None => self.subscription = self.pending.poll()?,
+            Some(subscription) if self.image.is_none() => {
+                let first = subscription
+                    .images()
+                    .first()
+                    .map(|image| image.info().correlation_id());
+                self.image = first.and_then(|id| subscription.take_image(id));
+            }
+            Some(_) => {}
+        }
+        Ok(self.image.as_mut())
+    }
+}
+
+/// A replay, from its request on.
+#[derive(Debug)]
+pub(super) struct ReplayFeed {
+    channel: ChannelUri,
+    feed: Option<Feed>,
+    route: Option<ResponseRoute>,
+    correlation_id: Option<i64>,
+    response: Option<Response>,
+    pub(super) id: Option<i64>,
+    how_far: Question,
+    /// How far the recording was.
+    recorded: i64,
+}
+
+impl ReplayFeed {
+    pub(super) fn new(aeron: &Aeron, context: &PersistentContext) -> Result<Self, ArchiveError> {
+        let mut channel = ChannelUri::parse(&context.replay_channel)?;
+        channel.put(keys::REJOIN, "false")?;
+        // These must be there for the replay to find them; any other is added for the replay's session alone.
+        let comes_first = channel.has_control_mode_response()
+            || channel
+                .get(keys::ENDPOINT)
+                .is_some_and(|endpoint| endpoint.ends_with(":0"));
+        let feed =
+            comes_first.then(|| Feed::add(aeron, &channel.to_string(), context.replay_stream_id));
+        Ok(Self {
+            channel,
+            feed: feed.transpose()?,
+            route: None,
+            correlation_id: None,
+            response: None,
+            id: None,
+            how_far: Question::default(),
+            recorded: 0,
+        })
+    }
+
+    pub(super) fn image(&mut self) -> Option<&mut Image> {
+        self.feed.as_mut()?.image.as_mut()
+    }
+
+    /// Aeron's code of its state (06 §10).
+    pub(super) fn state(&self) -> i64 {
+        match (&self.feed, self.correlation_id, self.id) {
+            (Some(feed), ..) if !feed.is_added() => super::state::AWAIT_REPLAY_SUBSCRIPTION,
+            (_, None, _) => super::state::SEND_REPLAY_REQUEST,
+            (_, _, None) => super::state::AWAIT_REPLAY_RESPONSE,
+            _ => super::state::REPLAY,
+        }
+    }
+
+    pub(super) fn hear(&mut self, incoming: Incoming<'_>) {
+        self.how_far.hear(&incoming);
+        if let Some(route) = &mut self.route {
+            route.hear(&incoming);
+        }
+        if let Incoming::Response(response) = incoming
+            && Some(response.correlation_id) == self.correlation_id
+        {
+            self.response = Some(response);
+        }
+    }
+
+    /// One step towards its image. An error of the archive's may come at any time.
+    pub(super) fn work(
+        &mut self,
+        session: &mut Session,
+        context: &PersistentContext,
+        position: i64,
+    ) -> Result<(), ArchiveError> {
+        if let Some(feed) = &mut self.feed {
+            feed.poll()?;
+        }
+        if self.correlation_id.is_none() {
+            self.correlation_id = self.ask(session, context, position)?;
+        }
+        if let Some(response) = self.response.take() {
+            let id = *self.id.insert(response.into_result()?);
+            if self.feed.is_none() {
+                // The low half is the session id of the stream.
+                self.channel.set_session_id(id as i32)?;
+                self.feed = Some(Feed::add(
+                    &session.aeron,
+                    &self.channel.to_string(),
+                    context.replay_stream_id,
+                )?);
+            }
+        }
+        Ok(())
+    }
+
+    fn ask(
+        &mut self,
+        session: &mut Session,
+        context: &PersistentContext,
+        position: i64,
+    ) -> Result<Option<i64>, ArchiveError> {
+        let subscription = self.feed.as_ref().map(|feed| feed.subscription.as_ref());
+        let channel = match subscription {
+            None => Some(self.channel.to_string()),
+            Some(added) => added.and_then(Subscription::try_resolve_channel_endpoint_port),
+        };
+        let Some(channel) = &channel else {
+            return Ok(None);
+        };
+        let replay = Replay {
+            recording_id: context.recording_id,
+            position,
+            length: -1,
+            channel,
+            stream_id: context.replay_stream_id,
+            limit_counter_id: None,
+        };
+        match subscription
+            .flatten()
+            .filter(|_| self.channel.has_control_mode_response())
+        {
+            Some(to) => self
+                .route
+                .get_or_insert_with(|| ResponseRoute::to(to.registration_id()))
+                .ask(session, &replay, None),
+            None => sent(session.replay(&replay)),
+        }
+    }
+
+    /// Whether it is so near the recording's end that the live stream would not have to wait for it.
+    pub(super) fn has_caught_up(
+        &mut self,
+        session: &mut Session,
+        recording_id: i64,
+    ) -> Result<bool, ArchiveError> {
+        let Some(image) = self.image() else {
+            return Ok(false);
+        };
+        let near = image.position() + i64::from(image.info().shape().term_length() / 4);
+        if near < self.recorded {
+            return Ok(false);
+        }
+        let Some(recorded) = self
+            .how_far
+            .ask(|| session.max_recorded_position(recording_id))?
+        else {
+            return Ok(false);
+        };
+        self.recorded = recorded;
+        Ok(near >= recorded)
+    }
+}

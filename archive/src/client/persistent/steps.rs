@@ -1,0 +1,304 @@
+//! From phase to phase of a persistent subscription.
+
+use std::cmp::Ordering;
+
+use taranis_runtime::clock::Now;
+
+use super::{
+    PersistentError, PersistentEvent, PersistentSubscription, Phase, StartFrom,
+    feeds::{Feed, ReplayFeed},
+};
+use crate::{
+    client::{ArchiveError, Connect, Incoming, Recording, questions::sent},
+    codecs::ControlResponseCode,
+    error::ErrorCode,
+};
+
+/// Between a setback and the next try.
+const REST_NS: i64 = 100_000_000;
+
+impl PersistentSubscription {
+    pub(super) fn work(&mut self, now: Now) {
+        let Err(error) = self.step(now) else { return };
+        if let Some(failure) = self.failure_of(&error) {
+            return self.disconnect(Phase::Failed(failure));
+        }
+        self.disconnect(Phase::Resting);
+        self.deadline_ns = now.mono_ns + REST_NS;
+        (self.listener)(PersistentEvent::Setback(error));
+    }
+
+    /// `None` for what may go better next time.
+    fn failure_of(&self, error: &ArchiveError) -> Option<PersistentError> {
+        let has_begun = matches!(&self.phase, Phase::Replaying(replay) if replay.id.is_some());
+        match error {
+            ArchiveError::Timeout { .. }
+            | ArchiveError::Disconnected
+            | ArchiveError::Send { .. }
+            | ArchiveError::ReplayLost { .. } => None,
+            ArchiveError::Client(error) if error.is_temporary() => None,
+            ArchiveError::Refused { code, message, .. } => match ErrorCode::of(*code) {
+                Some(ErrorCode::UnknownRecording) => Some(PersistentError::RecordingNotFound(
+                    self.context.recording_id,
+                )),
+                Some(ErrorCode::MaxReplays) => None,
+                // The recorder may be behind what was read live. If it never gets there, the next descriptor says so.
+                Some(ErrorCode::InvalidPosition) if self.joined > 0 => None,
+                Some(ErrorCode::InvalidPosition) => {
+                    Some(PersistentError::InvalidPosition(message.clone()))
+                }
+                _ => (!has_begun).then(|| PersistentError::Other(message.clone())),
+            },
+            other => Some(PersistentError::Other(other.to_string())),
+        }
+    }
+
+    fn step(&mut self, now: Now) -> Result<(), ArchiveError> {
+        match &mut self.phase {
+            Phase::Resting if now.mono_ns >= self.deadline_ns => {
+                let connect = Connect::new(self.context.archive.clone(), &self.aeron, now)?;
+                self.phase = Phase::Connecting(Box::new(connect));
+            }
+            Phase::Resting | Phase::Failed(_) => {}
+            Phase::Connecting(connect) => {
+                if let Some(session) = connect.poll(&self.aeron, now)? {
+                    self.session = Some(session);
+                    self.begin_again(now);
+                }
+            }
+            Phase::Describing { .. } => self.describe(now)?,
+            Phase::Replaying(_) => self.replay(now)?,
+            Phase::AwaitingLive => self.await_live(now)?,
+            Phase::Live => self.stay_live(now),
+        }
+        Ok(())
+    }
+
+    /// Leaves the phase that it is in. A replay that can't be stopped ends when nobody listens.
+    fn enter(&mut self, phase: Phase) {
+        if let Phase::Replaying(replay) = std::mem::replace(&mut self.phase, phase)
+            && let (Some(id), Some(session)) = (replay.id, &mut self.session)
+        {
+            let _ = session.stop_replay(id);
+        }
+        if !self.is_live() {
+            (self.live, self.join_difference) = (None, None);
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, phase: Phase) {
+        self.enter(phase);
+        if let Some(session) = self.session.take() {
+            session.close();
+        }
+    }
+
+    fn begin_again(&mut self, now: Now) {
+        self.enter(Phase::Describing {
+            correlation_id: None,
+        });
+        self.wait_from(now);
+    }
+
+    fn wait_from(&mut self, now: Now) {
+        self.deadline_ns = now
+            .mono_ns
+            .saturating_add(self.context.archive.message_timeout.0);
+    }
+
+    fn must_be_in_time(&self, waiting_for: &'static str, now: Now) -> Result<(), ArchiveError> {
+        if now.mono_ns <= self.deadline_ns {
+            return Ok(());
+        }
+        let timeout_ms = self.context.archive.message_timeout.0 / 1_000_000;
+        Err(ArchiveError::Timeout {
+            waiting_for,
+            timeout_ms,
+        })
+    }
+
+    fn describe(&mut self, now: Now) -> Result<(), ArchiveError> {
+        self.session.take_if(|session| !session.hears());
+        let (Phase::Describing { correlation_id }, Some(session)) =
+            (&mut self.phase, &mut self.session)
+        else {
+            return Err(ArchiveError::Disconnected);
+        };
+        let id = self.context.recording_id;
+        if correlation_id.is_none() {
+            *correlation_id = sent(session.list_recording(id))?;
+        }
+        let mut answer = None;
+        session.poll(|incoming| match incoming {
+            Incoming::Descriptor(one) if Some(one.correlation_id) == *correlation_id => {
+                answer = Some(Ok(Recording::from(&one)))
+            }
+            Incoming::Response(one) if Some(one.correlation_id) == *correlation_id => {
+                answer = Some(Err(match one.code {
+                    ControlResponseCode::RecordingUnknown => PersistentError::RecordingNotFound(id),
+                    _ => PersistentError::Other(one.message),
+                }));
+            }
+            _ => {}
+        })?;
+        let Some(answer) = answer else {
+            return self.must_be_in_time("listing the recording", now);
+        };
+        match answer.and_then(|recording| self.needs_replay(&recording)) {
+            Ok(true) => self.enter(Phase::Replaying(Box::new(ReplayFeed::new(
+                &self.aeron,
+                &self.context,
+            )?))),
+            Ok(false) => {
+                self.enter(Phase::AwaitingLive);
+                self.add_live(now)?;
+            }
+            Err(failure) => self.disconnect(Phase::Failed(failure)),
+        }
+        self.wait_from(now);
+        Ok(())
+    }
+
+    /// Settles where reading begins; whether the recording has something from there on, or will.
+    fn needs_replay(&mut self, recording: &Recording) -> Result<bool, PersistentError> {
+        let (live, recorded) = (self.context.live_stream_id, recording.stream_id);
+        if live != recorded {
+            return Err(PersistentError::StreamIdMismatch { live, recorded });
+        }
+        let (id, start, stop) = (
+            recording.recording_id,
+            recording.start_position,
+            recording.stop_position,
+        );
+        let position = match (self.position, self.context.start) {
+            (Some(position), _) | (None, StartFrom::Position(position)) => position,
+            (None, StartFrom::Start) => start,
+            (None, StartFrom::Live) => return Ok(false),
+        };
+        self.position = Some(position);
+        let needed = self
+            .live_position
+            .map_or(position, |live| live.max(position));
+        let words = if position < start {
+            format!("position {position} is before the start of recording {id}, {start}")
+        } else if (0..needed).contains(&stop) && position >= stop {
+            format!("position {needed} is behind the stop of recording {id}, {stop}")
+        } else {
+            return Ok(position != stop);
+        };
+        Err(PersistentError::InvalidPosition(words))
+    }
+
+    fn replay(&mut self, now: Now) -> Result<(), ArchiveError> {
+        let (Phase::Replaying(replay), Some(session), Some(position)) =
+            (&mut self.phase, &mut self.session, self.position)
+        else {
+            return Err(ArchiveError::Disconnected);
+        };
+        if session.poll(|incoming| replay.hear(incoming))? == 0 && !session.hears() {
+            return Err(ArchiveError::Disconnected);
+        }
+        replay.work(session, &self.context, position)?;
+        let Some(image) = replay.image() else {
+            return self.must_be_in_time("starting a replay", now);
+        };
+        // An image that was joined late would skip messages.
+        if image.info().join_position() > position || image.info().is_publication_revoked() {
+            return Err(ArchiveError::ReplayLost { position });
+        }
+        let is_over = image.is_closed() || image.info().is_end_of_stream();
+        if self.live.is_none() && replay.has_caught_up(session, self.context.recording_id)? {
+            self.add_live(now)?;
+        }
+        if self.live_at(now)?.is_some() && self.meets_live(position) {
+            self.join();
+        } else if is_over {
+            self.begin_again(now);
+        }
+        Ok(())
+    }
+
+    /// Passes over what the live image has that was replayed; whether it goes on at that very position.
+    fn meets_live(&mut self, position: i64) -> bool {
+        let Some(image) = self
+            .live
+            .as_mut()
+            .and_then(|live| live.image.as_mut())
+            .filter(|image| !image.is_closed())
+        else {
+            (self.live, self.join_difference) = (None, None);
+            return false;
+        };
+        self.join_difference
+            .get_or_insert_with(|| image.position() - position);
+        image.bounded_poll_fragments(position, usize::MAX, |_| {});
+        image.position() == position
+    }
+
+    fn add_live(&mut self, now: Now) -> Result<(), ArchiveError> {
+        self.live = Some(Feed::add(
+            &self.aeron,
+            &self.context.live_channel,
+            self.context.live_stream_id,
+        )?);
+        self.wait_from(now);
+        Ok(())
+    }
+
+    /// The position of the live image, once there is one. That it is late is said once, and it is waited for all the same.
+    fn live_at(&mut self, now: Now) -> Result<Option<i64>, ArchiveError> {
+        let Some(live) = &mut self.live else {
+            return Ok(None);
+        };
+        let position = live.poll()?.map(|image| image.position());
+        self.live_position = self.live_position.max(position);
+        if position.is_none()
+            && let Err(late) = self.must_be_in_time("waiting for the live stream", now)
+        {
+            self.deadline_ns = i64::MAX;
+            (self.listener)(PersistentEvent::Setback(late));
+        }
+        Ok(position)
+    }
+
+    fn await_live(&mut self, now: Now) -> Result<(), ArchiveError> {
+        self.keep_session();
+        let Some(live) = self.live_at(now)? else {
+            return Ok(());
+        };
+        let position = *self.position.get_or_insert(live);
+        match live.cmp(&position) {
+            Ordering::Equal => self.join(),
+            Ordering::Greater => self.begin_again(now),
+            Ordering::Less => {
+                let words = format!(
+                    "the live stream is at {live}, before position {position} that was read"
+                );
+                self.disconnect(Phase::Failed(PersistentError::Other(words)));
+            }
+        }
+        Ok(())
+    }
+
+    fn join(&mut self) {
+        self.enter(Phase::Live);
+        self.join_difference.get_or_insert(0);
+        self.joined += 1;
+        (self.listener)(PersistentEvent::LiveJoined);
+    }
+
+    fn stay_live(&mut self, now: Now) {
+        self.keep_session();
+        let image = self.live.as_ref().and_then(|live| live.image.as_ref());
+        if image.is_none_or(|image| image.is_closed()) {
+            self.begin_again(now);
+            (self.listener)(PersistentEvent::LiveLeft);
+        }
+    }
+
+    /// An archive ends a session whose pings are not read. One that is lost is missed when it is needed.
+    fn keep_session(&mut self) {
+        self.session
+            .take_if(|session| session.poll(|_| {}).is_err());
+    }
+}
