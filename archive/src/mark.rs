@@ -14,13 +14,16 @@ use taranis_runtime::{
     mem::{
         NameSource, OutOfRegion,
         dir_lock::{Owner, Predecessors},
+        error_log::{DistinctErrorLog, ErrorLogReader},
         mark_file::{
-            Activation, Kind, MarkFile, MarkFileError, MarkFileReader, MarkRelay,
+            Activation, Kind, MarkFile, MarkFileError, MarkFileReader, MarkRelay, Readiness,
             layout::{self, archive},
         },
     },
     pulse::Pulse,
 };
+
+use taranis_transport::driver::save_errors;
 
 use crate::conductor::ArchiveSettings;
 
@@ -30,9 +33,8 @@ const LINK_NAME: &str = "archive-mark.lnk";
 /// Between two signs of life.
 const BEAT_NS: i64 = 1_000_000_000;
 /// Age from which an activity timestamp is stale.
-const LIVENESS_MS: i64 = 10_000;
-/// Least length of an error log, and Aeron's default.
-const ERROR_LOG_LENGTH: usize = 1 << 20;
+pub(crate) const LIVENESS_MS: i64 = 10_000;
+
 const PAGE_LENGTH: usize = 4096;
 
 /// An archive's mark file in the hands of its owner.
@@ -40,6 +42,7 @@ const PAGE_LENGTH: usize = 4096;
 pub(crate) struct ArchiveMark {
     file: MarkFile,
     next_beat_ns: i64,
+    errors: DistinctErrorLog,
 }
 
 /// Why an archive can't have its mark file.
@@ -79,12 +82,19 @@ impl ArchiveMark {
             timeout_ms: LIVENESS_MS,
             previous,
         };
-        let path = directory.join(FILE_NAME);
-        let texts = texts(settings, aeron_directory);
-        must_not_live_elsewhere(disk, names, directory, owner)
-            .and_then(|()| take_over(names, &path, activation))
-            .and_then(|file| Self::describe(file, settings, &texts))
-            .map_err(|cause| ArchiveMarkError { path, cause })
+        let home = settings.mark_file_dir.as_deref().unwrap_or(directory);
+        let path = home.join(FILE_NAME);
+        must_not_live(disk, names, directory, (owner, previous))?;
+        let mut activate = || {
+            disk.create_directory(home)?;
+            // In range by the setting's rule.
+            let log_length = settings.error_buffer_length.0 as usize;
+            let file = take_over((disk, names), &path, activation, log_length)?;
+            let mark = Self::describe(file, settings, &texts(settings, aeron_directory))?;
+            link(disk, directory, home).inspect_err(|_| mark.signal_terminated())?;
+            Ok(mark)
+        };
+        activate().map_err(|cause| ArchiveMarkError { path, cause })
     }
 
     fn describe(file: MarkFile, settings: &ArchiveSettings, texts: &[u8]) -> Result<Self, Cause> {
@@ -94,7 +104,10 @@ impl ArchiveMark {
                 archive::LOCAL_CONTROL_STREAM_ID,
                 settings.local_control_stream_id,
             ),
-            (archive::EVENTS_STREAM_ID, 0),
+            (
+                archive::EVENTS_STREAM_ID,
+                settings.recording_events_stream_id,
+            ),
         ] {
             file.set32(field, value)?;
         }
@@ -105,8 +118,10 @@ impl ArchiveMark {
             return Err(Cause::TooLong { length, max });
         }
         file.region().write(layout::VARIABLE_DATA_OFFSET, texts)?;
+        let log = file.error_log().expect("a file without one is made anew");
         Ok(Self {
             file,
+            errors: DistinctErrorLog::new(log)?,
             next_beat_ns: i64::MIN,
         })
     }
@@ -130,6 +145,12 @@ impl ArchiveMark {
         self.file.signal_ready(now.epoch_ms());
     }
 
+    /// Puts an error into the log. One that finds it full is counted all the same.
+    pub(crate) fn record(&mut self, text: &str, now: Now) {
+        // With its line's end, or it would be taken for an error whose text it begins with.
+        let _ = self.errors.record(now.epoch_ms(), 0, &format!("{text}\n"));
+    }
+
     /// Says that the archive lives, when it is time to.
     pub(crate) fn beat(&mut self, now: Now) {
         if now.mono_ns >= self.next_beat_ns {
@@ -149,44 +170,94 @@ impl ArchiveMark {
 /// Activity timestamp of an owner that ended.
 const ENDED_MS: i64 = -1;
 
-/// An archive of Aeron's may have its mark file in a directory of its own.
-fn must_not_live_elsewhere(
-    disk: &mut dyn Disk,
+/// The mark file of an archive's directory, wherever it is.
+pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
+    match disk.read(&directory.join(LINK_NAME)) {
+        Ok(text) => Ok(Path::new(String::from_utf8_lossy(&text).trim()).join(FILE_NAME)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(directory.join(FILE_NAME)),
+        Err(error) => Err(error),
+    }
+}
+
+/// No archive is at work in the directory, as far as its mark file tells. Those who held its lock before are not.
+pub(crate) fn must_not_live(
+    disk: &dyn Disk,
     names: &dyn NameSource,
     directory: &Path,
-    me: Owner,
-) -> Result<(), Cause> {
-    let link = directory.join(LINK_NAME);
-    let linked = match disk.read(&link) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.into()),
+    (me, previous): (Owner, Predecessors),
+) -> Result<(), ArchiveMarkError> {
+    let path = path_of(disk, directory).map_err(|error| ArchiveMarkError {
+        path: directory.join(LINK_NAME),
+        cause: error.into(),
+    })?;
+    let Ok(Ok(mark)) = names
+        .open(&path)
+        .map(|region| MarkFileReader::open(region, Kind::Archive))
+    else {
+        return Ok(());
     };
-    let linked = PathBuf::from(String::from_utf8_lossy(&linked).trim());
-    if let Ok(region) = names.open(&linked.join(FILE_NAME)) {
-        let activity = MarkFileReader::open(region, Kind::Archive)?;
-        if activity.is_active(me.start_ms, LIVENESS_MS) {
-            let pid = activity.get64(layout::PID).unwrap_or_default();
-            return Err(MarkFileError::Active { pid, age_ms: 0 }.into());
-        }
+    let Readiness::Ready { activity_ms, .. } = mark.readiness() else {
+        return Ok(());
+    };
+    let [pid, start_ms] =
+        [layout::PID, layout::START_TIMESTAMP].map(|field| mark.get64(field).unwrap_or_default());
+    let age_ms = me.start_ms.wrapping_sub(activity_ms);
+    let is_left = previous
+        .iter()
+        .any(|owner| (owner.pid.into(), owner.start_ms) == (pid, start_ms));
+    if age_ms < LIVENESS_MS && !is_left {
+        let cause = MarkFileError::Active { pid, age_ms }.into();
+        return Err(ArchiveMarkError { path, cause });
     }
-    disk.remove(&link)?;
     Ok(())
 }
 
+/// Leaves word in the archive's directory of a mark file that is elsewhere.
+fn link(disk: &mut dyn Disk, directory: &Path, home: &Path) -> io::Result<()> {
+    let (link, home) = (directory.join(LINK_NAME), std::path::absolute(home)?);
+    if home == std::path::absolute(directory)? {
+        return disk.remove(&link);
+    }
+    let text = home.as_os_str().as_encoded_bytes();
+    // On a full disk there would be no room for another.
+    if disk.read(&link).is_ok_and(|there| there == text) {
+        return Ok(());
+    }
+    disk.remove(&link)?;
+    disk.create(&link, text, text.len() as u64)
+}
+
 fn take_over(
-    names: &dyn NameSource,
+    (disk, names): (&mut dyn Disk, &dyn NameSource),
     path: &Path,
     activation: Activation,
+    log_length: usize,
 ) -> Result<MarkFile, Cause> {
+    let anew = || create(names, path, activation.owner, log_length);
     let region = match names.open_own(path) {
         Ok(region) => region,
-        Err(error) if is_none(error.kind()) => return create(names, path, activation.owner),
+        Err(error) if is_none(error.kind()) => return anew(),
         Err(error) => return Err(error.into()),
     };
     let file = MarkFile::activate(region, Kind::Archive, activation)?;
-    if file.is_legacy() || file.error_log().is_none() {
-        return create(names, path, activation.owner);
+    let Some(log) = file.error_log() else {
+        return anew();
+    };
+    let errors = ErrorLogReader::new(log.clone());
+    if errors.has_errors() {
+        let (prefix, now_ms) = (path.with_file_name("archive"), activation.owner.start_ms);
+        if let Err((path, error)) = save_errors(&prefix, &errors, disk, now_ms) {
+            tracing::warn!(
+                "{}: the errors of the archive before are not kept: {error}",
+                path.display()
+            );
+        }
+        log.zero(0, log.len())?;
+        // A full disk that refuses it shows old errors for longer.
+        let _ = file.region().write_out();
+    }
+    if file.is_legacy() || log.len() < log_length {
+        return anew();
     }
     Ok(file)
 }
@@ -196,15 +267,15 @@ fn is_none(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 
-fn create(names: &dyn NameSource, path: &Path, owner: Owner) -> Result<MarkFile, Cause> {
-    let length = layout::file_len(ERROR_LOG_LENGTH, PAGE_LENGTH);
+fn create(
+    names: &dyn NameSource,
+    path: &Path,
+    owner: Owner,
+    log_length: usize,
+) -> Result<MarkFile, Cause> {
+    let length = layout::file_len(log_length, PAGE_LENGTH);
     let region = names.create_own(path, length)?;
-    Ok(MarkFile::create(
-        region,
-        Kind::Archive,
-        owner,
-        ERROR_LOG_LENGTH,
-    )?)
+    Ok(MarkFile::create(region, Kind::Archive, owner, log_length)?)
 }
 
 /// The variable data of the header: channels of control requests and of recording events, and the driver's directory, each with
@@ -214,7 +285,7 @@ fn texts(settings: &ArchiveSettings, aeron_directory: &Path) -> Vec<u8> {
     for text in [
         &settings.control_channel,
         &settings.local_control_channel,
-        "",
+        settings.recording_events_channel.as_str(),
         &aeron_directory.to_string_lossy(),
     ] {
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX);

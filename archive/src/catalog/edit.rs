@@ -419,7 +419,7 @@ impl Catalog {
             .map_err(|problem| RefusedEdit::NotARecording { id, problem })
     }
 
-    fn set_state(&mut self, id: i64, state: RecordingState) -> Changes {
+    pub(crate) fn set_state(&mut self, id: i64, state: RecordingState) -> Changes {
         let mut changes = Changes::default();
         let Some(slot) = self.entries.get_mut(&id) else {
             return changes;

@@ -18,12 +18,14 @@
 //! | [`setup`] | opening or creating, at start |
 //! | [`recover`], [`walk`], [`repair`] | stop positions after a crash: the rule, the frames, the doing |
 //! | `losses` | what a power cut took of the files |
+//! | `migration` | segments that move between recordings |
 
 pub mod edit;
 pub mod file;
 pub mod index;
 pub mod layout;
 mod losses;
+pub(crate) mod migration;
 pub mod recording;
 pub mod recover;
 pub mod repair;

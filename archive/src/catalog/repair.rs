@@ -156,7 +156,7 @@ fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
 }
 
 /// The recording that a file is of, or was.
-fn id_of(name: &str) -> Option<i64> {
+pub(crate) fn id_of(name: &str) -> Option<i64> {
     let segment = SegmentName::parse(name).ok().flatten();
     let segment = segment.or_else(|| SegmentName::parse_deleted(name));
     segment.map(|segment| segment.recording_id)
@@ -177,7 +177,7 @@ fn lacking(recording: &Recording, end: i64) -> Repair {
     }
 }
 
-fn plan(
+pub(crate) fn plan(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
@@ -283,7 +283,7 @@ fn must_be_borne_out(
     }
 }
 
-fn mend_files(
+pub(crate) fn mend_files(
     disk: &mut dyn Disk,
     directory: &Path,
     recording: &Recording,

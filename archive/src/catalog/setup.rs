@@ -112,7 +112,7 @@ pub(crate) fn write_again(disk: &mut dyn Disk, directory: &Path) -> Result<(), C
 ///
 /// # Errors
 /// As the system reports it.
-pub(super) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::Result<()> {
+pub(crate) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::Result<()> {
     for step in changes.into_steps() {
         match step {
             Step::Write { at, bytes, .. } => disk.write_at(path, at, &bytes)?,

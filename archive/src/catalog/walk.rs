@@ -138,7 +138,7 @@ impl FrameAt {
 }
 
 /// A part of a file in memory.
-struct Window<'a> {
+pub(crate) struct Window<'a> {
     disk: &'a dyn Disk,
     path: &'a Path,
     at: u64,
@@ -146,7 +146,7 @@ struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    fn new(disk: &'a dyn Disk, path: &'a Path) -> Self {
+    pub(crate) fn new(disk: &'a dyn Disk, path: &'a Path) -> Self {
         Self {
             disk,
             path,
@@ -156,7 +156,7 @@ impl<'a> Window<'a> {
     }
 
     /// Bytes of the file; fewer where it ends.
-    fn get(&mut self, at: u64, length: usize) -> io::Result<&[u8]> {
+    pub(crate) fn get(&mut self, at: u64, length: usize) -> io::Result<&[u8]> {
         let end = at + length as u64;
         if at < self.at || end > self.at + self.bytes.len() as u64 {
             self.at = at;

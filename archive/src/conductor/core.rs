@@ -2,22 +2,32 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use taranis_runtime::{clock::Now, cycle::Cycle, idmap::IdMap, said::Said};
+use taranis_runtime::{
+    clock::Now,
+    cycle::{Cycle, Rng},
+    idmap::IdMap,
+    mem::Names,
+    said::Said,
+};
 use taranis_transport::{
     client::{Aeron, Subscription},
     security::Guards,
 };
 
 use super::{
+    counters::Counters,
     edits::Edit,
+    events::Events,
     list::Listing,
     maintain::Truncation,
+    migrate::Migration,
     record::RecordingSubscription,
     recorders::Recorder,
     removal::Removal,
     requests::{Asked, Refusal},
     segments::Attachment,
     setup::{ArchiveSettings, ArchiveSetup},
+    tokens::Tokens,
 };
 use crate::{
     catalog::{Catalog, CatalogFile, Changes, Mark, Recording, file::CatalogWriteFailed},
@@ -57,6 +67,11 @@ pub(super) struct Core {
     pub(super) truncations: Vec<Truncation>,
     pub(super) removals: Vec<Removal>,
     pub(super) attachments: Vec<Attachment>,
+    pub(super) migrations: Vec<Migration>,
+    pub(super) tokens: Tokens,
+    pub(super) counters: Counters,
+    pub(super) events: Option<Events>,
+    pub(super) names: Names,
     pub(super) next_session_id: i64,
     pub(super) next_replay: i64,
     pub(super) now: Now,
@@ -69,6 +84,8 @@ impl Core {
         aeron: Aeron,
         file: CatalogFile,
         control: Vec<Subscription>,
+        events: Option<Events>,
+        rng: Rng,
     ) -> Self {
         let ArchiveSetup {
             context,
@@ -77,11 +94,13 @@ impl Core {
             progress,
             mark,
             guards,
+            names,
             client: _,
         } = setup;
         let archive_id = settings
             .archive_id
             .unwrap_or_else(|| aeron.next_correlation_id());
+        let counters = Counters::add(&aeron, archive_id, settings.conductor_cycle_threshold.0);
         Self {
             context,
             settings,
@@ -104,6 +123,11 @@ impl Core {
             truncations: Vec::new(),
             removals: Vec::new(),
             attachments: Vec::new(),
+            migrations: Vec::new(),
+            tokens: Tokens::new(rng),
+            counters,
+            events,
+            names,
             // Unlike those of an archive before it in the same directory, as good as always.
             next_session_id: aeron
                 .client_id()
@@ -131,7 +155,10 @@ impl Core {
         work += self.turn_truncations(cycle);
         work += self.turn_removals(cycle.chores);
         work += self.turn_attachments(cycle);
+        work += self.turn_migrations(cycle);
         work += self.turn_answers();
+        // Before answers go out: who has one finds the counters as far.
+        self.show_counters();
         // Behind the recorders: no position is answered that they have not left for recovery.
         work += self.turn_sessions();
         work += self.file.work(cycle.files, cycle.chores)?;
@@ -155,12 +182,14 @@ impl Core {
         self.turn_recorders(cycle);
         self.turn_truncations(cycle);
         self.turn_removals(cycle.chores);
+        self.turn_migrations(cycle);
         self.turn_answers();
         self.turn_sessions();
         self.file.work(cycle.files, cycle.chores)?;
         self.free_progress();
         let is_cut = self.truncations.is_empty() && self.removals.is_empty();
-        Ok(self.recorders.is_empty() && is_cut && self.file.is_idle())
+        let is_migrated = self.migrations.iter().all(Migration::is_stuck);
+        Ok(self.recorders.is_empty() && is_cut && is_migrated && self.file.is_idle())
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
@@ -171,6 +200,7 @@ impl Core {
             truncations,
             removals,
             attachments,
+            migrations,
             ..
         } = self;
         let (mail, files, chores) = (&mut *cycle.mail, &mut *cycle.files, &mut *cycle.chores);
@@ -190,6 +220,9 @@ impl Core {
             for removal in removals.iter_mut() {
                 left = left.and_then(|completion| removal.ended(completion));
             }
+            for migration in migrations.iter_mut() {
+                left = left.and_then(|completion| migration.ended(completion));
+            }
             for attachment in attachments.iter_mut() {
                 left = left.and_then(|completion| attachment.ended(completion, files));
             }
@@ -204,9 +237,11 @@ impl Core {
             sessions,
             listings,
             guards,
+            aeron,
             ..
         } = self;
         sessions.retain(|id, session| {
+            session.show(aeron.counters());
             let turned = session.turn(now, guards.authenticator.as_deref_mut());
             if let Some(authenticator) = &mut guards.authenticator {
                 session.settle(turned.is_err(), &mut **authenticator);
@@ -228,9 +263,16 @@ impl Core {
 
     /// Tells people what went wrong. Clients may ask for the same again and again.
     pub(super) fn warn(&mut self, text: &str) {
+        self.count_error(text);
         if let Some(again) = self.said.hear(text, self.now.mono_ns) {
             tracing::warn!("{text}{again}");
         }
+    }
+
+    /// Keeps what went wrong for tools: in the errors' counter, and in the mark file.
+    pub(super) fn count_error(&mut self, text: &str) {
+        self.counters.errors += 1;
+        self.mark.record(text, self.now);
     }
 
     pub(super) fn stage(&mut self, changes: Changes) -> Mark {

@@ -1,5 +1,6 @@
 //! Questions about recordings (07 §6).
 
+use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::ChannelUri;
 
 use super::{
@@ -8,6 +9,9 @@ use super::{
     requests::{Asked, Refusal},
 };
 use crate::{
+    codecs::{
+        records::ListRecordingSubscriptionsRequest, response::RecordingSubscriptionDescriptor,
+    },
     control::{ControlSession, channel::stripped},
     error::ErrorCode,
 };
@@ -47,14 +51,56 @@ impl Listing {
 }
 
 impl Core {
-    pub(super) fn list(&mut self, asked: Asked, listing: Listing) -> Result<(), Refusal> {
+    fn must_not_be_listing(&self, asked: Asked) -> Result<(), Refusal> {
         if self.listings.contains_key(&asked.session_id) {
             return Err(Refusal::new(
                 ErrorCode::ActiveListing,
                 "active listing already in progress",
             ));
         }
+        Ok(())
+    }
+
+    pub(super) fn list(&mut self, asked: Asked, listing: Listing) -> Result<(), Refusal> {
+        self.must_not_be_listing(asked)?;
         self.listings.insert(asked.session_id, listing);
+        Ok(())
+    }
+
+    /// In the order they were asked for, and all at once: each is a subscription of the driver's, so there are few.
+    pub(super) fn list_subscriptions(
+        &mut self,
+        asked: Asked,
+        request: &ListRecordingSubscriptionsRequest<'_>,
+    ) -> Result<(), Refusal> {
+        self.must_not_be_listing(asked)?;
+        let Some(session) = self.sessions.get_mut(asked.session_id) else {
+            return Ok(());
+        };
+        let count = usize::try_from(request.subscription_count).unwrap_or(0);
+        let listed = self
+            .subscriptions
+            .values()
+            .filter(|one| !one.is_stopped())
+            .filter_map(|one| one.added())
+            .skip(usize::try_from(request.pseudo_index).unwrap_or(usize::MAX))
+            .filter(|one| !request.apply_stream_id || one.stream_id() == request.stream_id)
+            .filter(|one| one.channel().contains(request.channel));
+        let mut sent = 0;
+        for subscription in listed.take(count) {
+            let descriptor = RecordingSubscriptionDescriptor {
+                control_session_id: asked.session_id,
+                correlation_id: asked.correlation_id,
+                subscription_id: subscription.registration_id(),
+                stream_id: subscription.stream_id(),
+                stripped_channel: subscription.channel(),
+            };
+            session.send(descriptor.to_vec());
+            sent += 1;
+        }
+        if sent < count.max(1) {
+            session.subscription_unknown(asked.correlation_id);
+        }
         Ok(())
     }
 

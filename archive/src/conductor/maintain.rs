@@ -91,10 +91,7 @@ impl Core {
     fn cut(&mut self, asked: Asked, recording: &Recording, position: i64) -> Result<(), Refusal> {
         let changes = self.catalog.stop_moved(recording.id, position)?;
         self.stage(changes);
-        let replays = self.replays.iter_mut();
-        for replay in replays.filter(|replay| replay.recording_id == recording.id) {
-            replay.abort();
-        }
+        self.abort_replays_of(recording.id);
         let doomed = if position == recording.start_position {
             Doomed::EVERYTHING
         } else {

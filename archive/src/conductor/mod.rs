@@ -5,7 +5,7 @@
 //!                                ├─► replay ─► replayer: segment files ─► publication
 //!                                ├─► replicate ─► replication: another archive's replay ─► record
 //!                                ├─► list ─► catalog
-//!                                ├─► maintain, segments ─► catalog ─► removal: segment files
+//!                                ├─► maintain, segments, migrate ─► catalog ─► removal: segment files
 //!                                │        (edits: what needs room in the catalog waits for it)
 //!                                └─► answers ─► control sessions
 //! ```
@@ -14,9 +14,12 @@
 //! then `core.rs`; one file per kind of request holds its verbs.
 
 mod core;
+mod counters;
 mod edits;
+mod events;
 mod list;
 mod maintain;
+mod migrate;
 mod record;
 mod recorders;
 mod removal;
@@ -26,6 +29,7 @@ mod requests;
 mod segments;
 mod setup;
 mod start;
+mod tokens;
 
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
 
@@ -93,7 +97,10 @@ impl Agent for ArchiveConductor {
                 if core.aeron.is_closed() {
                     return Err(Fault::stop("the archive's Aeron client is closed"));
                 }
-                let work = work + core.turn(cycle).map_err(Fault::stop)?;
+                let turned = core
+                    .turn(cycle)
+                    .inspect_err(|error| core.count_error(&error.to_string()));
+                let work = work + turned.map_err(Fault::stop)?;
                 Ok(Turn::Worked(work))
             }
         }

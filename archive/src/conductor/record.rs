@@ -85,6 +85,7 @@ impl Core {
             let words = format!("max concurrent recordings reached {max}");
             return Err(Refusal::new(ErrorCode::MaxRecordings, words));
         }
+        self.must_have_storage()?;
         self.subscribe(asked, stream, location, (None, auto_stop))
             .map(drop)
     }
@@ -112,7 +113,22 @@ impl Core {
             return Err(Refusal::new(ErrorCode::UnknownRecording, words));
         }
         self.must_be_extensible(id)?;
+        self.must_have_storage()?;
         self.subscribe(asked, stream, location, (Some(id), extend.auto_stop))
+    }
+
+    /// A disk that does not say how much room it has is tried.
+    fn must_have_storage(&self) -> Result<(), Refusal> {
+        let threshold = self.settings.low_storage_space_threshold.0;
+        if threshold > 0
+            && let Ok(usable) = self.names.free_bytes(&self.context.dir)
+            && usable <= threshold
+        {
+            // Aeron's words, which have the relation the wrong way round.
+            let words = format!("low storage threshold={threshold} <= usableSpace={usable}");
+            return Err(Refusal::new(ErrorCode::StorageSpace, words));
+        }
+        Ok(())
     }
 
     /// Nobody records it, nor cuts it.
@@ -265,7 +281,10 @@ impl Core {
         work += self.turn_edits();
         work += self.turn_counters();
         for recorder in &mut self.recorders {
-            work += recorder.turn(cycle.files, cycle.chores);
+            work += recorder.turn(cycle, &mut self.counters.writes);
+            if let Some(events) = &mut self.events {
+                recorder.tell_progress(events);
+            }
         }
         work += self.turn_replications();
         work += self.end_recorders(cycle.files);

@@ -1,6 +1,6 @@
 //! Recorders: from an image to its recording, one each (07 §4).
 
-use taranis_runtime::io::{Chores, FileOps};
+use taranis_runtime::{cycle::Cycle, io::FileOps};
 use taranis_transport::{
     client::{Counter, Image, Pending},
     counters::type_id,
@@ -8,7 +8,9 @@ use taranis_transport::{
 
 use super::{
     core::Core,
+    counters::Transfers,
     edits::Edit,
+    events::Events,
     record::RecordingSubscription,
     removal::{Doomed, Then},
     requests::{Asked, Refusal},
@@ -16,7 +18,10 @@ use super::{
 use crate::{
     catalog::{Extension, Mark, NewRecording, Recording, Stop, recover::run_tag},
     client::Signal,
-    codecs::RecordingSignal,
+    codecs::{
+        RecordingSignal,
+        response::{RecordingProgress, RecordingStarted, RecordingStopped},
+    },
     error::ErrorCode,
     recorder::{Piece, ProgressSlot, RecPosKey, Writer, WriterSettings},
     segment::Geometry,
@@ -37,6 +42,12 @@ pub(super) struct Recorder {
     signal: RecordingSignal,
     is_stopping: bool,
     join_position: i64,
+    /// Of the last recording event.
+    told_position: i64,
+    /// Up to here the bytes written are counted.
+    counted_position: i64,
+    /// Since when the next bytes are being written.
+    writing_since_ns: i64,
     auto_stop: bool,
 }
 
@@ -58,22 +69,31 @@ impl Recorder {
     }
 
     /// One turn: from the term buffer to the files, and the positions after the completions.
-    pub(super) fn turn(&mut self, files: &mut FileOps, chores: &mut Chores) -> usize {
+    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>, writes: &mut Transfers) -> usize {
         let CounterState::Added(counter) = &self.counter else {
             return 0;
         };
         let mut work = 0;
+        let now_ns = cycle.now.mono_ns;
+        if self.writer.next_position() == self.counted_position {
+            self.writing_since_ns = now_ns;
+        }
         self.writer.begin_turn();
         while !self.is_stopping
             && let Some(limit) = self.writer.limit()
             && let Some(block) = self.image.block(self.writer.next_position(), limit)
         {
-            self.writer.take(&Piece::of(&block), files);
+            self.writer.take(&Piece::of(&block), cycle.files);
             work += 1;
         }
-        work += self.writer.work(files, chores);
+        work += self.writer.work(cycle.files, cycle.chores);
         let recorded = self.writer.recorded();
         if recorded.position() > self.image.position() {
+            writes.add(
+                recorded.position() - self.counted_position,
+                now_ns - self.writing_since_ns,
+            );
+            (self.counted_position, self.writing_since_ns) = (recorded.position(), now_ns);
             if let Some(slot) = &self.slot {
                 slot.advance(recorded);
             }
@@ -85,6 +105,30 @@ impl Recorder {
             self.is_stopping = true;
         }
         work
+    }
+
+    /// What is not taken now is told later, with the position of then.
+    pub(super) fn tell_progress(&mut self, events: &mut Events) {
+        let progress = RecordingProgress {
+            recording_id: self.recording_id,
+            start_position: self.join_position,
+            position: self.writer.recorded().position(),
+        };
+        if progress.position > self.told_position && events.publish(&progress) {
+            self.told_position = progress.position;
+        }
+    }
+
+    fn tell_start(&self, channel: &str, events: &mut Events) {
+        let info = self.image.info();
+        events.publish(&RecordingStarted {
+            recording_id: self.recording_id,
+            start_position: self.join_position,
+            session_id: info.session_id(),
+            stream_id: info.stream_id(),
+            channel,
+            source_identity: info.source_identity(),
+        });
     }
 
     /// Whether it has written all it will. Not before its client was told of its begin, or why there is none.
@@ -178,6 +222,7 @@ impl Core {
         };
         subscription.leave_unrecorded(image);
         let (asked, auto_stop) = (subscription.asked, subscription.auto_stop);
+        self.count_error(&refusal.words);
         self.refuse(asked, refusal);
         if auto_stop {
             self.stop_subscription(subscription_id);
@@ -323,6 +368,9 @@ impl Core {
             signal: *signal,
             known: *known,
             join_position,
+            told_position: join_position,
+            counted_position: join_position,
+            writing_since_ns: self.now.mono_ns,
             auto_stop,
         });
     }
@@ -343,6 +391,11 @@ impl Core {
                     recorder.counter = CounterState::Added(counter);
                     let signal = recorder.signalling(recorder.signal, recorder.join_position);
                     begun.push((recorder.asked.session_id, signal));
+                    if let Some(events) = &mut self.events
+                        && let Some(subscription) = self.subscriptions.get(recorder.subscription_id)
+                    {
+                        recorder.tell_start(&subscription.original, events);
+                    }
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -395,9 +448,17 @@ impl Core {
         let has_begun = matches!(recorder.counter, CounterState::Added(_));
         let asked = recorder.asked;
         if let Some(refusal) = recorder.refusal() {
+            self.count_error(&refusal.words);
             self.refuse(asked, &refusal);
         }
         if has_begun {
+            if let Some(events) = &mut self.events {
+                events.publish(&RecordingStopped {
+                    recording_id: recorder.recording_id,
+                    start_position: recorder.join_position,
+                    stop_position: position,
+                });
+            }
             let signal = recorder.signalling(RecordingSignal::Stop, position);
             self.tell(asked.session_id, signal);
         }

@@ -282,6 +282,7 @@ impl Core {
     /// Whether a recording is being cut, and nobody was told where yet: nothing may be built on its end.
     pub(super) fn is_being_cut(&self, id: i64) -> bool {
         self.truncations.iter().any(|one| one.recording_id() == id)
+            || self.migrations.iter().any(|one| one.moves_stop_of(id))
             || self.is_removing(id, |one| {
                 matches!(one.then, Then::Cut(_)) && one.is_unanswered()
             })
@@ -300,6 +301,10 @@ impl Core {
         })
     }
 
+    pub(super) fn is_migrating(&self, id: i64) -> bool {
+        self.migrations.iter().any(|one| one.involves(id))
+    }
+
     /// Whether any file of a recording may be about to go.
     pub(super) fn is_losing_files(&self, id: i64) -> bool {
         self.is_removing(id, |_| true)
@@ -313,7 +318,9 @@ impl Core {
     /// One change to a recording's files at a time.
     pub(super) fn must_be_at_rest(&self, id: i64) -> Result<(), Refusal> {
         let is_purged = self.is_removing(id, |one| matches!(one.then, Then::Purged(_)));
-        let what = if is_purged || self.is_being_cut(id) {
+        let what = if self.is_migrating(id) {
+            "migrate"
+        } else if is_purged || self.is_being_cut(id) {
             "delete"
         } else if self.attachments.iter().any(|one| one.recording_id() == id) {
             "attach"
@@ -379,6 +386,9 @@ impl Core {
     }
 
     fn end_removal(&mut self, removal: Removal) {
+        if let Some(words) = &removal.failed {
+            self.count_error(words);
+        }
         let failed = removal.failed.map(Refusal::generic);
         let asked = match removal.then {
             Then::Extend {
@@ -396,9 +406,13 @@ impl Core {
         if let Some(refusal) = failed {
             self.refuse(asked, &refusal);
         }
+        self.tell_deleted(asked, removal.recording_id);
+    }
+
+    pub(super) fn tell_deleted(&mut self, asked: Asked, recording_id: i64) {
         let signal = Signal {
             correlation_id: asked.correlation_id,
-            recording_id: removal.recording_id,
+            recording_id,
             subscription_id: -1,
             position: -1,
             signal: RecordingSignal::Delete,

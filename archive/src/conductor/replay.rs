@@ -27,13 +27,15 @@ const READ_MAX: usize = 256 * 1024;
 /// A replay that was asked for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplayAsk<'a> {
-    recording_id: i64,
+    pub(super) recording_id: i64,
     position: i64,
     length: i64,
-    channel: &'a str,
+    pub(super) channel: &'a str,
     stream_id: i32,
     file_io_max_length: i32,
     limit_counter_id: Option<i32>,
+    /// The image that it was asked for on, with a token.
+    pub(super) answers_image: Option<i64>,
 }
 
 impl<'a> ReplayAsk<'a> {
@@ -46,6 +48,7 @@ impl<'a> ReplayAsk<'a> {
             stream_id: request.replay_stream_id,
             file_io_max_length: request.file_io_max_length,
             limit_counter_id: None,
+            answers_image: None,
         }
     }
 
@@ -58,13 +61,17 @@ impl<'a> ReplayAsk<'a> {
             stream_id: request.replay_stream_id,
             file_io_max_length: request.file_io_max_length,
             limit_counter_id: Some(request.limit_counter_id),
+            answers_image: None,
         }
     }
 }
 
 impl Core {
     pub(super) fn replay(&mut self, asked: Asked, ask: &ReplayAsk<'_>) -> Result<(), Refusal> {
-        let uri = ChannelUri::parse(ask.channel)?;
+        let mut uri = ChannelUri::parse(ask.channel)?;
+        if let Some(image_id) = ask.answers_image {
+            uri = channel::answering(uri, image_id)?;
+        }
         let max = self.settings.max_concurrent_replays;
         if self.replays.len() >= max {
             return Err(Refusal::new(
@@ -99,6 +106,7 @@ impl Core {
         let publication = PendingPublication::ask(&self.aeron, channel.to_string(), ask.stream_id)?;
         let settings = ReplaySettings {
             directory: self.context.dir.clone(),
+            channel: channel.to_string(),
             stream_id: ask.stream_id,
             position: begin,
             end,
@@ -145,6 +153,13 @@ impl Core {
         Ok(())
     }
 
+    pub(super) fn abort_replays_of(&mut self, recording_id: i64) {
+        let replays = self.replays.iter_mut();
+        replays
+            .filter(|replay| replay.recording_id == recording_id)
+            .for_each(ReplaySession::abort);
+    }
+
     pub(super) fn turn_replays(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = 0;
         let mut at = 0;
@@ -153,6 +168,9 @@ impl Core {
             let now_ns = self.now.mono_ns;
             let ordinal = self.next_replay;
             let replay = &mut self.replays[at];
+            if let Some((bytes, since_ns)) = replay.take_read() {
+                self.counters.reads.add(bytes as i64, now_ns - since_ns);
+            }
             match replay.turn(ordinal, readable, (cycle.files, cycle.chores), now_ns) {
                 Replaying::Worked(done) => work += done,
                 Replaying::Started => {
@@ -187,8 +205,10 @@ impl Core {
         replay.close(how == Replaying::Ended, files);
         if let Replaying::Failed { code, why } = how {
             let words = format!(
-                "{why}, recordingId={}, replaySessionId={}",
-                replay.recording_id, replay.id
+                "{why}, recordingId={}, replaySessionId={}, segmentFile={}",
+                replay.recording_id,
+                replay.id,
+                replay.segment_name()
             );
             self.warn(&format!("replay failed: {words}"));
             self.refuse(replay.asked, &Refusal::new(code, words));
@@ -251,8 +271,9 @@ fn end_of(
         AND_STOP => Ok(known),
         AND_FOLLOW => Ok(longest),
         length if length < 0 => {
-            let words =
-                format!("replay length must be positive: length={length} for recording {id}");
+            let words = format!(
+                "replay length must be positive: replayLength={length}, length={length}, stopPosition={known}, replayPosition={begin} for recording {id}"
+            );
             Err(Refusal::generic(words))
         }
         length => Ok(begin.saturating_add(length).min(longest)),

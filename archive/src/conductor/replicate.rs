@@ -238,6 +238,9 @@ impl Core {
         source: Recording,
         copying: Copying,
     ) -> Result<(Copying, Mark), Refusal> {
+        if self.is_migrating(id) {
+            return Err(active_destination(id));
+        }
         let destination = self.recording(id)?;
         let stop = destination.stop.filter(|_| !self.is_active(id));
         let position = stop.ok_or_else(|| active_destination(id))?.position;
@@ -374,7 +377,7 @@ pub(super) fn of_tagged<'a>(request: &TaggedReplicateRequest<'a>) -> ReplicateRe
     }
 }
 
-/// Response channels are refused: in Aeron's words where Aeron refuses them too (07 §8.1), by name otherwise.
+/// A response channel has no destinations that could be set by hand (07 §8.1).
 fn check_supported(request: &ReplicateRequest2<'_>, channel: &ChannelUri) -> Result<(), Refusal> {
     if !channel.has_control_mode_response() {
         return Ok(());
@@ -384,7 +387,7 @@ fn check_supported(request: &ReplicateRequest2<'_>, channel: &ChannelUri) -> Res
     } else if request.channel_tag_id != NULL || request.subscription_tag_id != NULL {
         "response channels can't be used with tagged replication"
     } else {
-        "not supported yet: replication over a response channel"
+        return Ok(());
     };
     Err(Refusal::generic(words))
 }

@@ -1,16 +1,19 @@
 //! Control requests: which verb each is (06 §2.1, §5.5).
 
 use taranis_transport::{
-    client::{ClientError, Subscription},
+    client::{ClientError, ImageInfo, Subscription},
     log::Action,
     uri::{ChannelUri, UriError},
 };
 
-use super::{core::Core, list::Listing, record::Extend, replay::ReplayAsk, replicate};
+use super::{
+    core::Core, list::Listing, record::Extend, replay::ReplayAsk, replicate,
+    tokens::replay_by_token,
+};
 use crate::{
     catalog::RefusedEdit,
     client::Signal,
-    codecs::{ARCHIVE, ControlRequest, SourceLocation},
+    codecs::{ARCHIVE, ControlRequest, SourceLocation, control::AuthConnectRequest},
     control::{Connecting, ControlSession, channel},
     error::ErrorCode,
     publication::PendingPublication,
@@ -83,13 +86,21 @@ impl Core {
         let mut taken = 0;
         for image in subscription.images() {
             let image_id = image.info().correlation_id();
+            // They need to know more of the image, which the poll holds.
+            let mut connects = Vec::new();
             taken += image.controlled_poll(REQUESTS_PER_TURN, |message| {
                 match ControlRequest::decode(message.payload) {
+                    Ok(
+                        ControlRequest::AuthConnectRequest(_) | ControlRequest::ConnectRequest(_),
+                    ) => connects.push(message.payload.to_vec()),
                     Ok(request) => self.on_request(&request, image_id),
                     Err(error) => self.warn(&format!("control request refused: {error}")),
                 }
                 Action::Continue
             });
+            for request in connects.iter().filter_map(|message| connect_of(message)) {
+                self.connect(&request, image.info());
+            }
         }
         taken
     }
@@ -112,16 +123,6 @@ impl Core {
 
     fn on_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
         match request {
-            ControlRequest::AuthConnectRequest(connect) => {
-                let stream = (connect.response_channel, connect.response_stream_id);
-                let asked = (connect.correlation_id, connect.version);
-                self.connect(asked, stream, connect.encoded_credentials, image_id);
-            }
-            ControlRequest::ConnectRequest(connect) => {
-                let stream = (connect.response_channel, connect.response_stream_id);
-                let asked = (connect.correlation_id, connect.version);
-                self.connect(asked, stream, &[], image_id);
-            }
             ControlRequest::CloseSessionRequest(close) => {
                 let session = self.session(close.control_session_id);
                 if let Some(session) = session.filter(|one| one.request_image_id == image_id) {
@@ -141,15 +142,11 @@ impl Core {
         }
     }
 
-    fn connect(
-        &mut self,
-        (correlation_id, version): (i64, i32),
-        (channel, stream_id): (&str, i32),
-        credentials: &[u8],
-        image_id: i64,
-    ) {
+    fn connect(&mut self, request: &AuthConnectRequest<'_>, image: &ImageInfo) {
+        let (image_id, stream_id) = (image.correlation_id(), request.response_stream_id);
         let settings = &self.settings;
-        let made = ChannelUri::parse(channel)
+        let made = ChannelUri::parse(request.response_channel)
+            .and_then(|uri| channel::answering(uri, image_id))
             .and_then(|uri| {
                 let (term, mtu) = (
                     settings.control_term_buffer_length.0,
@@ -168,13 +165,15 @@ impl Core {
                 let connecting = Connecting {
                     id,
                     request_image_id: image_id,
-                    correlation_id,
-                    version,
+                    correlation_id: request.correlation_id,
+                    version: request.version,
                     timeout_ns: self.settings.connect_timeout.0,
                 };
-                let mut session = ControlSession::new(connecting, publication, self.now.mono_ns);
+                let counter = self.session_counter(id, request.client_info, image);
+                let mut session =
+                    ControlSession::new(connecting, publication, counter, self.now.mono_ns);
                 if let Some(authenticator) = &mut self.guards.authenticator {
-                    session.introduce(credentials, &mut **authenticator, self.now);
+                    session.introduce(request.encoded_credentials, &mut **authenticator, self.now);
                 }
                 self.sessions.insert(id, session);
             }
@@ -187,9 +186,22 @@ impl Core {
         self.next_session_id
     }
 
-    /// Any other request: of a session that is known and by the image it connected on, or dropped.
+    /// Any other request: of a session that is known and by the image it connected on, or with a token, or dropped.
     fn on_session_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
         let Some(asked) = asked(request) else { return };
+        if let Some((mut ask, token)) = replay_by_token(request) {
+            let Some(session_id) = self.session_of_token(token, ask.recording_id) else {
+                return self.warn(&format!(
+                    "Unknown session or token timeout for replayToken={token}"
+                ));
+            };
+            let asked = Asked {
+                session_id,
+                ..asked
+            };
+            ask.answers_image = Some(image_id);
+            return self.if_allowed(asked, request, |core| core.replay(asked, &ask));
+        }
         let Some(session) = self.session(asked.session_id) else {
             let id = asked.session_id;
             self.warn(&format!(
@@ -204,11 +216,19 @@ impl Core {
             ));
             return;
         }
-        if !session.activate() {
-            return;
+        if session.activate() {
+            self.if_allowed(asked, request, |core| core.execute(asked, request));
         }
+    }
+
+    fn if_allowed(
+        &mut self,
+        asked: Asked,
+        request: &ControlRequest<'_>,
+        execute: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+    ) {
         let done = if self.may(asked.session_id, request) {
-            self.execute(asked, request)
+            execute(self)
         } else {
             let (name, id) = (request.name(), asked.session_id);
             self.warn(&format!(
@@ -326,8 +346,10 @@ impl Core {
                 self.ok(asked, id);
                 Ok(())
             }
-            ControlRequest::KeepAliveRequest(_) => Ok(()),
-            ControlRequest::Unknown(_) => Ok(()),
+            ControlRequest::ListRecordingSubscriptionsRequest(one) => {
+                self.list_subscriptions(asked, one)
+            }
+            ControlRequest::ReplayTokenRequest(one) => self.give_token(asked, one.recording_id),
             other => self.maintain(asked, other),
         }
     }
@@ -364,10 +386,11 @@ impl Core {
             ControlRequest::UpdateChannelRequest(one) => {
                 self.update_channel(asked, one.recording_id, one.channel)
             }
-            other => {
-                let words = format!("not supported yet: {}", other.name());
-                Err(Refusal::generic(words))
+            ControlRequest::MigrateSegmentsRequest(one) => {
+                self.migrate_segments(asked, one.src_recording_id, one.dst_recording_id)
             }
+            // A keep-alive has done its work by coming.
+            _ => Ok(()),
         }
     }
 
@@ -407,6 +430,22 @@ impl Core {
             work += 1;
         }
         work
+    }
+}
+
+/// A connect request of either form, as the newer one says it.
+fn connect_of(message: &[u8]) -> Option<AuthConnectRequest<'_>> {
+    match ControlRequest::decode(message).ok()? {
+        ControlRequest::AuthConnectRequest(request) => Some(request),
+        ControlRequest::ConnectRequest(old) => Some(AuthConnectRequest {
+            correlation_id: old.correlation_id,
+            response_stream_id: old.response_stream_id,
+            version: old.version,
+            response_channel: old.response_channel,
+            encoded_credentials: &[],
+            client_info: "",
+        }),
+        _ => None,
     }
 }
 

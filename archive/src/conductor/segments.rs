@@ -196,17 +196,19 @@ impl Core {
         let replays = self.replays.iter();
         let lowest = replays
             .filter(|replay| replay.recording_id == recording.id)
-            .map(|replay| recording.segment_base(replay.position()))
-            .min();
+            .min_by_key(|replay| replay.position());
         match lowest {
-            Some(lowest) if lowest < new_start => generic(format!(
-                "invalid detach: replay in progress -  newStartPosition={new_start} upperBound={lowest}"
+            Some(replay) if replay.position() < new_start => generic(format!(
+                "invalid detach: replay in progress -  state={} newStartPosition={new_start} upperBound={} {}",
+                replay.state_name(),
+                recording.segment_base(replay.position()),
+                replay.stream()
             )),
             _ => Ok(()),
         }
     }
 
-    fn move_start(&mut self, id: i64, position: i64) -> Result<(), Refusal> {
+    pub(super) fn move_start(&mut self, id: i64, position: i64) -> Result<(), Refusal> {
         let changes = self.catalog.start_moved(id, position)?;
         self.stage(changes);
         Ok(())

@@ -11,7 +11,7 @@ use taranis_runtime::{
     config::{Bytes, Nanos},
     io::{Disk, Durability},
     mem::{
-        NameSource,
+        NameSource, Names,
         dir_lock::{Owner, Predecessors},
         mark_file::MarkRelay,
     },
@@ -79,6 +79,22 @@ settings! {
             allowed "a multiple of 32 from 64 to 65504" if |v: &Bytes| (64..=65_504).contains(&v.0) && v.0.is_multiple_of(32);
         /// How long a replay's publication stays after its end.
         pub replay_linger_timeout: Nanos = "5s", env "AERON_ARCHIVE_REPLAY_LINGER_TIMEOUT", allowed "a duration";
+        /// No recording starts or is extended while the disk has no more room than this; 0: it is not looked at.
+        pub low_storage_space_threshold: Bytes = "128m", env "AERON_ARCHIVE_LOW_STORAGE_SPACE_THRESHOLD", allowed "a size";
+        /// Whether start, progress and stop of recordings are published.
+        pub recording_events_enabled: bool = "false", env "AERON_ARCHIVE_RECORDING_EVENTS_ENABLED", allowed "true or false";
+        /// Channel of recording events.
+        pub recording_events_channel: String = "", env "AERON_ARCHIVE_RECORDING_EVENTS_CHANNEL",
+            allowed "a channel, or nothing" if |channel: &String| channel.is_empty() || ChannelUri::parse(channel).is_ok();
+        /// Stream of recording events.
+        pub recording_events_stream_id: i32 = "30", env "AERON_ARCHIVE_RECORDING_EVENTS_STREAM_ID", allowed "a 32-bit number";
+        /// Directory of the mark file; empty: the archive's.
+        pub mark_file_dir: Option<PathBuf> = "", env "AERON_ARCHIVE_MARK_FILE_DIR", allowed "a path, or nothing";
+        /// Length of the error log in the mark file.
+        pub error_buffer_length: Bytes = "1m", env "AERON_ARCHIVE_ERROR_BUFFER_LENGTH",
+            allowed "1m to 1g" if |v: &Bytes| (1 << 20..=1 << 30).contains(&v.0);
+        /// Duty cycles that take longer are counted.
+        pub conductor_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
     }
 }
 
@@ -91,6 +107,7 @@ pub struct ArchiveSetup {
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
     pub(super) guards: Guards,
+    pub(super) names: Names,
 }
 
 /// An archive that can't be set up. Nothing was changed.
@@ -106,6 +123,11 @@ pub enum SetupError {
     /// A recording that was cut off.
     #[error(transparent)]
     Repair(#[from] RepairError),
+    /// Recording events have nowhere to go.
+    #[error(
+        "recording_events_enabled=true needs a recording_events_channel, as aeron:udp?control-mode=dynamic|control=localhost:8030"
+    )]
+    NoEventsChannel,
     /// What recorders leave behind for recovery.
     #[error("{}: {cause}", path.display())]
     Progress {
@@ -130,6 +152,9 @@ impl ArchiveSetup {
         now: Now,
         owners: (Owner, Predecessors),
     ) -> Result<Self, SetupError> {
+        if settings.recording_events_enabled && settings.recording_events_channel.is_empty() {
+            return Err(SetupError::NoEventsChannel);
+        }
         let directory = &context.dir;
         disk.create_directory(directory)
             .map_err(|error| CatalogError::Io {
@@ -148,6 +173,7 @@ impl ArchiveSetup {
                 progress,
                 mark,
                 guards: Guards::default(),
+                names: Names::new(Arc::clone(names)),
             }),
             Err(error) => {
                 mark.signal_terminated();
@@ -183,6 +209,12 @@ fn recover(
     if context.catalog_durability() == Durability::OnDisk {
         catalog::setup::write_again(disk, &directory)?;
     }
+    catalog::migration::finish_all(disk, &directory, &mut catalog).map_err(|error| {
+        CatalogError::Io {
+            path: directory.clone(),
+            error,
+        }
+    })?;
     let path = progress_path(&directory);
     let at = |cause| SetupError::Progress {
         path: progress_path(&directory),

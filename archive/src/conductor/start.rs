@@ -2,7 +2,6 @@
 
 use taranis_runtime::agent::Agent;
 use taranis_runtime::{
-    clock::Now,
     cycle::Cycle,
     io::{Chore, FileAccess, Opening, Outcome, Ticket},
     pulse::Pulse,
@@ -11,9 +10,10 @@ use taranis_transport::client::{
     Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, Pending, Subscription,
 };
 
-use super::{core::Core, setup::ArchiveSetup};
+use super::{core::Core, events::Events, setup::ArchiveSetup};
 use crate::{
     catalog::{CatalogFile, layout::FILE_NAME},
+    publication::PendingPublication,
     recorder::RecPos,
 };
 
@@ -61,6 +61,8 @@ struct Subscribe {
     file: CatalogFile,
     pending: Vec<Wanted>,
     done: Vec<Subscription>,
+    pending_events: Option<PendingPublication>,
+    events: Option<Events>,
 }
 
 /// A control stream, and the subscription to it once it was asked for.
@@ -138,7 +140,7 @@ impl Starting {
             Step::Subscribe(mut subscribe) => {
                 turn_of(&mut subscribe.client, cycle)?;
                 if subscribe.poll()? {
-                    return Ok(Some(self.run(*subscribe, cycle.now)));
+                    return Ok(Some(self.run(*subscribe, cycle)));
                 }
                 Step::Subscribe(subscribe)
             }
@@ -228,28 +230,41 @@ impl Starting {
             .into_iter()
             .filter(|(channel, _)| !channel.is_empty());
         let pending = wanted.map(|stream| (stream, None)).collect();
+        let pending_events = settings.recording_events_enabled.then(|| {
+            let channel = settings.recording_events_channel.clone();
+            PendingPublication::ask(&aeron, channel, settings.recording_events_stream_id)
+        });
         Ok(Step::Subscribe(Box::new(Subscribe {
             client,
             aeron,
             file,
             pending,
             done: Vec::new(),
+            pending_events: pending_events.transpose()?,
+            events: None,
         })))
     }
 
-    fn run(&mut self, subscribe: Subscribe, now: Now) -> Started {
+    fn run(&mut self, subscribe: Subscribe, cycle: &mut Cycle<'_>) -> Started {
         let setup = self
             .setup
             .take()
             .expect("the setup is there until the archive runs");
-        let core = Core::new(setup, subscribe.aeron, subscribe.file, subscribe.done);
-        core.mark.signal_ready(core.archive_id, now);
+        let core = Core::new(
+            setup,
+            subscribe.aeron,
+            subscribe.file,
+            subscribe.done,
+            subscribe.events,
+            cycle.rng.fork(),
+        );
+        core.mark.signal_ready(core.archive_id, cycle.now);
         (subscribe.client, Box::new(core))
     }
 }
 
 impl Subscribe {
-    /// Whether all subscriptions are there.
+    /// Whether all streams are there.
     fn poll(&mut self) -> Result<bool, StartFailed> {
         for ((channel, stream_id), pending) in &mut self.pending {
             match pending {
@@ -271,7 +286,13 @@ impl Subscribe {
         let done = &self.done;
         self.pending
             .retain(|((channel, _), _)| !done.iter().any(|one| one.channel() == channel));
-        Ok(self.pending.is_empty())
+        if let Some(pending) = &mut self.pending_events
+            && let Some(publication) = pending.poll()?
+        {
+            self.events = Some(Events::new(publication));
+            self.pending_events = None;
+        }
+        Ok(self.pending.is_empty() && self.pending_events.is_none())
     }
 }
 

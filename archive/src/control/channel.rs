@@ -89,6 +89,14 @@ pub fn response(
     Ok(response)
 }
 
+/// Has a response channel answer that image of requests; any other stays as it is.
+pub(crate) fn answering(mut channel: ChannelUri, image_id: i64) -> Result<ChannelUri, UriError> {
+    if channel.has_control_mode_response() {
+        channel.put(keys::RESPONSE_CORRELATION_ID, &image_id.to_string())?;
+    }
+    Ok(channel)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::{clock::Now, sbe::Message};
+use taranis_runtime::{clock::Now, mem::counters::CountersReader, sbe::Message};
 use taranis_transport::{
     client::{ExclusivePublication, Refused},
     cnc::SemanticVersion,
@@ -17,6 +17,7 @@ use crate::{
         response::{ControlResponse, Ping, RecordingSignalEvent},
     },
     error::ErrorCode,
+    gauge::Gauge,
     publication::PendingPublication,
 };
 
@@ -66,6 +67,9 @@ pub(crate) struct ControlSession {
     ping_ns: i64,
     queue: VecDeque<Vec<u8>>,
     version_is_wrong: Option<String>,
+    counter: Gauge,
+    /// Registration id of the publication, until the counter refers to it.
+    unreferred: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -90,6 +94,7 @@ impl ControlSession {
     pub(crate) fn new(
         connecting: Connecting,
         publication: PendingPublication,
+        counter: Gauge,
         now_ns: i64,
     ) -> Self {
         let Connecting {
@@ -118,6 +123,20 @@ impl ControlSession {
             ping_ns: now_ns + PING_NS,
             queue: VecDeque::new(),
             version_is_wrong: is_wrong.then_some(words),
+            counter,
+            unreferred: None,
+        }
+    }
+
+    /// Has its counter say which session it is, and which publication answers it (07 §11).
+    pub(crate) fn show(&mut self, counters: &CountersReader) {
+        let Some(publication_id) = self.unreferred else {
+            return;
+        };
+        self.counter.show(self.id);
+        if let Some(counter) = self.counter.id().and_then(|id| counters.get(id)) {
+            counter.refer_to(publication_id);
+            self.unreferred = None;
         }
     }
 
@@ -215,6 +234,7 @@ impl ControlSession {
     fn adding(&mut self, mut pending: PendingPublication) -> Result<usize, SessionEnd> {
         match pending.poll() {
             Ok(Some(publication)) => {
+                self.unreferred = Some(publication.registration_id());
                 self.state = State::Connecting(Box::new(publication));
                 Ok(1)
             }
@@ -299,6 +319,11 @@ impl ControlSession {
         self.queue.push_back(response);
     }
 
+    pub(crate) fn subscription_unknown(&mut self, correlation_id: i64) {
+        let code = ControlResponseCode::SubscriptionUnknown;
+        self.send(self.response(correlation_id, 0, code, ""));
+    }
+
     pub(crate) fn signal(&mut self, signal: Signal) {
         let event = RecordingSignalEvent {
             control_session_id: self.id,
@@ -311,7 +336,7 @@ impl ControlSession {
         self.queue.push_back(event.to_vec());
     }
 
-    /// A message that was encoded by the catalog.
+    /// A message that is encoded already.
     pub(crate) fn send(&mut self, message: Vec<u8>) {
         self.queue.push_back(message);
     }

@@ -27,6 +27,7 @@ const ALIGNMENT: usize = FRAME_ALIGNMENT as usize;
 pub(crate) struct ReplaySettings {
     pub(crate) directory: PathBuf,
     /// Where it is published.
+    pub(crate) channel: String,
     pub(crate) stream_id: i32,
     /// Where it begins.
     pub(crate) position: i64,
@@ -60,6 +61,9 @@ pub(crate) struct ReplaySession {
     segment: Segment,
     state: State,
     deadline_ns: i64,
+    /// When the last read was begun, and its bytes from its end until they are counted.
+    read_since_ns: i64,
+    uncounted: Option<usize>,
     is_announced: bool,
     is_aborted: bool,
     /// How it ended while a completion was taken: for the next turn to say.
@@ -140,6 +144,8 @@ impl ReplaySession {
             segment: Segment::Closed,
             state: State::Adding(publication),
             deadline_ns: now_ns + settings.connect_timeout_ns,
+            read_since_ns: now_ns,
+            uncounted: None,
             is_announced: false,
             is_aborted: false,
             outcome: None,
@@ -156,6 +162,50 @@ impl ReplaySession {
     /// How far it has published.
     pub(crate) fn position(&self) -> i64 {
         self.position
+    }
+
+    /// The file that it has come to.
+    pub(crate) fn segment_name(&self) -> SegmentName {
+        SegmentName {
+            recording_id: self.recording_id,
+            base: self.recording.segment_base(self.position),
+        }
+    }
+
+    /// Aeron's name of its state.
+    pub(crate) fn state_name(&self) -> &'static str {
+        match (self.is_aborted, self.is_announced) {
+            (true, _) => "INACTIVE",
+            (false, true) => "REPLAY",
+            (false, false) => "INIT",
+        }
+    }
+
+    /// Where it is published, in Aeron's words.
+    pub(crate) fn stream(&self) -> String {
+        let ReplaySettings {
+            channel, stream_id, ..
+        } = &self.settings;
+        format!(
+            "sessionId={} streamId={stream_id} channel={channel}",
+            self.id as i32
+        )
+    }
+
+    /// Of a read that has ended since the last turn: its bytes, and when it was begun.
+    pub(crate) fn take_read(&mut self) -> Option<(usize, i64)> {
+        Some((self.uncounted.take()?, self.read_since_ns))
+    }
+
+    /// A position with its place in file and term, in Aeron's words.
+    fn place_of(&self, frame_offset: usize) -> String {
+        let base = self.recording.segment_base(self.position);
+        let term_offset = self.recording.geometry.shape().place(self.position).offset;
+        format!(
+            "{} (segmentFilePosition={base}, segmentOffset={}, termOffset={term_offset}, frameOffset={frame_offset})",
+            self.position + frame_offset as i64,
+            self.position - base - i64::from(term_offset)
+        )
     }
 
     /// One turn. `recorded` is how far the recording may be read now; `is_final` when it never gets further.
@@ -206,6 +256,7 @@ impl ReplaySession {
                 Replaying::Ended
             }
             Segment::Closed | Segment::Open { .. } if self.next_end <= readable_to => {
+                self.read_since_ns = now_ns;
                 self.read(files, chores)
             }
             Segment::Closed | Segment::Open { .. } if is_final => self.at_end(),
@@ -222,7 +273,7 @@ impl ReplaySession {
     }
 
     fn unexpected_end(&self, offset: usize) -> Replaying {
-        let position = self.position + offset as i64;
+        let position = self.place_of(offset);
         failed(format!(
             "unexpected end of recording at position={position}"
         ))
@@ -231,7 +282,7 @@ impl ReplaySession {
     /// The replay goes on only from the begin of a frame (07 §7.3).
     fn checked(&mut self, verdict: Result<bool, String>) -> Replaying {
         self.settings.check = None;
-        let position = self.position;
+        let position = self.place_of(0);
         match verdict {
             Ok(true) => Replaying::Worked(1),
             Ok(false) => Replaying::Failed {
@@ -260,8 +311,8 @@ impl ReplaySession {
         }
         if now_ns > self.deadline_ns {
             return failed(format!(
-                "no connection established for replayStreamId={}",
-                self.settings.stream_id
+                "no connection established for replayChannel={}, replayStreamId={}",
+                self.settings.channel, self.settings.stream_id
             ));
         }
         Replaying::Worked(0)
@@ -276,10 +327,7 @@ impl ReplaySession {
         let base = self.recording.segment_base(self.position);
         match self.segment {
             Segment::Closed => {
-                let name = SegmentName {
-                    recording_id: self.recording_id,
-                    base,
-                };
+                let name = self.segment_name();
                 let chore = name.open_in(&self.settings.directory, FileAccess::Buffered);
                 if let Ok(ticket) = chores.ask(chore) {
                     self.segment = Segment::Opening { base, ticket };
@@ -370,7 +418,7 @@ impl ReplaySession {
                         }
                         Err(full) => Some(failed(full.to_string())),
                     },
-                    _ => Some(failed(format!("recording segment not found: base={base}"))),
+                    _ => Some(failed("recording segment not found".to_owned())),
                 }
             }
             Segment::Reading {
@@ -390,6 +438,7 @@ impl ReplaySession {
                     }
                 };
                 let have_ended = reads.have_ended();
+                self.uncounted = have_ended.then_some(reads.filled);
                 self.segment = if have_ended {
                     Segment::Open { base, file }
                 } else {

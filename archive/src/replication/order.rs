@@ -36,7 +36,7 @@ impl ReplicationOrder {
     pub(crate) fn recording_channel(&self, session_id: i32) -> Result<String, UriError> {
         let mut channel = self.channel.clone();
         channel.put(keys::REJOIN, "false")?;
-        channel.set_session_id(session_id)?;
+        self.name_session(&mut channel, session_id)?;
         if let Some((channel_tag, subscription_tag)) = self.tags {
             channel.remove(keys::ENDPOINT);
             channel.put(keys::TAGS, &format!("{channel_tag},{subscription_tag}"))?;
@@ -69,8 +69,16 @@ impl ReplicationOrder {
             channel.put(keys::LINGER, "0")?;
             channel.put(keys::EOS, "false")?;
         }
-        channel.set_session_id(session_id)?;
+        self.name_session(&mut channel, session_id)?;
         Ok(channel.to_string())
+    }
+
+    /// A response channel finds its session by itself.
+    fn name_session(&self, channel: &mut ChannelUri, session_id: i32) -> Result<(), UriError> {
+        if self.channel.has_control_mode_response() {
+            return Ok(());
+        }
+        channel.set_session_id(session_id)
     }
 }
 

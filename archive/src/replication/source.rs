@@ -5,7 +5,7 @@ use taranis_transport::client::Refused;
 use super::session::Failure;
 use crate::{
     catalog::Recording,
-    client::{ArchiveError, Incoming, Response, Session},
+    client::{ArchiveError, Incoming, Replay, Response, ResponseRoute, Session},
     codecs::ControlResponseCode,
 };
 
@@ -17,6 +17,7 @@ const LISTEN_NS: i64 = 100_000_000;
 pub(super) struct Source {
     session: Session,
     listened_ns: i64,
+    route: Option<ResponseRoute>,
 }
 
 /// A request: not sent yet, or under way.
@@ -36,6 +37,7 @@ impl Source {
         Self {
             session,
             listened_ns: now_ns,
+            route: None,
         }
     }
 
@@ -49,6 +51,22 @@ impl Source {
             Err(ArchiveError::Send { cause, .. }) if is_worth_another_try(cause) => Ok(None),
             Err(error) => Err(Failure::error(error)),
         }
+    }
+
+    /// Asks for a replay to a subscription on a response channel. `None` while the way for that is being made.
+    pub(super) fn ask_for_response(
+        &mut self,
+        subscription_id: i64,
+        replay: &Replay<'_>,
+        file_io_max_length: Option<i32>,
+    ) -> Result<Asked, Failure> {
+        self.hear_errors()?;
+        let route = self
+            .route
+            .get_or_insert_with(|| ResponseRoute::to(subscription_id));
+        route
+            .ask(&mut self.session, replay, file_io_max_length)
+            .map_err(Failure::error)
     }
 
     /// The relevant id of the good answer to a request, if it came in.
@@ -112,6 +130,10 @@ impl Source {
         if !self.session.hears() {
             return Err(Failure::error("not connected"));
         }
+        self.hear_errors()
+    }
+
+    fn hear_errors(&mut self) -> Result<(), Failure> {
         let mut refused: Option<Response> = None;
         self.poll(|incoming| {
             if let Incoming::Response(response) = incoming
@@ -132,8 +154,14 @@ impl Source {
         self.session.close();
     }
 
-    fn poll(&mut self, handler: impl FnMut(Incoming<'_>)) -> Result<usize, Failure> {
-        self.session.poll(handler).map_err(Failure::error)
+    fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, Failure> {
+        let polled = self.session.poll(|incoming| {
+            if let Some(route) = &mut self.route {
+                route.hear(&incoming);
+            }
+            handler(incoming);
+        });
+        polled.map_err(Failure::error)
     }
 }
 

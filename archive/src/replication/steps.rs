@@ -252,9 +252,12 @@ impl Connected {
             limit_counter_id: None,
         };
         let most = order.file_io_max_length;
-        let asked = self
-            .source
-            .ask(|session| session.replay_reading(&replay, most))?;
+        let asked = if order.channel.has_control_mode_response() {
+            self.source.ask_for_response(to, &replay, most)?
+        } else {
+            self.source
+                .ask(|session| session.replay_reading(&replay, most))?
+        };
         self.step = Step::Replaying {
             copying,
             live,

@@ -1,0 +1,137 @@
+//! Segments that move from one recording to another, and the note that has the next start finish it (07 §5.6).
+//!
+//! Many files get new names and two entries change, which is no single step on any disk. So an empty file comes first whose name says
+//! what is to be done. Until it is there nothing has changed; once it is, the migration is finished, if need be by [`finish_all`].
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::Disk;
+
+use super::{Catalog, Changes, Recording, RefusedEdit, layout::FILE_NAME, losses::path_of, setup};
+
+/// What a note is renamed to before it goes: a name that is only removed may be back after a power cut.
+pub(crate) const SPENT_NOTE: &str = "migrated.note";
+
+/// All of recording `src`, from `start` to `stop`, becomes a part of `dst`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Move {
+    pub(crate) src: i64,
+    pub(crate) dst: i64,
+    pub(crate) start: i64,
+    pub(crate) stop: i64,
+}
+
+impl Move {
+    pub(crate) fn note_in(self, directory: &Path) -> PathBuf {
+        let Self {
+            src,
+            dst,
+            start,
+            stop,
+        } = self;
+        directory.join(format!("migrating-{src}-{dst}-{start}-{stop}.note"))
+    }
+
+    pub(crate) fn of_note(name: &str) -> Option<Self> {
+        let numbers = name
+            .strip_prefix("migrating-")?
+            .strip_suffix(".note")?
+            .split('-');
+        let numbers: Option<Vec<i64>> = numbers.map(|number| number.parse().ok()).collect();
+        let [src, dst, start, stop] = numbers?.try_into().ok()?;
+        Some(Self {
+            src,
+            dst,
+            start,
+            stop,
+        })
+    }
+
+    /// The bases of the files that move.
+    pub(crate) fn bases(self, src: &Recording) -> impl Iterator<Item = i64> {
+        src.geometry.bases(self.start, self.start, self.stop)
+    }
+
+    /// A file's name before and after.
+    pub(crate) fn paths(self, directory: &Path, base: i64) -> (PathBuf, PathBuf) {
+        (
+            path_of(directory, self.src, base),
+            path_of(directory, self.dst, base),
+        )
+    }
+
+    /// The empty file behind a source that ends with a full one: it is deleted.
+    pub(crate) fn follower_in(self, directory: &Path) -> PathBuf {
+        path_of(directory, self.src, self.stop)
+    }
+
+    /// The destination gains before the source loses: a source that is empty says that all is done.
+    pub(crate) fn entered(self, catalog: &mut Catalog) -> Result<[Changes; 2], RefusedEdit> {
+        let dst = catalog
+            .get(self.dst)
+            .ok_or(RefusedEdit::Unknown(self.dst))?;
+        let gained = if dst.start_position == self.stop {
+            catalog.start_moved(self.dst, self.start)?
+        } else if dst.stop.is_some_and(|stop| stop.position == self.start) {
+            catalog.stop_moved(self.dst, self.stop)?
+        } else {
+            Changes::default()
+        };
+        Ok([gained, catalog.stop_moved(self.src, self.start)?])
+    }
+
+    /// The source, if both are as a migration that was cut short leaves them: Aeron's archive may have changed them since.
+    fn unfinished(self, catalog: &Catalog) -> Option<&Recording> {
+        let (src, dst) = (catalog.get(self.src)?, catalog.get(self.dst)?);
+        let ends = [self.start, self.stop];
+        let touches = ends.contains(&dst.start_position)
+            || dst.stop.is_some_and(|stop| ends.contains(&stop.position));
+        (touches && [src.start_position, src.stop?.position] == ends).then_some(src)
+    }
+
+    fn finish(
+        self,
+        disk: &mut dyn Disk,
+        directory: &Path,
+        catalog: &mut Catalog,
+    ) -> io::Result<()> {
+        let Some(src) = self.unfinished(catalog) else {
+            return Ok(());
+        };
+        for base in self.bases(src) {
+            let (from, to) = self.paths(directory, base);
+            match disk.rename(&from, &to) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                renamed => renamed?,
+            }
+        }
+        disk.remove(&self.follower_in(directory))?;
+        let path = directory.join(FILE_NAME);
+        for changes in self.entered(catalog).map_err(io::Error::other)? {
+            setup::write(disk, &path, changes)?;
+            disk.sync(&path)?;
+        }
+        Ok(())
+    }
+}
+
+/// Finishes the migrations that were cut short. Before recordings are repaired, which would miss their files.
+pub(crate) fn finish_all(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    catalog: &mut Catalog,
+) -> io::Result<()> {
+    let spent = directory.join(SPENT_NOTE);
+    for entry in disk.list(directory)? {
+        if let Some(cut_short) = Move::of_note(&entry.name) {
+            cut_short.finish(disk, directory, catalog)?;
+            // What a killed archive wrote last may not be on the disk yet.
+            disk.sync(&directory.join(FILE_NAME))?;
+            disk.rename(&directory.join(&entry.name), &spent)?;
+        }
+    }
+    disk.remove(&spent)
+}

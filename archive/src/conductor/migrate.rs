@@ -1,0 +1,345 @@
+//! Migrating all segments of a recording to the begin or the end of another (07 §5.6). `catalog::migration` says how it outlives a crash.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Chore, Completion, Entry, File, FileAccess, Opening, Outcome, Ticket},
+};
+
+use super::{
+    core::Core,
+    requests::{Asked, Refusal},
+};
+use crate::{
+    catalog::{
+        Mark, Recording,
+        migration::{Move, SPENT_NOTE},
+    },
+    io_failure::failure_of,
+    recorder::UNSYNCED_SEGMENTS,
+    segment::{SegmentFiles, SegmentName},
+};
+
+/// A migration under way: steps, each begun when the one before is on the disk.
+#[derive(Debug)]
+pub(super) struct Migration {
+    asked: Asked,
+    what: Move,
+    /// Whether the source comes behind the destination.
+    is_append: bool,
+    steps: VecDeque<Step>,
+    ticket: Option<Ticket>,
+    outcome: Option<Outcome>,
+    known: Mark,
+    moved: i64,
+    standing: Standing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// Nothing has changed.
+    Preparing,
+    /// Its note is on the disk.
+    Noted,
+    /// The disk failed after that: both recordings are left alone, and the next start finishes it.
+    Stuck,
+}
+
+#[derive(Debug)]
+enum Step {
+    List,
+    /// A file is opened to be synced.
+    Open(SegmentName),
+    Sync(File),
+    Note,
+    Do(Chore),
+    Enter,
+}
+
+impl Migration {
+    pub(super) fn involves(&self, id: i64) -> bool {
+        [self.what.src, self.what.dst].contains(&id)
+    }
+
+    pub(super) fn moves_stop_of(&self, id: i64) -> bool {
+        id == self.what.src || id == self.what.dst && self.is_append
+    }
+
+    pub(super) fn is_stuck(&self) -> bool {
+        self.standing == Standing::Stuck
+    }
+
+    /// Takes a completion, if it is this migration's. Gives it back otherwise.
+    pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
+        if self
+            .ticket
+            .take_if(|ticket| *ticket == completion.ticket)
+            .is_none()
+        {
+            return Some(completion);
+        }
+        self.outcome = Some(completion.outcome);
+        None
+    }
+}
+
+impl Core {
+    pub(super) fn migrate_segments(
+        &mut self,
+        asked: Asked,
+        src_id: i64,
+        dst_id: i64,
+    ) -> Result<(), Refusal> {
+        let (src, dst) = (self.recording(src_id)?, self.recording(dst_id)?);
+        let Some(stop) = src.stop.filter(|_| !self.is_being_extended(src_id)) else {
+            return Err(still_active(src_id));
+        };
+        must_be_alike(src, dst)?;
+        let is_append = must_join(src, dst)? != stop.position;
+        if is_append && self.is_being_extended(dst_id) {
+            return Err(still_active(dst_id));
+        }
+        self.must_be_at_rest(src_id)?;
+        self.must_be_at_rest(dst_id)?;
+        let what = Move {
+            src: src_id,
+            dst: dst_id,
+            start: src.start_position,
+            stop: stop.position,
+        };
+        // Where they stop need not be on the disk yet, and the note is read by it: both entries are forced there as they are.
+        for (id, start) in [(src_id, what.start), (dst_id, dst.start_position)] {
+            self.move_start(id, start)?;
+        }
+        self.migrations.push(Migration {
+            asked,
+            what,
+            is_append,
+            steps: [Step::List].into(),
+            ticket: None,
+            outcome: None,
+            known: self.file.mark(),
+            moved: 0,
+            standing: Standing::Preparing,
+        });
+        Ok(())
+    }
+
+    pub(super) fn turn_migrations(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let mut migrations = self.migrations.iter();
+        // One at a time, which leaves chores for recorders.
+        let next = migrations.position(|one| !one.is_stuck());
+        let Some(at) = next.filter(|at| self.can_go_on(&self.migrations[*at])) else {
+            return 0;
+        };
+        let mut migration = self.migrations.remove(at);
+        let stepped = match migration.outcome.take() {
+            Some(outcome) => self.end_step(&mut migration, outcome, cycle),
+            None => self.begin_step(&mut migration, cycle),
+        };
+        match stepped {
+            Ok(()) if migration.steps.is_empty() => {
+                self.ok(migration.asked, migration.moved);
+                self.tell_deleted(migration.asked, migration.what.src);
+            }
+            Ok(()) => self.migrations.insert(at, migration),
+            Err(refusal) => {
+                self.refuse(migration.asked, &refusal);
+                if migration.standing == Standing::Noted {
+                    self.warn(&format!(
+                        "a migration is left to the next start: {}",
+                        refusal.words
+                    ));
+                    migration.standing = Standing::Stuck;
+                    self.migrations.insert(at, migration);
+                }
+            }
+        }
+        1
+    }
+
+    /// Files that were cut off before must be gone, or they would be taken for ones in the way.
+    fn can_go_on(&self, migration: &Migration) -> bool {
+        let Move { src, dst, .. } = migration.what;
+        migration.ticket.is_none()
+            && self.file.is_written(migration.known)
+            && !self.is_losing_files(src)
+            && !self.is_losing_files(dst)
+    }
+
+    fn begin_step(
+        &mut self,
+        migration: &mut Migration,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<(), Refusal> {
+        let (directory, access) = (&self.context.dir, FileAccess::Buffered);
+        let asked = match &migration.steps[0] {
+            Step::List => cycle.chores.ask(Chore::ReadDirectory {
+                path: directory.clone(),
+            }),
+            Step::Open(name) => cycle.chores.ask(name.open_in(directory, access)),
+            Step::Sync(file) => cycle.files.sync(*file),
+            Step::Note => cycle.chores.ask(Chore::OpenFile {
+                path: migration.what.note_in(directory),
+                access,
+                opening: Opening::New { len: 0 },
+            }),
+            Step::Do(chore) => cycle.chores.ask(chore.clone()),
+            Step::Enter => {
+                for changes in migration.what.entered(&mut self.catalog)? {
+                    migration.known = self.stage(changes);
+                }
+                migration.steps.pop_front();
+                return Ok(());
+            }
+        };
+        migration.ticket = asked.ok();
+        Ok(())
+    }
+
+    fn end_step(
+        &mut self,
+        migration: &mut Migration,
+        outcome: Outcome,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<(), Refusal> {
+        let step = migration.steps.pop_front().expect("an outcome is a step's");
+        if let Step::Sync(file) = step {
+            cycle.files.release(file);
+        }
+        match (step, outcome) {
+            (Step::List, Outcome::Entries(entries)) => self.plan(migration, &entries)?,
+            (Step::Open(_), Outcome::File(token)) => {
+                let file = cycle.files.adopt(token).map_err(Refusal::generic)?;
+                migration.steps.push_front(Step::Sync(file));
+            }
+            (Step::Note, Outcome::File(_)) => {
+                migration.standing = Standing::Noted;
+                self.abort_replays_of(migration.what.src);
+            }
+            (Step::Sync(_) | Step::Do(_), Outcome::Done) => {}
+            (step, outcome) => {
+                let what = match step {
+                    Step::Do(Chore::Rename { from, to }) => {
+                        format!("rename {} to {}", from.display(), to.display())
+                    }
+                    _ => format!("migrate segments of recording {}", migration.what.src),
+                };
+                return Err(Refusal::generic(format!(
+                    "failed to {what}: {}",
+                    failure_of(&outcome)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// All further steps, if the files are as they must be.
+    fn plan(&self, migration: &mut Migration, entries: &[Entry]) -> Result<(), Refusal> {
+        let (what, directory, steps) = (migration.what, &self.context.dir, &mut migration.steps);
+        let files = SegmentFiles::among(entries).map_err(Refusal::generic)?;
+        let [of_src, of_dst]: [BTreeSet<i64>; 2] =
+            [what.src, what.dst].map(|id| files.of(id).map(|(base, _)| base).collect());
+        // After a power cut only a recording's last files are looked at for losses, and those before the seam are no longer its last.
+        let (recording_id, before) = if migration.is_append {
+            (what.dst, &of_dst)
+        } else {
+            (what.src, &of_src)
+        };
+        let unsynced = before.iter().rev().take(UNSYNCED_SEGMENTS);
+        steps.extend(unsynced.map(|&base| Step::Open(SegmentName { recording_id, base })));
+        steps.extend([
+            Step::Note,
+            Step::Do(Chore::Unlink {
+                path: what.follower_in(directory),
+            }),
+        ]);
+        for base in what.bases(self.recording(what.src)?) {
+            let (from, to) = what.paths(directory, base);
+            if !of_src.contains(&base) {
+                return Err(Refusal::generic(format!(
+                    "missing src segment file {}",
+                    from.display()
+                )));
+            }
+            if of_dst.contains(&base) {
+                return Err(Refusal::generic(format!(
+                    "preexisting dst segment file {}",
+                    to.display()
+                )));
+            }
+            steps.push_back(Step::Do(Chore::Rename { from, to }));
+            migration.moved += 1;
+        }
+        let path = directory.join(SPENT_NOTE);
+        let spend = Chore::Rename {
+            from: what.note_in(directory),
+            to: path.clone(),
+        };
+        steps.extend([
+            Step::Enter,
+            Step::Do(spend),
+            Step::Do(Chore::Unlink { path }),
+        ]);
+        Ok(())
+    }
+}
+
+fn still_active(id: i64) -> Refusal {
+    Refusal::generic(format!("recording {id} is still active"))
+}
+
+fn must_be_alike(src: &Recording, dst: &Recording) -> Result<(), Refusal> {
+    let (src, dst) = (src.descriptor(), dst.descriptor());
+    for (what, src, dst) in [
+        (
+            "SegmentFileLength",
+            src.segment_file_length,
+            dst.segment_file_length,
+        ),
+        (
+            "TermBufferLength",
+            src.term_buffer_length,
+            dst.term_buffer_length,
+        ),
+        ("InitialTermId", src.initial_term_id, dst.initial_term_id),
+        ("StreamId", src.stream_id, dst.stream_id),
+        ("MtuLength", src.mtu_length, dst.mtu_length),
+    ] {
+        if src != dst {
+            return Err(Refusal::generic(format!(
+                "invalid migrate: src{what}={src} dst{what}={dst}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The position at which one ends and the other begins, between two files of both.
+fn must_join(src: &Recording, dst: &Recording) -> Result<i64, Refusal> {
+    let (from, to) = (src.descriptor(), dst.descriptor());
+    let seam = if from.stop_position == to.start_position {
+        from.stop_position
+    } else if from.start_position == to.stop_position {
+        from.start_position
+    } else {
+        return Err(Refusal::generic(format!(
+            "invalid migrate: src and dst are not contiguous srcStartPosition={} srcStopPosition={} dstStartPosition={} dstStopPosition={}",
+            from.start_position, from.stop_position, to.start_position, to.stop_position
+        )));
+    };
+    for (which, recording, one) in [("src", src, from), ("dst", dst, to)] {
+        if recording.segment_base(seam) != seam {
+            return Err(Refusal::generic(format!(
+                "invalid migrate: join position is not on segment boundary of {which} recording seamPosition={seam} \
+                 startPosition={} stopPosition={} termBufferLength={} segmentFileLength={}",
+                one.start_position,
+                one.stop_position,
+                one.term_buffer_length,
+                one.segment_file_length
+            )));
+        }
+    }
+    Ok(seam)
+}

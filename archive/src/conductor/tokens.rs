@@ -1,0 +1,94 @@
+//! Replay tokens: a replay over a response channel is asked for on the image that it answers, which is not its session's (06 §5.7).
+
+use std::collections::VecDeque;
+
+use taranis_runtime::cycle::Rng;
+use taranis_transport::uri::ChannelUri;
+
+use super::{
+    core::Core,
+    replay::ReplayAsk,
+    requests::{Asked, Refusal},
+};
+use crate::codecs::ControlRequest;
+
+/// Tokens that hold at one time.
+const TOKENS_MAX: usize = 4096;
+
+/// Those that were given out, the oldest first.
+#[derive(Debug)]
+pub(super) struct Tokens {
+    given: VecDeque<Token>,
+    rng: Rng,
+}
+
+#[derive(Debug)]
+struct Token {
+    value: i64,
+    session_id: i64,
+    recording_id: i64,
+    deadline_ns: i64,
+}
+
+impl Tokens {
+    pub(super) fn new(rng: Rng) -> Self {
+        Self {
+            given: VecDeque::new(),
+            rng,
+        }
+    }
+
+    fn expire(&mut self, now_ns: i64) {
+        let expired = self
+            .given
+            .partition_point(|token| token.deadline_ns <= now_ns);
+        self.given.drain(..expired);
+    }
+}
+
+/// The replay that a request asks for with a token, if it does.
+pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(ReplayAsk<'a>, i64)> {
+    let (ask, token) = match request {
+        ControlRequest::ReplayRequest(one) => (ReplayAsk::of(one), one.replay_token),
+        ControlRequest::BoundedReplayRequest(one) => (ReplayAsk::of_bounded(one), one.replay_token),
+        _ => return None,
+    };
+    let is_by_token = token != -1
+        && ChannelUri::parse(ask.channel)
+            .ok()?
+            .has_control_mode_response();
+    is_by_token.then_some((ask, token))
+}
+
+impl Core {
+    pub(super) fn give_token(&mut self, asked: Asked, recording_id: i64) -> Result<(), Refusal> {
+        self.tokens.expire(self.now.mono_ns);
+        if self.tokens.given.len() == TOKENS_MAX {
+            return Err(Refusal::generic(format!(
+                "max replay tokens reached {TOKENS_MAX}"
+            )));
+        }
+        let value = self.tokens.rng.i64(0..);
+        let deadline_ns = self
+            .now
+            .mono_ns
+            .saturating_add(self.settings.connect_timeout.0);
+        self.tokens.given.push_back(Token {
+            value,
+            session_id: asked.session_id,
+            recording_id,
+            deadline_ns,
+        });
+        self.ok(asked, value);
+        Ok(())
+    }
+
+    /// The session that a token was given to, while both last.
+    pub(super) fn session_of_token(&mut self, value: i64, recording_id: i64) -> Option<i64> {
+        self.tokens.expire(self.now.mono_ns);
+        let mut given = self.tokens.given.iter();
+        let token =
+            given.find(|token| token.value == value && token.recording_id == recording_id)?;
+        Some(token.session_id).filter(|id| self.sessions.contains_key(*id))
+    }
+}
