@@ -29,3 +29,4 @@ pub mod recorder;
 pub mod replayer;
 mod replication;
 pub mod segment;
+pub mod tool;

@@ -19,6 +19,7 @@
 //! | [`recover`], [`walk`], [`repair`] | stop positions after a crash: the rule, the frames, the doing |
 //! | `losses` | what a power cut took of the files |
 //! | `migration` | segments that move between recordings |
+//! | `upkeep` | what only tools do to entries |
 
 pub mod edit;
 pub mod file;
@@ -30,6 +31,7 @@ pub mod recording;
 pub mod recover;
 pub mod repair;
 pub mod setup;
+pub(crate) mod upkeep;
 pub mod walk;
 
 pub use edit::{Extension, NewRecording, RefusedEdit, Replacement};

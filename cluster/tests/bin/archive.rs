@@ -103,3 +103,50 @@ fn it_needs_a_control_channel() {
         "taranis: archive.control_channel is not set; allowed is a UDP channel with an endpoint\n"
     );
 }
+
+/// 07 §10
+#[test]
+fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
+    let disk = FreshDir::on_disk("bin-archive-tool");
+    let tool = |words: &str, status: i32| {
+        let mut arguments: Vec<&str> = ["archive"].into_iter().chain(words.split(' ')).collect();
+        arguments.insert(2, disk.path().to_str().unwrap());
+        let done = output(&arguments);
+        let said = text(&done.stdout) + &text(&done.stderr);
+        assert_eq!(done.status.code(), Some(status), "{words}: {said}");
+        said
+    };
+    let json = |words: &str, status| -> serde_json::Value {
+        tool(&format!("{words} --json"), status).parse().unwrap()
+    };
+    assert!(tool("list", 1).contains("archive.catalog"));
+    let mut process = start("bin-archive-tool", &disk);
+    let end = record(&process);
+    assert_eq!(json("pid", 0), process.pid());
+    assert_eq!(json("describe 0", 0)["recordings"][0]["stream_id"], 7);
+    assert!(tool("describe 5", 1).contains("unknown recording id: 5"));
+    assert!(tool("list", 0).contains(CHANNEL));
+    tool("errors --check", 0);
+    tool("verify --dry-run", 0);
+    assert!(tool("mark-invalid 0", 1).contains(&process.pid().to_string()));
+
+    process.kill();
+    assert!(tool("verify -a", 0).starts_with("(recordingId=0) OK"));
+    assert_eq!(json("list", 0)[0]["stop_position"], end);
+    assert_eq!(
+        json("verify --checksum CRC-32 --dry-run", 1)[0]["finding"],
+        "damaged"
+    );
+    assert_eq!(json("mark-valid 0", 0)["changed"], false);
+    assert_eq!(
+        tool("mark-invalid 0", 0),
+        "(recordingId=0) changed state to INVALID\n"
+    );
+    assert_eq!(json("count-entries", 0), 0);
+    tool("compact", 2);
+    assert_eq!(json("compact --dry-run", 0)["files"][0], "0-0.rec");
+    assert!(disk.join("0-0.rec").exists());
+    tool("compact --yes", 0);
+    assert!(!disk.join("0-0.rec").exists());
+    assert_eq!(tool("list --all --json", 0), "[]\n");
+}

@@ -6,18 +6,21 @@ use clap::Args;
 use taranis_cluster::node::{NodeError, Parts, Purpose};
 use taranis_runtime::config::Setting;
 
-use crate::settings::SettingsFlags;
+use crate::{archive_tool::Tool, settings::SettingsFlags};
 
 /// Run an archive, with a media driver of its own, until SIGTERM, SIGINT or a client ends it.
 ///
 /// Settings come from the files, over them the AERON_* variables, over them the flags.
-/// It needs a channel to be controlled by.
+/// It needs a channel to be controlled by. With a command it runs none, and works on an archive's directory.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
+    args_conflicts_with_subcommands = true,
     after_help = "Example: taranis archive --set archive.dir=recordings --set archive.control_channel=aeron:udp?endpoint=localhost:8010"
 )]
 pub(crate) struct Archive {
+    #[command(subcommand)]
+    tool: Option<Tool>,
     #[command(flatten)]
     settings: SettingsFlags,
     /// Use the driver that runs in the driver's directory, and start none.
@@ -27,6 +30,9 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
+        if let Some(tool) = self.tool {
+            return Ok(crate::VOICE.conclude(tool.run(), |_| false));
+        }
         let Some(settings) = self.settings.load(Purpose::Archive)? else {
             return Ok(ExitCode::SUCCESS);
         };

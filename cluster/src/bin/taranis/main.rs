@@ -6,6 +6,7 @@
 
 mod application;
 mod archive;
+mod archive_tool;
 #[path = "../../../examples/auction/auction.rs"]
 mod auction;
 mod backup;

@@ -1,0 +1,349 @@
+//! Holding recordings' frames against their entries (07 §10.1).
+
+use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
+
+use super::{ArchiveTool, ToolError, at};
+use crate::{
+    catalog::{
+        Recording, RefusedEdit, Stop,
+        repair::{Repair, RepairError, Rules, mend_files, plan},
+        walk::Window,
+    },
+    checksum::Checksum,
+    codecs::RecordingState,
+    context::TornTail,
+    frame::{FrameHeader, HEADER, put_session_id},
+    recorder::{Evidence, progress},
+    segment::{SegmentFiles, SegmentName},
+};
+
+/// Frames whose checksums are written at once.
+const FRAMES_PER_WRITE: usize = 1024;
+
+/// What is verified.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Verification {
+    /// One recording, or all.
+    pub recording_id: Option<i64>,
+    /// Read the frames of every segment, not only of the last. That all files are there is always looked at.
+    pub all_segments: bool,
+    /// What frames and entries were recorded with.
+    pub checksum: Option<Checksum>,
+    /// Cut off a last frame that may be torn. Otherwise its recording is left as it is.
+    pub cut_torn_tail: bool,
+}
+
+/// What was found of a recording.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// Nothing wrong: it is valid.
+    Sound,
+    /// It was being recorded when its archive died, and stops at this position now.
+    Stopped(i64),
+    /// It was not looked at, for this reason.
+    Skipped(&'static str),
+    /// Its last frame may be torn: where that is.
+    Torn(String),
+    /// What is wrong: it is invalid.
+    Damaged(String),
+}
+
+/// What all recordings are held against.
+struct Grounds {
+    asked: Verification,
+    files: SegmentFiles,
+    evidence: Evidence,
+    is_live: bool,
+    now_ms: i64,
+}
+
+impl ArchiveTool<'_> {
+    /// Verifies recordings and marks them valid or invalid; gives each one's id with what was found.
+    ///
+    /// # Errors
+    /// [`ToolError`] for an unknown id, and for a file that is there and can't be read: that makes no recording invalid.
+    pub fn verify(
+        &mut self,
+        asked: Verification,
+        now_ms: i64,
+    ) -> Result<Vec<(i64, Finding)>, ToolError> {
+        self.catalog.use_checksum(asked.checksum);
+        let path = self.directory.join(progress::FILE_NAME);
+        let grounds = Grounds {
+            asked,
+            files: self.segment_files()?,
+            // Without it frames are walked, as those of Aeron's archive are.
+            evidence: Evidence::read(self.names, &path, self.disk.boot_id()).unwrap_or_default(),
+            is_live: !self.may_write && self.mark().is_ok_and(|mark| mark.is_active(now_ms)),
+            now_ms,
+        };
+        let mut findings = Vec::new();
+        for id in self.ids(asked.recording_id)? {
+            let finding = match self.verify_one(id, &grounds) {
+                Err(ToolError::Damaged { problem, .. }) => {
+                    self.mark_invalid(id)?;
+                    Finding::Damaged(problem)
+                }
+                found => found?,
+            };
+            findings.push((id, finding));
+        }
+        Ok(findings)
+    }
+
+    /// Gives the entries and all frames of stopped recordings their checksums, of all or of one; gives their ids. Where it is cut
+    /// short some frames lack theirs, until it is done again.
+    ///
+    /// # Errors
+    /// [`ToolError`].
+    pub fn checksum(
+        &mut self,
+        checksum: Checksum,
+        only: Option<i64>,
+    ) -> Result<Vec<i64>, ToolError> {
+        let mut ids = self.ids(only)?;
+        ids.retain(|id| only.is_some() || self.catalog.get(*id).is_some());
+        for &id in &ids {
+            let recording = self.recording(id)?;
+            let stop = recording
+                .stop
+                .ok_or_else(|| damaged(id, "has no stop position: verify it first"))?;
+            for segment in segments(&recording, stop.position) {
+                let mut sums = Vec::new();
+                self.walk(&recording, segment, stop.position, |offset, _, payload| {
+                    sums.push((offset, checksum.of(payload)));
+                    Ok(())
+                })?;
+                if self.may_write {
+                    self.put_checksums(segment, &sums)?;
+                }
+            }
+            let changes = self.catalog.checksummed(id, checksum);
+            self.write(changes)?;
+        }
+        Ok(ids)
+    }
+
+    fn put_checksums(
+        &mut self,
+        segment: SegmentName,
+        sums: &[(u64, i32)],
+    ) -> Result<(), ToolError> {
+        let path = segment.path_in(&self.directory);
+        for frames in sums.chunks(FRAMES_PER_WRITE) {
+            let (first, last) = (frames[0].0, frames[frames.len() - 1].0);
+            let mut bytes = vec![0; (last - first) as usize + HEADER];
+            self.disk
+                .read_at(&path, first, &mut bytes)
+                .map_err(at(&path))?;
+            for (offset, sum) in frames {
+                put_session_id(&mut bytes[(offset - first) as usize..], *sum);
+            }
+            self.disk
+                .write_at(&path, first, &bytes)
+                .map_err(at(&path))?;
+        }
+        Ok(self.disk.sync(&path).map_err(at(&path))?)
+    }
+
+    fn segment_files(&self) -> Result<SegmentFiles, ToolError> {
+        let entries = self
+            .disk
+            .list(&self.directory)
+            .map_err(at(&self.directory))?;
+        Ok(SegmentFiles::among(&entries)?)
+    }
+
+    fn recording(&self, id: i64) -> Result<Recording, ToolError> {
+        let descriptor = self
+            .catalog
+            .descriptor(id)
+            .ok_or(RefusedEdit::Unknown(id))?;
+        Recording::of(&descriptor).map_err(|problem| damaged(id, problem))
+    }
+
+    fn verify_one(&mut self, id: i64, grounds: &Grounds) -> Result<Finding, ToolError> {
+        if self.catalog.state(id) == Some(RecordingState::Deleted) {
+            return Ok(Finding::Skipped("DELETED"));
+        }
+        let recording = self.recording(id)?;
+        if self.catalog.is_intact(id) == Some(false) {
+            return Err(damaged(id, "its entry in the catalog has a wrong checksum"));
+        }
+        if let Some(stop) = recording.stop {
+            self.check_files(&recording, stop.position, grounds)?;
+            self.mark_valid(id)?;
+            return Ok(Finding::Sound);
+        }
+        if grounds.is_live {
+            return Ok(Finding::Skipped("being recorded"));
+        }
+        let rules = Rules {
+            torn_tail: if grounds.asked.cut_torn_tail {
+                TornTail::Cut
+            } else {
+                TornTail::Refuse
+            },
+            checksum: grounds.asked.checksum,
+            now_ms: grounds.now_ms,
+        };
+        match plan(
+            self.disk,
+            &self.directory,
+            &recording,
+            &grounds.files,
+            &grounds.evidence,
+            rules,
+        ) {
+            Ok(repair) => self.stop(&recording, &repair, grounds),
+            Err(RepairError::Torn { path, begin }) => Ok(Finding::Torn(format!(
+                "the last frame, at byte {begin} of {}, may be torn",
+                path.display()
+            ))),
+            Err(RepairError::Io { path, error }) => Err(at(&path)(error).into()),
+            Err(RepairError::Name { problem, .. }) => Err(problem.into()),
+        }
+    }
+
+    /// Gives a recording the stop that the archive's next start would.
+    fn stop(
+        &mut self,
+        recording: &Recording,
+        repair: &Repair,
+        grounds: &Grounds,
+    ) -> Result<Finding, ToolError> {
+        self.check_files(recording, repair.stop, grounds)?;
+        if self.may_write {
+            mend_files(self.disk, &self.directory, recording, repair)
+                .map_err(at(&self.directory))?;
+        }
+        self.mark_valid(recording.id)?;
+        let stop = Stop {
+            position: repair.stop,
+            timestamp_ms: grounds.now_ms,
+        };
+        let changes = self.catalog.stopped(recording.id, stop)?;
+        self.write(changes)?;
+        Ok(Finding::Stopped(repair.stop))
+    }
+
+    fn check_files(
+        &self,
+        recording: &Recording,
+        stop: i64,
+        grounds: &Grounds,
+    ) -> Result<(), ToolError> {
+        // Both ascend.
+        let mut files = grounds.files.of(recording.id);
+        for segment in segments(recording, stop) {
+            if !files.any(|(base, _)| base == segment.base) {
+                return Err(damaged(recording.id, format!("{segment} is missing")));
+            }
+            if !grounds.asked.all_segments && recording.geometry.next_base(segment.base) < stop {
+                continue;
+            }
+            self.walk(
+                recording,
+                segment,
+                stop,
+                |_, recorded, payload| match grounds
+                    .asked
+                    .checksum
+                    .map(|checksum| checksum.of(payload))
+                {
+                    Some(computed) if computed != recorded => Err(format!(
+                        "recorded checksum={recorded}, computed checksum={computed}"
+                    )),
+                    _ => Ok(()),
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Visits a segment's data frames up to the stop: where each begins in the file, its session id, and its aligned payload.
+    fn walk(
+        &self,
+        recording: &Recording,
+        segment: SegmentName,
+        stop: i64,
+        mut visit: impl FnMut(u64, i32, &[u8]) -> Result<(), String>,
+    ) -> Result<(), ToolError> {
+        let path = segment.path_in(&self.directory);
+        let mut file = Window::new(self.disk, &path);
+        let mut position = segment.base.max(recording.start_position);
+        while position < stop.min(recording.geometry.next_base(segment.base)) {
+            let wrong = |problem: String| {
+                damaged(
+                    recording.id,
+                    format!("{segment}, position {position}: {problem}"),
+                )
+            };
+            let short = || wrong("the file ends there".to_owned());
+            let offset = (position - segment.base).unsigned_abs();
+            let header = FrameHeader::read(file.get(offset, HEADER).map_err(at(&path))?)
+                .ok_or_else(short)?;
+            check_header(recording, &header, position, stop).map_err(wrong)?;
+            if !header.is_padding {
+                let length = aligned(header.length) as usize;
+                let frame = file.get(offset, length).map_err(at(&path))?;
+                visit(
+                    offset,
+                    header.session_id,
+                    frame.get(HEADER..length).ok_or_else(short)?,
+                )
+                .map_err(wrong)?;
+            }
+            position += i64::from(aligned(header.length));
+        }
+        Ok(())
+    }
+}
+
+fn check_header(
+    recording: &Recording,
+    header: &FrameHeader,
+    position: i64,
+    stop: i64,
+) -> Result<(), String> {
+    let shape = recording.geometry.shape();
+    let (length, longest) = (
+        header.length,
+        (stop - position).min(shape.left_in_term(position).into()),
+    );
+    if length < HEADER_LENGTH || i64::from(length) > longest {
+        return Err(format!(
+            "frameLength={length} (expected={HEADER_LENGTH} to {longest})"
+        ));
+    }
+    let place = shape.place(position);
+    let fields = [
+        ("termOffset", header.term_offset, place.offset),
+        ("termId", header.term_id, place.term_id),
+        ("streamId", header.stream_id, recording.stream_id),
+    ];
+    match fields
+        .iter()
+        .find(|(_, actual, expected)| actual != expected)
+    {
+        Some((what, actual, expected)) => Err(format!("{what}={actual} (expected={expected})")),
+        None => Ok(()),
+    }
+}
+
+/// The files that hold bytes of a recording.
+fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
+    let (recording_id, start) = (recording.id, recording.start_position);
+    let bases = recording
+        .geometry
+        .bases(start, start, stop)
+        .filter(move |_| start < stop);
+    bases.map(move |base| SegmentName { recording_id, base })
+}
+
+fn damaged(id: i64, problem: impl Into<String>) -> ToolError {
+    ToolError::Damaged {
+        id,
+        problem: problem.into(),
+    }
+}

@@ -1,0 +1,233 @@
+//! `taranis archive list`, `verify` and the others that work on an archive's directory.
+
+mod report;
+
+use std::{error::Error, path::PathBuf, process::ExitCode};
+
+use clap::{Args, Subcommand};
+use taranis_archive::{
+    checksum::Checksum,
+    codecs::RecordingState,
+    tool::{ArchiveTool, ToolError, Verification},
+};
+use taranis_runtime::{
+    clock::Now,
+    config::Setting,
+    io::OsDisk,
+    mem::{
+        FileNames,
+        dir_lock::{DirectoryLock, Owner},
+    },
+};
+
+use self::report::Report;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Tool {
+    /// Show the recordings, one a line.
+    List {
+        #[command(flatten)]
+        place: Place,
+        /// Invalid and deleted ones, too.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Show the archive and all that the catalog says of its recordings, or of one.
+    Describe(Recordings),
+    /// Show how many valid recordings there are.
+    CountEntries(Place),
+    /// Show the id of the process that uses the directory, or did last.
+    Pid(Place),
+    /// Show the archive's error log.
+    Errors {
+        #[command(flatten)]
+        place: Place,
+        /// End with status 1 if there are any.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Hold frames against the catalog, and mark recordings valid or invalid; status 1 if one is damaged.
+    Verify {
+        #[command(flatten)]
+        of: Recordings,
+        /// Read all segments, not only the last of each recording.
+        #[arg(short, long)]
+        all_segments: bool,
+        /// What was recorded with: CRC-32 or CRC-32C.
+        #[arg(long, value_parser = checksum)]
+        checksum: Option<Checksum>,
+        /// Cut off a last frame that may be torn.
+        #[arg(long)]
+        cut_torn_tail: bool,
+        /// Change nothing; the archive may run.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Write checksums into the entries and all frames of recordings.
+    Checksum {
+        #[command(flatten)]
+        of: Recordings,
+        /// CRC-32 or CRC-32C.
+        #[arg(long, value_parser = checksum)]
+        checksum: Checksum,
+    },
+    /// Make an invalid recording known to the archive again.
+    MarkValid(Recording),
+    /// Make a recording unknown to the archive, and keep its files.
+    MarkInvalid(Recording),
+    /// Delete invalid and deleted recordings for good, with their files.
+    Compact {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Delete segment files before the start and behind the stop of recordings.
+    DeleteOrphanedSegments {
+        #[command(flatten)]
+        of: Recordings,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Place {
+    /// The archive's directory.
+    archive_dir: PathBuf,
+    /// Write JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Recordings {
+    #[command(flatten)]
+    place: Place,
+    /// This recording alone.
+    id: Option<i64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Recording {
+    #[command(flatten)]
+    place: Place,
+    /// The recording.
+    id: i64,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Consent {
+    /// Delete.
+    #[arg(long)]
+    yes: bool,
+    /// Only show what would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+type Done = Result<ExitCode, Box<dyn Error>>;
+
+impl Tool {
+    pub(crate) fn run(self) -> Done {
+        let now_ms = Now::read().epoch_ms();
+        match self {
+            Self::List { place, all } => place.look(|tool| {
+                let mut entries = tool.entries(None)?;
+                entries.retain(|(state, _)| all || *state == RecordingState::Valid);
+                Ok(report::list(&entries))
+            }),
+            Self::Describe(of) => of
+                .place
+                .look(|tool| Ok(report::describe(tool, &tool.entries(of.id)?, now_ms))),
+            Self::CountEntries(place) => {
+                place.look(|tool| Ok(report::number(tool.catalog().len())))
+            }
+            Self::Pid(place) => place.look(|tool| Ok(report::number(tool.mark()?.pid))),
+            Self::Errors { place, check } => {
+                place.look(|tool| Ok(report::errors(&tool.mark()?.errors, check, now_ms)))
+            }
+            Self::Verify {
+                of,
+                all_segments,
+                checksum,
+                cut_torn_tail,
+                dry_run,
+            } => {
+                let asked = Verification {
+                    recording_id: of.id,
+                    all_segments,
+                    checksum,
+                    cut_torn_tail,
+                };
+                of.place.work(!dry_run, |tool| {
+                    Ok(report::findings(&tool.verify(asked, now_ms)?))
+                })
+            }
+            Self::Checksum { of, checksum } => of.place.work(true, |tool| {
+                Ok(report::checksummed(&tool.checksum(checksum, of.id)?))
+            }),
+            Self::MarkValid(Recording { place, id }) => place.work(true, |tool| {
+                Ok(report::marked(
+                    id,
+                    RecordingState::Valid,
+                    tool.mark_valid(id)?,
+                ))
+            }),
+            Self::MarkInvalid(Recording { place, id }) => place.work(true, |tool| {
+                Ok(report::marked(
+                    id,
+                    RecordingState::Invalid,
+                    tool.mark_invalid(id)?,
+                ))
+            }),
+            Self::Compact { place, consent } => place.work(consent.yes, |tool| {
+                Ok(report::tidied(&tool.compact()?, consent.dry_run))
+            }),
+            Self::DeleteOrphanedSegments { of, consent } => of.place.work(consent.yes, |tool| {
+                Ok(report::tidied(
+                    &tool.delete_orphaned_segments(of.id)?,
+                    consent.dry_run,
+                ))
+            }),
+        }
+    }
+}
+
+impl Place {
+    fn look(&self, look: impl FnOnce(&ArchiveTool<'_>) -> Result<Report, ToolError>) -> Done {
+        self.work(false, |tool| look(tool))
+    }
+
+    fn work(
+        &self,
+        writes: bool,
+        work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<Report, ToolError>,
+    ) -> Done {
+        let mut disk = OsDisk;
+        // First, so that no lock file is left in a directory that is no archive's.
+        let mut tool = ArchiveTool::open(&mut disk, &FileNames, &self.archive_dir)?;
+        let me = Owner {
+            pid: std::process::id(),
+            start_ms: Now::read().epoch_ms(),
+        };
+        let lock = writes
+            .then(|| DirectoryLock::acquire(&self.archive_dir, me))
+            .transpose()?;
+        if let Some(lock) = &lock {
+            tool = tool.take_over((me, lock.previous()))?;
+        }
+        let report = work(&mut tool)?;
+        crate::VOICE.say(&if self.json {
+            format!("{}\n", report.json)
+        } else {
+            report.text
+        })?;
+        Ok(ExitCode::from(u8::from(report.is_bad)))
+    }
+}
+
+fn checksum(text: &str) -> Result<Checksum, &'static str> {
+    Checksum::parse(text).ok_or("allowed is CRC-32 or CRC-32C")
+}

@@ -1,0 +1,213 @@
+//! What the commands say, to people and to programs.
+
+use serde_json::{Value, json};
+use taranis_archive::{
+    codecs::{RecordingState, catalog::RecordingDescriptor},
+    tool::{ArchiveTool, Finding, LoggedError, Tidied},
+};
+
+type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
+
+/// The same in both forms.
+pub(super) struct Report {
+    pub(super) text: String,
+    pub(super) json: Value,
+    /// The command ends with status 1.
+    pub(super) is_bad: bool,
+}
+
+impl Report {
+    fn of(text: String, json: Value) -> Self {
+        Self {
+            text,
+            json,
+            is_bad: false,
+        }
+    }
+
+    fn of_each(lines: impl Iterator<Item = (String, Value)>, is_bad: bool) -> Self {
+        let (text, all): (String, Vec<Value>) = lines.unzip();
+        Self {
+            text,
+            json: all.into(),
+            is_bad,
+        }
+    }
+}
+
+pub(super) fn number(number: impl Into<Value>) -> Report {
+    let json = number.into();
+    Report::of(format!("{json}\n"), json)
+}
+
+pub(super) fn list(entries: &[Entry<'_>]) -> Report {
+    let mut text =
+        "      id state            start           stop      stream     session channel\n"
+            .to_owned();
+    for (state, one) in entries {
+        text += &format!(
+            "{:>8} {:<7} {:>14} {:>14} {:>11} {:>11} {}\n",
+            one.recording_id,
+            name(*state),
+            one.start_position,
+            one.stop_position,
+            one.stream_id,
+            one.session_id,
+            one.original_channel
+        );
+    }
+    Report::of(text, entries.iter().map(entry).collect())
+}
+
+pub(super) fn describe(tool: &ArchiveTool<'_>, entries: &[Entry<'_>], now_ms: i64) -> Report {
+    // A copy of a directory may have no mark file.
+    let archive = match tool.mark() {
+        Ok(mark) => json!({
+            "archive_id": mark.archive_id,
+            "pid": mark.pid,
+            "active": mark.is_active(now_ms),
+            "start_timestamp_ms": mark.start_ms,
+            "activity_timestamp_ms": mark.activity_ms,
+            "control_channel": mark.control_channel,
+            "control_stream_id": mark.control_stream_id,
+            "aeron_directory": mark.aeron_directory,
+        }),
+        Err(error) => json!({ "error": error.to_string() }),
+    };
+    let catalog = json!({
+        "capacity": tool.catalog().capacity(),
+        "next_recording_id": tool.catalog().next_recording_id(),
+    });
+    let recordings: Vec<Value> = entries.iter().map(entry).collect();
+    let mut text = block("archive", &archive) + &block("catalog", &catalog);
+    text.extend(
+        recordings
+            .iter()
+            .map(|one| block(&format!("recording {}", one["recording_id"]), one)),
+    );
+    Report::of(
+        text,
+        json!({ "archive": archive, "catalog": catalog, "recordings": recordings }),
+    )
+}
+
+pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Report {
+    let each = errors.iter().map(|error| {
+        let LoggedError {
+            count,
+            first_ms,
+            last_ms,
+            text,
+        } = error;
+        let ago = now_ms.saturating_sub(*last_ms) / 1000;
+        (
+            format!("{count} observations, the last {ago} s ago: {text}\n"),
+            json!({ "count": count, "first_ms": first_ms, "last_ms": last_ms, "text": text }),
+        )
+    });
+    let mut report = Report::of_each(each, are_bad && !errors.is_empty());
+    report.text += &format!("{} distinct errors observed.\n", errors.len());
+    report
+}
+
+pub(super) fn findings(findings: &[(i64, Finding)]) -> Report {
+    let each = findings.iter().map(|(id, finding)| {
+        let (kind, words) = match finding {
+            Finding::Sound => ("sound", "OK".to_owned()),
+            Finding::Stopped(at) => ("stopped", format!("OK: it was cut off, and stops at {at}")),
+            Finding::Skipped(why) => ("skipped", format!("skipping: {why}")),
+            Finding::Torn(what) => ("torn", format!("ERR: {what}; --cut-torn-tail cuts it off")),
+            Finding::Damaged(what) => ("damaged", format!("ERR: {what}")),
+        };
+        (
+            format!("(recordingId={id}) {words}\n"),
+            json!({ "recording_id": id, "finding": kind, "text": words }),
+        )
+    });
+    let is_bad = findings
+        .iter()
+        .any(|(_, one)| matches!(one, Finding::Torn(_) | Finding::Damaged(_)));
+    Report::of_each(each, is_bad)
+}
+
+pub(super) fn checksummed(ids: &[i64]) -> Report {
+    let each = ids
+        .iter()
+        .map(|id| (format!("(recordingId={id}) has its checksums\n"), json!(id)));
+    Report::of_each(each, false)
+}
+
+pub(super) fn marked(id: i64, state: RecordingState, is_changed: bool) -> Report {
+    let state = name(state);
+    let how = if is_changed {
+        "changed state to"
+    } else {
+        "was already"
+    };
+    Report::of(
+        format!("(recordingId={id}) {how} {state}\n"),
+        json!({ "recording_id": id, "state": state, "changed": is_changed }),
+    )
+}
+
+pub(super) fn tidied(tidied: &Tidied, is_dry_run: bool) -> Report {
+    let Tidied {
+        entries,
+        files,
+        bytes,
+        ..
+    } = tidied;
+    let verb = if is_dry_run {
+        "would delete"
+    } else {
+        "deleted"
+    };
+    let mut text: String = files
+        .iter()
+        .flat_map(|name| [name.as_str(), "\n"])
+        .collect();
+    text += &format!(
+        "{verb} {} records and {} files, {bytes} bytes\n",
+        entries.len(),
+        files.len()
+    );
+    Report::of(
+        text,
+        json!({ "recording_ids": entries, "files": files, "bytes": bytes, "dry_run": is_dry_run }),
+    )
+}
+
+fn entry((state, one): &Entry<'_>) -> Value {
+    json!({
+        "recording_id": one.recording_id,
+        "state": name(*state),
+        "start_timestamp_ms": one.start_timestamp,
+        "stop_timestamp_ms": one.stop_timestamp,
+        "start_position": one.start_position,
+        "stop_position": one.stop_position,
+        "initial_term_id": one.initial_term_id,
+        "segment_file_length": one.segment_file_length,
+        "term_buffer_length": one.term_buffer_length,
+        "mtu_length": one.mtu_length,
+        "session_id": one.session_id,
+        "stream_id": one.stream_id,
+        "stripped_channel": one.stripped_channel,
+        "original_channel": one.original_channel,
+        "source_identity": one.source_identity,
+    })
+}
+
+fn block(title: &str, object: &Value) -> String {
+    let mut text = format!("{title}\n");
+    let fields = object.as_object().into_iter().flatten();
+    text.extend(fields.map(|(key, value)| format!("  {key:<22} {value}\n")));
+    text
+}
+
+fn name(state: RecordingState) -> &'static str {
+    match state {
+        RecordingState::Valid => "VALID",
+        RecordingState::Invalid => "INVALID",
+        RecordingState::Deleted => "DELETED",
+    }
+}
