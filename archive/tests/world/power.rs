@@ -141,6 +141,8 @@ fn a_hole_before_the_end_is_found_at_the_start() {
         let mut recorded = world.begin_recording();
         world.send(&mut recorded, [1_300; 150]);
         world.until_recorded(recorded.id, recorded.end());
+        // Full files wait for a pause of the stream.
+        world.run_for(WRITEBACK_NS / 2);
         if seed % 3 == 0 {
             world.end_recording(&mut recorded);
         }

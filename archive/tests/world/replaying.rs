@@ -184,6 +184,8 @@ fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there()
     let end = world.publish(&mut publication, [MESSAGE; 64]);
     assert_eq!(end, TERM);
     world.until_recorded(id, end);
+    // A recorder fails whose file goes before its name is synced.
+    world.run_for(10 * MS);
     world.remove_segment(id, TERM);
     let mut subscription = world.listen();
     world
