@@ -1,6 +1,7 @@
 // Aeron's archive client, for tests of our archive.
 //
-// Arguments: a driver's directory, the archive's control channel, how many messages. Prints one line per thing it did, each
+// Arguments: a driver's directory, the archive's control channel, how many messages, the archive's directory, a response channel.
+// Prints one line per thing it did, each
 // "OK <what>" with figures, and DONE with the bytes recorded at the end; a check that fails ends it with a stack trace.
 
 import io.aeron.Aeron;
@@ -8,8 +9,12 @@ import io.aeron.ChannelUri;
 import io.aeron.Counter;
 import io.aeron.ExclusivePublication;
 import io.aeron.Subscription;
+import io.aeron.archive.ArchiveCounters;
+import io.aeron.archive.ArchiveTool;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.archive.client.ArchiveException;
+import io.aeron.archive.client.RecordingEventsPoller;
+import io.aeron.archive.client.ReplayParams;
 import io.aeron.archive.codecs.SourceLocation;
 import io.aeron.archive.status.RecordingPos;
 import io.aeron.ChannelUriStringBuilder;
@@ -18,6 +23,9 @@ import io.aeron.logbuffer.FragmentHandler;
 import org.agrona.concurrent.UnsafeBuffer;
 import org.agrona.concurrent.status.CountersReader;
 
+import java.io.ByteArrayOutputStream;
+import java.io.File;
+import java.io.PrintStream;
 import java.util.function.BooleanSupplier;
 
 public class ArchiveClientPeer
@@ -45,6 +53,10 @@ public class ArchiveClientPeer
             segments(end);
             follow(messages);
             truncateAndPurge();
+            migrateAndWatch();
+            counters(new File(args[3]));
+            responses(args[1], args[4]);
+            responses(CHANNEL, "aeron:ipc?control-mode=response");
             System.out.println("DONE " + end);
         }
     }
@@ -188,9 +200,6 @@ public class ArchiveClientPeer
         refused("beyond", ArchiveException.INVALID_POSITION,
             () -> archive.startReplay(id, end + 4096, 10, CHANNEL, 78));
         refused("subscription", ArchiveException.UNKNOWN_SUBSCRIPTION, () -> archive.stopRecording(4711));
-        refused("not built", ArchiveException.GENERIC, () -> archive.migrateSegments(id, id));
-        refused("not built", ArchiveException.GENERIC,
-            () -> archive.listRecordingSubscriptions(0, 1, "", STREAM, false, (a, b, c, d, e) -> {}));
         System.out.println("OK limits and refusals");
     }
 
@@ -303,6 +312,79 @@ public class ArchiveClientPeer
         equal("recordings", 0, archive.listRecording(recording,
             (a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p) -> {}));
         System.out.println("OK truncated at " + cut + " of " + stop + " and purged");
+    }
+
+    /// Records one segment from there on; meanwhile its subscription is listed, and its events are heard.
+    static long recordSegment(final long start, final RecordingEventsPoller events)
+    {
+        final String channel = new ChannelUriStringBuilder(CHANNEL).initialPosition(start, 7, 64 * 1024).build();
+        final long subscription = archive.startRecording(channel, 40, SourceLocation.LOCAL);
+        equal("subscriptions", 1, archive.listRecordingSubscriptions(0, 5, "ipc", 40, true,
+            (control, correlation, listed, stream, stripped) ->
+                equal("subscription", subscription + " 40 aeron:ipc", listed + " " + stream + " " + stripped)));
+        try (ExclusivePublication publication = aeron.addExclusivePublication(channel, 40))
+        {
+            for (int number = 0; number < 128; number++)
+            {
+                await("offer", () -> publication.offer(buffer, 0, 992) > 0);
+            }
+            final long recording = awaitRecorded(publication);
+            archive.stopRecording(subscription);
+            for (final int template : new int[]{ 101, 102, 103 })
+            {
+                await("event " + template, () -> events.poll() > 0 && events.templateId() == template);
+                equal("recording of the event", recording, events.recordingId());
+            }
+            equal("stop of the event", publication.position(), events.recordingStopPosition());
+            return recording;
+        }
+    }
+
+    static void migrateAndWatch()
+    {
+        try (Subscription subscription = aeron.addSubscription(CHANNEL, 30))
+        {
+            await("events", subscription::isConnected);
+            final RecordingEventsPoller events = new RecordingEventsPoller(subscription);
+            final long first = recordSegment(0, events);
+            id = recordSegment(128 * 1024, events);
+            refused("not contiguous", ArchiveException.GENERIC, () -> archive.migrateSegments(id, id));
+            equal("migrated", 1, archive.migrateSegments(first, id));
+            equal("start of the destination", 0, archive.getStartPosition(id));
+            equal("stop of the source", 0, archive.getStopPosition(first));
+        }
+        equal("subscriptions", 0, archive.listRecordingSubscriptions(0, 5, "", 0, false, (a, b, c, d, e) -> {}));
+        System.out.println("OK migrated");
+    }
+
+    static void counters(final File directory)
+    {
+        final CountersReader counters = aeron.countersReader();
+        for (int type = 101; type <= 113; type++)
+        {
+            final String label = counters.getCounterLabel(ArchiveCounters.find(counters, type, archive.archiveId()));
+            equal(label, true, label.contains(" - archiveId=" + archive.archiveId()));
+        }
+        final int session = ArchiveCounters.find(counters, 113, archive.archiveId());
+        equal("session's counter", archive.controlSessionId(), counters.getCounterValue(session));
+        equal("it refers to a publication", true, counters.getCounterReferenceId(session) > 0);
+        final ByteArrayOutputStream errors = new ByteArrayOutputStream();
+        ArchiveTool.printErrors(new PrintStream(errors), directory);
+        equal(errors.toString(), true, errors.toString().contains("frameOffset=0) does not point to a valid frame"));
+        System.out.println("OK counters and errors");
+    }
+
+    static void responses(final String control, final String response)
+    {
+        final AeronArchive.Context context = new AeronArchive.Context()
+            .aeron(aeron).controlRequestChannel(control).controlResponseChannel(response).controlResponseStreamId(21);
+        next = 0;
+        try (AeronArchive answering = AeronArchive.connect(context);
+            Subscription replay = answering.replay(id, response, 83, new ReplayParams()))
+        {
+            await("replay over " + response, () -> (next += replay.poll((a, b, c, d) -> {}, 16)) == 256);
+        }
+        System.out.println("OK replayed over " + response);
     }
 
     static int session()

@@ -3,6 +3,7 @@
 // Commands, one a line:
 //   pid DIR     what the tool reads of the owner in the mark file
 //   start DIR   starts an archive there, with a driver of its own; prints `DONE`
+//   verify DIR  whether the tool finds all frames and entries right by CRC-32C, and how many recordings
 //   stop        ends it in order; prints `DONE`
 // Anything that goes wrong is printed as `ERROR reason`.
 
@@ -16,6 +17,7 @@ import io.aeron.driver.ThreadingMode;
 import java.io.BufferedReader;
 import java.io.File;
 import java.io.InputStreamReader;
+import java.util.EnumSet;
 
 public class ArchiveMarks
 {
@@ -42,6 +44,11 @@ public class ArchiveMarks
                 case "start":
                     running = start(new File(words[1]), aeronDirectory);
                     return "DONE";
+                case "verify":
+                    return ArchiveTool.verify(
+                        System.err, new File(words[1]), EnumSet.allOf(ArchiveTool.VerifyOption.class),
+                        "io.aeron.archive.checksum.Crc32c", file -> false) +
+                        " " + ArchiveTool.entryCount(new File(words[1]));
                 case "stop":
                     running.close();
                     return "DONE";

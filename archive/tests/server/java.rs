@@ -1,6 +1,6 @@
 //! Aeron's own archive client for Java against our archive.
 
-use taranis_runtime::testing::peer::Peer;
+use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
 
 use crate::harness::{OurNode, PATIENCE};
 
@@ -8,9 +8,24 @@ const MESSAGES: usize = 2_000;
 
 #[test]
 fn a_java_client_records_extends_replays_cuts_and_purges_on_our_archive() {
-    let node = OurNode::start("archive-java-client");
+    let marks = FreshDir::in_shm("archive-java-marks");
+    let node = OurNode::start_with("archive-java-client", |_, archive| {
+        archive.recording_events_enabled = true;
+        archive.recording_events_channel = "aeron:ipc?term-length=64k".to_owned();
+        archive.mark_file_dir = Some(marks.path().to_owned());
+    });
+    let response = format!(
+        "aeron:udp?control-mode=response|control=127.0.0.1:{}",
+        free_ports(1)[0]
+    );
     let (dir, messages) = (node.driver_dir.to_str().unwrap(), MESSAGES.to_string());
-    let args = [dir, node.control_channel.as_str(), messages.as_str()];
+    let args = [
+        dir,
+        node.control_channel.as_str(),
+        messages.as_str(),
+        node.archive_dir().to_str().unwrap(),
+        &response,
+    ];
     let Some(mut peer) = Peer::java("tests/peers/ArchiveClientPeer.java", &args) else {
         return;
     };

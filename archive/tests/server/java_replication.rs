@@ -3,15 +3,21 @@
 use std::path::PathBuf;
 
 use taranis_archive::{
-    client::{Archive, ArchiveContext, Replication},
+    client::{
+        Archive, ArchiveContext, PersistentContext, PersistentSubscription, Replay, Replication,
+        ReplicationOptions, StartFrom,
+    },
     codecs::RecordingSignal,
 };
-use taranis_runtime::testing::{FreshDir, peer::Peer};
+use taranis_runtime::{
+    clock::Now,
+    testing::{FreshDir, free_ports, peer::Peer, until},
+};
 use taranis_transport::client::{Client, Context, Handlers};
 
 use crate::{
     harness::{OurNode, PATIENCE, context_of, segment_bytes, until_recorded},
-    own::{MESSAGES, record},
+    own::{CHANNEL, MESSAGES, STREAM, record},
     replication::{Heard, merge, order, record_on, short_lived},
 };
 
@@ -222,4 +228,84 @@ fn a_java_archive_merges_with_the_live_stream_of_our_node() {
     );
     archive.close();
     src_archive.close();
+}
+
+fn response_channel() -> String {
+    let port = free_ports(1)[0];
+    format!("aeron:udp?control-mode=response|control=127.0.0.1:{port}")
+}
+
+/// Gives the copy.
+fn copy_as_response(
+    archive: &mut Archive<'_>,
+    src_control_channel: &str,
+    src: i64,
+    end: i64,
+) -> i64 {
+    let channel = &response_channel();
+    let replication = Replication {
+        replication_channel: channel,
+        stop_position: end,
+        ..order(src_control_channel, src)
+    };
+    let options = ReplicationOptions {
+        src_response_channel: channel,
+        ..ReplicationOptions::default()
+    };
+    let mut heard = Heard::with(archive, &replication, &options);
+    heard.until(archive, RecordingSignal::ReplicateEnd);
+    assert_eq!(heard.errors(), []);
+    assert_eq!(heard.until(archive, RecordingSignal::Stop).position, end);
+    heard.recording_id()
+}
+
+/// 06 §5.7, §10; 07 §8.2
+#[test]
+fn over_response_channels_a_java_archive_is_asked_followed_and_copied_both_ways() {
+    let Some(java) = JavaNode::start("responses-java") else {
+        return;
+    };
+    let node = OurNode::start("responses-java-ours");
+    let (mut application, mut far, mut near) = (java.client(), node.client(), node.client());
+    let channel = &response_channel();
+    let mut theirs =
+        Archive::connect(&mut far, context_of(&java.control_channel, channel)).unwrap();
+    let (recording_id, publication) = record_on(&mut theirs, &mut application);
+    let listed = theirs.list_recording_subscriptions("", None).unwrap();
+    assert_eq!(
+        (listed.len(), listed[0].stream_id, &*listed[0].channel),
+        (1, STREAM, "aeron:ipc")
+    );
+
+    let end = publication.position();
+    let replay = Replay {
+        recording_id,
+        position: 0,
+        length: end,
+        channel,
+        stream_id: 7,
+        limit_counter_id: None,
+    };
+    let mut replay = theirs.replay(&replay).unwrap();
+    let context = PersistentContext {
+        archive: java.context(),
+        recording_id,
+        start: StartFrom::Start,
+        live_channel: CHANNEL.to_owned(),
+        live_stream_id: STREAM,
+        replay_channel: CHANNEL.to_owned(),
+        replay_stream_id: 8,
+    };
+    let mut reader = PersistentSubscription::new(application.aeron(), context).unwrap();
+    let mut read = [0, 0];
+    until("both have all", || {
+        replay.poll(100, |_| read[0] += 1);
+        reader.poll(Now::read(), 100, |_| read[1] += 1).unwrap();
+        (read == [MESSAGES / 2; 2] && reader.is_live()).then_some(())
+    });
+
+    let mut ours = Archive::connect(&mut near, node.context()).unwrap();
+    let copy = copy_as_response(&mut ours, &java.control_channel, recording_id, end);
+    copy_as_response(&mut theirs, &node.control_channel, copy, end);
+    crate::own::replay(&mut ours, copy, end, MESSAGES / 2);
 }

@@ -61,7 +61,12 @@ fn child_that_runs_a_node() {
         ..Storage::default()
     };
     let _driver = run_driver(&driver, DriverSettings::default());
-    let _archive = run_archive(&driver, (storage, ArchiveSettings::default()), backend);
+    // Some of its disks are small, and are to be filled.
+    let settings = ArchiveSettings {
+        low_storage_space_threshold: Bytes(0),
+        ..ArchiveSettings::default()
+    };
+    let _archive = run_archive(&driver, (storage, settings), backend);
     println!("\nREADY");
     // Ends with the test, if nobody kills it before.
     io::stdin().read_to_end(&mut Vec::new()).unwrap();

@@ -1,13 +1,18 @@
 //! Two archives on one directory: whoever comes second finds the other's mark (06 §3.3, checks 14 and 15).
 
+use taranis_archive::{checksum::Checksum, client::Archive, tool::ArchiveTool};
 use taranis_runtime::{
     clock::Now,
+    io::OsDisk,
     mem::{
         FileNames, NameSource, Pages,
-        dir_lock::Owner,
+        dir_lock::{Owner, Predecessors},
         mark_file::{Kind, MarkFile, layout},
     },
-    testing::{FreshDir, peer::Peer},
+    testing::{
+        FreshDir,
+        peer::{Java, Peer},
+    },
 };
 
 use crate::harness::{OurNode, PATIENCE};
@@ -21,8 +26,11 @@ fn ask(java: &mut Peer, command: &str) -> String {
 fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     let aeron = FreshDir::in_shm("java-mark");
     let driver_dir = aeron.join("driver");
-    let arguments = [driver_dir.to_str().unwrap()];
-    let Some(mut java) = Peer::java("tests/peers/ArchiveMarks.java", &arguments) else {
+    // Aeron's checksums reach into the JDK.
+    let program = Java::new("tests/peers/ArchiveMarks.java")
+        .option("--add-opens=java.base/java.util.zip=ALL-UNNAMED")
+        .argument(driver_dir.to_str().unwrap());
+    let Some(mut java) = program.start() else {
         return;
     };
     java.ready(PATIENCE).unwrap();
@@ -34,10 +42,26 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     let refused = ask(&mut java, &start);
     assert!(refused.contains("active mark file detected"), "{refused}");
 
+    let (mut client, mut application) = (node.client(), node.client());
+    let mut archive = Archive::connect(&mut client, node.context()).unwrap();
+    let [first, _] = [(); 2].map(|()| crate::own::record(&mut archive, &mut application).0);
+
     // Each is free for the other as soon as its owner has ended.
     node.stop_archive();
+    let mut disk = OsDisk;
+    let me = Owner {
+        pid: 1,
+        start_ms: Now::read().epoch_ms(),
+    };
+    let tool = ArchiveTool::open(&mut disk, &FileNames, node.archive_dir()).unwrap();
+    let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
+    tool.mark_invalid(first).unwrap();
+    tool.compact().unwrap();
+    tool.checksum(Checksum::Crc32c, None).unwrap();
+    assert_eq!(ask(&mut java, &format!("verify {directory}")), "true 1");
     assert_eq!(ask(&mut java, &start), "DONE");
     assert_eq!(ask(&mut java, &pid), java.pid().to_string());
+    assert_eq!(tool.mark().unwrap().pid, i64::from(java.pid()));
     let refused = node.try_archive().unwrap_err().to_string();
     let expected = format!("active mark file detected: pid {}", java.pid());
     assert!(refused.contains(&expected), "{refused}");

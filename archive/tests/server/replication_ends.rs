@@ -178,7 +178,6 @@ fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
             response_and_live,
             "response channels can't be used with live destinations (code 0)",
         ),
-        (response, "replication over a response channel (code 0)"),
     ] {
         let asked = archive.session().replicate(&replication).unwrap();
         let refused = archive.wait("replicate", asked).unwrap_err().to_string();

@@ -4,12 +4,17 @@
 
 mod cutting;
 mod extending;
+mod following;
 mod full_disk;
 mod listing;
 mod mark;
+mod migrating;
 mod power;
 mod recording;
 mod replaying;
+mod responses;
 mod sessions;
 mod stopping;
+mod tool;
+mod watching;
 mod world;

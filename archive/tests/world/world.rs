@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use taranis_archive::{
-    client::{ArchiveContext, ArchiveError, Connect, Incoming, Session},
+    client::{ArchiveContext, ArchiveError, Connect, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
     conductor::{ArchiveConductor, ArchiveSettings, ArchiveSetup},
     context::Context as Storage,
@@ -14,8 +14,9 @@ use taranis_runtime::{
     clock::Now,
     config::{Bytes, Nanos},
     invoker::Invoker,
+    io::Disk,
     mem::{
-        Names,
+        NameSource, Names,
         dir_lock::{Owner, Predecessors},
     },
     sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
@@ -63,6 +64,13 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         Self::with(Settings::seeded(seed), |_| {})
+    }
+
+    /// For those who wait for seconds: time jumps further while nothing happens.
+    pub(crate) fn drowsy(seed: u64) -> Self {
+        let mut settings = Settings::seeded(seed);
+        settings.longest_idle_ns = 25 * MS;
+        Self::with(settings, |_| {})
     }
 
     pub(crate) fn with(settings: Settings, change: impl FnOnce(&mut Storage)) -> Self {
@@ -306,11 +314,15 @@ impl World {
 
     /// Begins to record a new stream. Gives the publication, the recording and its subscription.
     pub(crate) fn record(&mut self) -> (ExclusivePublication, i64, i64) {
+        self.record_on(CHANNEL)
+    }
+
+    pub(crate) fn record_on(&mut self, channel: &str) -> (ExclusivePublication, i64, i64) {
         let asked = self
             .session
-            .start_recording(CHANNEL, STREAM, SourceLocation::Local, false);
+            .start_recording(channel, STREAM, SourceLocation::Local, false);
         let subscription_id = self.answer(asked.unwrap()).unwrap();
-        let pending = self.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
+        let pending = self.aeron.async_add_exclusive_publication(channel, STREAM);
         let publication = self.wait(pending.unwrap());
         let (session_id, archive_id) = (publication.session_id(), self.session.archive_id());
         let recording_id = self.until("a counter of the recording", |world| {
@@ -334,7 +346,15 @@ impl World {
 
     /// Records messages of these lengths, and stops. Gives the recording, and where it stops.
     pub(crate) fn record_all(&mut self, lengths: impl IntoIterator<Item = usize>) -> (i64, i64) {
-        let (mut publication, id, subscription_id) = self.record();
+        self.record_all_on(CHANNEL, lengths)
+    }
+
+    pub(crate) fn record_all_on(
+        &mut self,
+        channel: &str,
+        lengths: impl IntoIterator<Item = usize>,
+    ) -> (i64, i64) {
+        let (mut publication, id, subscription_id) = self.record_on(channel);
         let end = self.publish(&mut publication, lengths);
         self.until_recorded(id, end);
         self.ask(|session| session.stop_recording(subscription_id))
@@ -356,6 +376,12 @@ impl World {
         counter.recorded().map(|recorded| recorded.position())
     }
 
+    /// Of all files in the archive's directory.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let listed = self.simulation.list(self.host, &self.storage.dir).unwrap();
+        listed.into_iter().map(|entry| entry.name).collect()
+    }
+
     /// Names of a recording's files, and all their bytes one behind the other.
     pub(crate) fn files(&self, recording_id: i64) -> (Vec<String>, Vec<u8>) {
         let prefix = format!("{recording_id}-");
@@ -365,8 +391,7 @@ impl World {
                 .parse()
                 .ok()
         };
-        let listed = self.simulation.list(self.host, &self.storage.dir).unwrap();
-        let names = listed.into_iter().map(|entry| entry.name);
+        let names = self.names().into_iter();
         let mut names: Vec<String> = names.filter(|name| base(name).is_some()).collect();
         names.sort_by_key(|name| base(name));
         let path = |name: &String| self.storage.dir.join(name);
@@ -383,6 +408,47 @@ impl World {
 
     pub(crate) fn archive_file(&self, name: &str) -> PathBuf {
         self.storage.dir.join(name)
+    }
+
+    /// Runs a process that does nothing but that, with the machine's files.
+    pub(crate) fn with_files<T>(
+        &mut self,
+        work: impl FnOnce(&mut dyn Disk, &dyn NameSource) -> T,
+    ) -> T {
+        let mut done = None;
+        self.simulation.start("tool", self.host, |place| {
+            let names = place.name_source();
+            done = Some(work(&mut *place.disk(), &*names));
+            Vec::new()
+        });
+        done.unwrap()
+    }
+
+    /// The words with which a request is refused.
+    pub(crate) fn refusal(
+        &mut self,
+        request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
+    ) -> String {
+        match self.ask(request) {
+            Err(ArchiveError::Refused { message, .. }) => message,
+            other => panic!("not refused: {other:?}"),
+        }
+    }
+
+    pub(crate) fn subscribe(&mut self, channel: &str, stream_id: i32) -> client::Subscription {
+        let pending =
+            self.aeron
+                .async_add_subscription(channel, stream_id, client::ImageHandlers::default());
+        self.wait(pending.unwrap())
+    }
+
+    /// The values of the counters of a type.
+    pub(crate) fn counted(&self, type_id: i32) -> Vec<i64> {
+        let counters = self.aeron.counters().iter();
+        counters
+            .filter(|one| one.type_id() == type_id)
+            .map(|one| one.value())
+            .collect()
     }
 
     /// Puts a file into the archive's directory.
@@ -414,8 +480,20 @@ impl World {
         });
     }
 
-    fn read(&self, path: &Path) -> Vec<u8> {
+    pub(crate) fn read(&self, path: &Path) -> Vec<u8> {
         self.simulation.read_file(self.host, path).unwrap()
+    }
+}
+
+/// A replay of all of a recording.
+pub(crate) fn whole(recording_id: i64, channel: &str) -> Replay<'_> {
+    Replay {
+        recording_id,
+        position: -1,
+        length: -1,
+        channel,
+        stream_id: 77,
+        limit_counter_id: None,
     }
 }
 
