@@ -30,7 +30,7 @@ impl<const COUNT: usize> Doors<COUNT> {
             revents: 0,
         };
         let timeout = libc::timespec {
-            tv_sec: (max_ns / 1_000_000_000) as libc::time_t,
+            tv_sec: (max_ns / 1_000_000_000) as _,
             tv_nsec: (max_ns % 1_000_000_000) as libc::c_long,
         };
         let mut rings = 0_u64;
