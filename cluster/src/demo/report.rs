@@ -9,10 +9,7 @@ use super::{
     configs::NODES,
     verify::{ServiceState, Verdict},
 };
-use crate::{
-    command_line::{bytes, grouped, time},
-    operator::Cell,
-};
+use crate::command_line::{bytes, grouped, time};
 
 /// What came of a run.
 #[derive(Clone, Debug, Default)]
@@ -80,14 +77,15 @@ impl Percentiles {
         }
     }
 
-    fn fields(&self) -> Cell {
-        Cell::Fields(vec![
-            ("p50", count(self.p50)),
-            ("p90", count(self.p90)),
-            ("p99", count(self.p99)),
-            ("p999", count(self.p999)),
-            ("max", count(self.max)),
-        ])
+    fn json(&self) -> String {
+        let Self {
+            p50,
+            p90,
+            p99,
+            p999,
+            max,
+        } = self;
+        format!("{{\"p50\":{p50},\"p90\":{p90},\"p99\":{p99},\"p999\":{p999},\"max\":{max}}}")
     }
 
     fn columns(&self) -> String {
@@ -116,24 +114,30 @@ impl Report {
     /// One line of JSON. `rtt_us` has the round trips of all bids, `rtt_steady_us` those of bids that met no change of leader,
     /// `floor_us` what the machine takes for as many bare socket hops; `verified` is false whenever anything differs.
     pub fn to_json(&self) -> String {
-        let verdict = &self.verdict;
-        let fields = vec![
-            ("nodes", count(NODES as u64)),
-            ("messages", count(self.messages)),
-            ("acknowledged", count(verdict.acknowledged)),
-            ("lost", count(verdict.lost)),
-            ("duplicated", count(verdict.duplicated)),
-            ("digest_equal", Cell::Is(verdict.digest_equal)),
-            ("election_ms", Cell::Number(self.election_ms)),
-            ("failover_ms", Cell::Number(self.failover_ms)),
-            ("catchup_ms", Cell::Number(self.catchup_ms)),
-            ("healing_ms", Cell::Number(self.healing_ms)),
-            ("rtt_us", self.all.fields()),
-            ("rtt_steady_us", self.steady.fields()),
-            ("floor_us", self.floor.fields()),
-            ("verified", Cell::Is(verdict.holds())),
-        ];
-        Cell::Fields(fields).to_compact_json()
+        let Verdict {
+            acknowledged,
+            lost,
+            duplicated,
+            digest_equal,
+            ..
+        } = &self.verdict;
+        let Self {
+            messages,
+            election_ms,
+            failover_ms,
+            catchup_ms,
+            healing_ms,
+            ..
+        } = self;
+        format!(
+            "{{\"nodes\":{NODES},\"messages\":{messages},\"acknowledged\":{acknowledged},\"lost\":{lost},\
+             \"duplicated\":{duplicated},\"digest_equal\":{digest_equal},\"election_ms\":{election_ms},\
+             \"failover_ms\":{failover_ms},\"catchup_ms\":{catchup_ms},\"healing_ms\":{healing_ms},\"rtt_us\":{},\"rtt_steady_us\":{},\"floor_us\":{},\"verified\":{}}}\n",
+            self.all.json(),
+            self.steady.json(),
+            self.floor.json(),
+            self.verdict.holds()
+        )
     }
 
     /// A few lines for people.
@@ -207,10 +211,6 @@ impl Report {
         }
         text
     }
-}
-
-fn count(count: u64) -> Cell {
-    Cell::Number(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 /// Milliseconds in the unit that people read.

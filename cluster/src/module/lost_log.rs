@@ -98,7 +98,7 @@ mod tests {
         });
         assert_eq!(files.log.recordings_before(i64::MAX), [1, 2]);
         Forget::begin(&mut files, 0);
-        assert_eq!(files.log.recordings_before(i64::MAX), [0_i64; 0]);
+        assert_eq!(files.log.recordings_before(i64::MAX), []);
         assert_eq!(files.log.snapshots(1), []);
     }
 }

@@ -1,9 +1,8 @@
 //! What tools tell of a cluster: for people, or as JSON.
 
-use std::{fmt::Write as _, io};
+use std::fmt::Write as _;
 
 use serde_core::{Serialize, Serializer};
-use serde_json::ser::{CompactFormatter, Formatter};
 
 /// Rows with a name for each column.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,15 +87,20 @@ impl Table {
     }
 
     /// An array with an object for each row.
+    // Not by `serde_json`, which only the command links: wherever it is, numbers compare with one more type, and users' lines like
+    // `assert_eq!(numbers, [])` no longer compile.
     pub fn to_json(&self) -> String {
-        let objects: Vec<String> = self
-            .objects()
-            .map(|row| format!("  {}", json(&row, Spaced)))
-            .collect();
-        format!("[\n{}\n]\n", objects.join(",\n"))
+        format!("[\n{}\n]\n", self.json_rows("  ").join(",\n"))
     }
 
-    fn objects(&self) -> impl Iterator<Item = Object<'_>> {
+    fn json_rows(&self, indent: &str) -> Vec<String> {
+        let rows = self.rows.iter();
+        rows.map(|row| indent.to_owned() + &object(self.heads.iter().copied().zip(row)))
+            .collect()
+    }
+
+    /// Its rows with the names of their columns, for any format of serde's.
+    pub fn objects(&self) -> impl Iterator<Item = impl Serialize> {
         self.rows.iter().map(|row| Object(self.heads, row))
     }
 }
@@ -117,14 +121,15 @@ impl Cell {
         }
     }
 
-    /// A line of JSON.
-    pub fn to_json(&self) -> String {
-        json(self, Spaced) + "\n"
-    }
-
-    /// The same without blanks.
-    pub(crate) fn to_compact_json(&self) -> String {
-        json(self, CompactFormatter) + "\n"
+    fn to_json(&self) -> String {
+        match self {
+            Self::Number(number) => number.to_string(),
+            Self::Text(text) => quoted(text),
+            Self::Is(is) => is.to_string(),
+            Self::Rows(table) => format!("[{}]", table.json_rows("").join(", ")),
+            Self::Fields(fields) => object(fields.iter().map(|(name, cell)| (*name, cell))),
+            Self::Nothing => "null".to_owned(),
+        }
     }
 }
 
@@ -150,38 +155,20 @@ impl Serialize for Object<'_> {
     }
 }
 
-fn json(value: &impl Serialize, formatter: impl Formatter) -> String {
-    let mut bytes = Vec::new();
-    // All keys are texts, and writing into memory does not fail.
-    let _ = value.serialize(&mut serde_json::Serializer::with_formatter(
-        &mut bytes, formatter,
-    ));
-    String::from_utf8(bytes).unwrap_or_default()
+fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a Cell)>) -> String {
+    let fields: Vec<_> = fields
+        .map(|(name, cell)| format!("\"{name}\": {}", cell.to_json()))
+        .collect();
+    format!("{{{}}}", fields.join(", "))
 }
 
-/// One line, with a blank after each comma and colon.
-struct Spaced;
-
-impl Formatter for Spaced {
-    fn begin_array_value<W: ?Sized + io::Write>(
-        &mut self,
-        to: &mut W,
-        first: bool,
-    ) -> io::Result<()> {
-        to.write_all(if first { b"" } else { b", " })
-    }
-
-    fn begin_object_key<W: ?Sized + io::Write>(
-        &mut self,
-        to: &mut W,
-        first: bool,
-    ) -> io::Result<()> {
-        self.begin_array_value(to, first)
-    }
-
-    fn begin_object_value<W: ?Sized + io::Write>(&mut self, to: &mut W) -> io::Result<()> {
-        to.write_all(b": ")
-    }
+fn quoted(text: &str) -> String {
+    let escaped = text.chars().map(|character| match character {
+        '"' | '\\' => format!("\\{character}"),
+        ..' ' => format!("\\u{:04x}", u32::from(character)),
+        _ => character.to_string(),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
 }
 
 #[cfg(test)]

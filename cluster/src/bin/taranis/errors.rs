@@ -60,7 +60,7 @@ impl Errors {
         errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
         let status = u8::from(self.check && !errors.is_empty());
         let report = if self.json {
-            table(errors).to_json()
+            crate::json::table(&table(errors))
         } else {
             printable(&text(&errors))
         };

@@ -55,7 +55,7 @@ impl Health {
             }
         }
         crate::VOICE.say(&if self.json {
-            table.to_json()
+            crate::json::table(&table)
         } else {
             table.to_text()
         })?;

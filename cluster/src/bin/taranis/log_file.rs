@@ -61,7 +61,7 @@ impl Log {
         }
         let table = describe(&log, rows);
         crate::VOICE.say(&if self.json {
-            table.to_json()
+            crate::json::table(&table)
         } else {
             table.to_text()
         })?;

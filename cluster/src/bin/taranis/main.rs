@@ -18,6 +18,7 @@ mod demo;
 mod driver;
 mod errors;
 mod health;
+mod json;
 mod log;
 mod log_file;
 mod loss;

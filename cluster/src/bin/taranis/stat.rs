@@ -40,7 +40,7 @@ impl Stat {
             if self.prometheus {
                 prometheus::text(&sample)
             } else if self.look.json {
-                table(sample.counters).to_json()
+                crate::json::table(&table(sample.counters))
             } else {
                 printable(&stat.report_of(&sample))
             }

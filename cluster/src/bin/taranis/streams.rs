@@ -107,7 +107,7 @@ fn show(look: &Look, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCode, Nod
         streams.retain(|it| look.wants(Some((it.stream_id, it.session_id)), &it.channel));
         let table = table(&streams);
         if look.json {
-            table.to_json()
+            crate::json::table(&table)
         } else {
             table.to_text()
         }

@@ -158,7 +158,7 @@ fn a_log_is_cut_only_when_services_have_read_what_this_member_has() {
     let mut left = leave_half_read(&mut world);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);
-    assert_eq!(world.archive.cuts, [0_i64; 0]);
+    assert_eq!(world.archive.cuts, []);
     left.image.poll(1, |_| {});
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
     assert_eq!(world.archive.cuts, [READ]);
@@ -172,7 +172,7 @@ fn a_log_is_cut_only_when_services_have_come_to_the_replay_that_they_were_told_o
     give_up(&mut world, &mut told.task);
     let mut truncate = Task::Truncate(TruncateLog::new(READ));
     world.many_turns(&mut truncate);
-    assert_eq!(world.archive.cuts, [0_i64; 0]);
+    assert_eq!(world.archive.cuts, []);
     let _there = find(&mut world, &told);
     assert_eq!(world.finish(&mut truncate), Outcome::Done);
 }

@@ -45,7 +45,7 @@ pub(super) struct Leader {
 
 pub(super) fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
     let text = if json {
-        table.to_json()
+        crate::json::table(table)
     } else {
         table.to_text()
     };
@@ -102,7 +102,7 @@ impl Leader {
                 ("leader", Cell::Number(leader.into())),
                 ("member", Cell::Number(answer.member_id.into())),
             ];
-            crate::VOICE.say(&Cell::Fields(fields).to_json())?;
+            crate::VOICE.say(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
             crate::VOICE.say(&format!("{leader}\n"))?;
         }

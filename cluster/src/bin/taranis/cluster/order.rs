@@ -35,7 +35,7 @@ impl To {
         let done = order(&member, self.node.patience())?;
         let done = done.as_ref();
         crate::VOICE.say(&if self.json {
-            Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]).to_json()
+            crate::json::line(&Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]))
         } else {
             format!("{done}\n")
         })?;

@@ -28,7 +28,7 @@ impl Transfer {
         let leader = member.transfer(self.to, &self.leader.control(), node.patience())?;
         if self.leader.json {
             let fields = vec![("leader", Cell::Number(leader.into()))];
-            crate::VOICE.say(&Cell::Fields(fields).to_json())?;
+            crate::VOICE.say(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
             crate::VOICE.say(&format!("member {leader} leads\n"))?;
         }

@@ -1,0 +1,67 @@
+//! What `--json` prints: a line for each row, so that `grep` finds it.
+
+use std::io;
+
+use serde_core::Serialize;
+use serde_json::{Serializer, ser::Formatter};
+use taranis_cluster::operator::Table;
+
+/// An array with an object for each row.
+pub(crate) fn table(table: &Table) -> String {
+    let rows: Vec<_> = table
+        .objects()
+        .map(|row| format!("  {}", line(&row).trim_end()))
+        .collect();
+    format!("[\n{}\n]\n", rows.join(",\n"))
+}
+
+pub(crate) fn line(value: &impl Serialize) -> String {
+    let mut bytes = Vec::new();
+    // All keys are texts, and writing into memory does not fail.
+    let _ = value.serialize(&mut Serializer::with_formatter(&mut bytes, Spaced));
+    String::from_utf8(bytes).unwrap_or_default() + "\n"
+}
+
+/// One line, with a blank after each comma and colon.
+struct Spaced;
+
+impl Formatter for Spaced {
+    fn begin_array_value<W: ?Sized + io::Write>(
+        &mut self,
+        to: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
+        to.write_all(if first { b"" } else { b", " })
+    }
+
+    fn begin_object_key<W: ?Sized + io::Write>(
+        &mut self,
+        to: &mut W,
+        first: bool,
+    ) -> io::Result<()> {
+        self.begin_array_value(to, first)
+    }
+
+    fn begin_object_value<W: ?Sized + io::Write>(&mut self, to: &mut W) -> io::Result<()> {
+        to.write_all(b": ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_cluster::operator::Cell;
+
+    use super::*;
+
+    #[test]
+    fn the_command_prints_what_programs_get_of_a_table() {
+        let mut rows = Table::new(&["one", "other"]);
+        rows.add(vec![
+            Cell::Number(-7),
+            Cell::Text("a\"\\/é\u{1}".to_owned()),
+        ]);
+        let fields = Cell::Fields(vec![("is", Cell::Is(true)), ("none", Cell::Nothing)]);
+        rows.add(vec![fields, Cell::Rows(rows.clone())]);
+        assert_eq!(table(&rows), rows.to_json());
+    }
+}
