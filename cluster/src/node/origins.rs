@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use taranis_runtime::config::{ConfigError, Settings, TomlFile};
 
-use super::settings::Flag;
+use super::flag::Flag;
 
 /// The place of each setting that was given: a file's line, a variable or a flag. Of several the last, whose value holds.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,6 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    str::FromStr,
 };
 
 use taranis_archive::conductor::ArchiveSettings;
@@ -20,6 +19,7 @@ use super::{
     archive_settings::ArchiveSection,
     cluster_settings::ClusterSettings,
     error::NodeError,
+    flag::{Flag, take},
     origins::Origins,
     process::{Process, ThreadingMode},
     toml_text,
@@ -32,7 +32,7 @@ const DRIVER: &str = "driver";
 const ARCHIVE: &str = "archive";
 const CLUSTER: &str = "cluster";
 const BACKUP: &str = "backup";
-const SECTIONS: [&str; 5] = [PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP];
+pub(super) const SECTIONS: [&str; 5] = [PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP];
 
 /// All settings of a process, one section of the file each. Equal are those with equal values, wherever they came from.
 #[derive(Clone, Debug, Default)]
@@ -73,60 +73,6 @@ pub enum Purpose {
     Node,
     /// A backup of a cluster: these two, and who copies.
     Backup,
-}
-
-/// A setting given on the command line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Flag {
-    spelling: String,
-    section: String,
-    key: String,
-    value: String,
-}
-
-impl Flag {
-    /// A flag with a name of its own, as `--dir`, for a setting.
-    pub fn named(spelling: &str, (section, key): (&str, &str), value: &str) -> Self {
-        Self {
-            spelling: spelling.to_owned(),
-            section: section.to_owned(),
-            key: key.to_owned(),
-            value: value.to_owned(),
-        }
-    }
-
-    /// What follows `--set`: `section.key=value`.
-    ///
-    /// # Errors
-    /// [`ConfigError::BadValue`] when it is not of this form.
-    pub fn parse(text: &str) -> Result<Self, ConfigError> {
-        let parts = text.split_once('=').and_then(|(place, value)| {
-            let (section, key) = place.split_once('.')?;
-            Some((section, key, value))
-        });
-        let Some((section, key, value)) = parts else {
-            return Err(ConfigError::BadValue {
-                place: "--set".to_owned(),
-                value: format!("`{text}`"),
-                allowed: format!("section.key=value, with section {}", SECTIONS.join(" or ")),
-            });
-        };
-        let spelling = format!("--set {section}.{key}");
-        Ok(Self::named(&spelling, (section, key), value))
-    }
-
-    /// The flag as the user gave it, without its value.
-    pub fn spelling(&self) -> &str {
-        &self.spelling
-    }
-}
-
-impl FromStr for Flag {
-    type Err = ConfigError;
-
-    fn from_str(text: &str) -> Result<Self, ConfigError> {
-        Self::parse(text)
-    }
 }
 
 impl NodeSettings {
@@ -396,24 +342,6 @@ fn warn_of_unused_variables() -> Result<(), NodeError> {
         tracing::warn!("{variable}");
     }
     Ok(())
-}
-
-/// Gives a setting a flag's value; returns its key.
-fn take<S: Settings>(settings: &mut S, flag: &Flag) -> Result<&'static str, ConfigError> {
-    let keys = S::rows().iter().map(|row| row.key);
-    let Some(key) = keys.clone().find(|key| *key == flag.key) else {
-        return Err(ConfigError::UnknownKey {
-            place: flag.spelling.clone(),
-            nearest: nearest(&flag.key, keys).map(str::to_owned),
-        });
-    };
-    match settings.set(key, &flag.value) {
-        Ok(()) => Ok(key),
-        Err(allowed) => {
-            let (given, place) = ((key, flag.value.as_str()), flag.spelling.clone());
-            Err(ConfigError::refused(settings, given, place, allowed))
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,82 @@
+//! Settings that are given on the command line.
+
+use std::str::FromStr;
+
+use taranis_runtime::config::{ConfigError, Settings, nearest};
+
+use super::settings::SECTIONS;
+
+/// A setting given on the command line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flag {
+    pub(super) spelling: String,
+    pub(super) section: String,
+    pub(super) key: String,
+    pub(super) value: String,
+}
+
+impl Flag {
+    /// A flag with a name of its own, as `--dir`, for a setting.
+    pub fn named(spelling: &str, (section, key): (&str, &str), value: &str) -> Self {
+        Self {
+            spelling: spelling.to_owned(),
+            section: section.to_owned(),
+            key: key.to_owned(),
+            value: value.to_owned(),
+        }
+    }
+
+    /// What follows `--set`: `section.key=value`.
+    ///
+    /// # Errors
+    /// [`ConfigError::BadValue`] when it is not of this form.
+    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+        let parts = text.split_once('=').and_then(|(place, value)| {
+            let (section, key) = place.split_once('.')?;
+            Some((section, key, value))
+        });
+        let Some((section, key, value)) = parts else {
+            return Err(ConfigError::BadValue {
+                place: "--set".to_owned(),
+                value: format!("`{text}`"),
+                allowed: format!("section.key=value, with section {}", SECTIONS.join(" or ")),
+            });
+        };
+        let spelling = format!("--set {section}.{key}");
+        Ok(Self::named(&spelling, (section, key), value))
+    }
+
+    /// The flag as the user gave it, without its value.
+    pub fn spelling(&self) -> &str {
+        &self.spelling
+    }
+}
+
+impl FromStr for Flag {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        Self::parse(text)
+    }
+}
+
+/// Gives a setting a flag's value; returns its key.
+pub(super) fn take<S: Settings>(
+    settings: &mut S,
+    flag: &Flag,
+) -> Result<&'static str, ConfigError> {
+    let keys = S::rows().iter().map(|row| row.key);
+    let Some(key) = keys.clone().find(|key| *key == flag.key) else {
+        return Err(ConfigError::UnknownKey {
+            place: flag.spelling.clone(),
+            nearest: nearest(&flag.key, keys).map(str::to_owned),
+        });
+    };
+    match settings.set(key, &flag.value) {
+        Ok(()) => Ok(key),
+        Err(allowed) => {
+            let (given, place) = ((key, flag.value.as_str()), flag.spelling.clone());
+            Err(ConfigError::refused(settings, given, place, allowed))
+        }
+    }
+}
