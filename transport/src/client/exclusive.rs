@@ -27,7 +27,8 @@ impl ExclusivePublication {
     ///
     /// # Errors
     /// [`Refused`]: nothing was appended; [`Refused::is_temporary`] says whether trying again may help.
-    #[inline]
+    // As a call it costs a tenth more.
+    #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer(message, limit);

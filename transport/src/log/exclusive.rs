@@ -62,7 +62,7 @@ impl Appender {
     ///
     /// # Errors
     /// [`Refused`]; too long a message is only refused as such while there is room (05 §3.2).
-    #[inline]
+    #[inline(always)]
     pub fn offer(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         match self.reserve_one(message.len(), limit) {
             // SAFETY: the only producer has just moved its tail past the room, which is that of one frame.

@@ -43,8 +43,10 @@ fn short_messages_of_every_length_are_copied_whole_and_nothing_behind_them() {
     for length in (1..70).step_by(if cfg!(miri) { 9 } else { 1 }) {
         let (position, mut expected) = (producer.position(), bytes[1..=length].to_vec());
         producer.must_offer(&bytes[1..=length]);
-        expected.resize(96, 0);
-        assert_eq!(frame_bytes(&log, position, 128)[32..], expected);
+        expected.resize(length.next_multiple_of(32), 0);
+        let frame = frame_bytes(&log, position, 32 + expected.len());
+        assert_eq!(frame[32..], expected);
+        assert_eq!(frame_word(&log, producer.position()), 0);
     }
 }
 
