@@ -44,7 +44,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
 
     let (mut client, mut application) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
-    let [first, _] = [(); 2].map(|()| crate::own::record(&mut archive, &mut application).0);
+    let [first, last] = [(); 2].map(|()| crate::own::record(&mut archive, &mut application).0);
 
     // Each is free for the other as soon as its owner has ended.
     node.stop_archive();
@@ -55,7 +55,10 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     };
     let tool = ArchiveTool::open(&mut disk, &FileNames, node.archive_dir()).unwrap();
     let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
-    tool.mark_invalid(first).unwrap();
+    // The first stream is recorded once more if the driver has not heard of its end when the second recording starts.
+    for id in first..last {
+        tool.mark_invalid(id).unwrap();
+    }
     tool.compact().unwrap();
     tool.checksum(Checksum::Crc32c, None).unwrap();
     assert_eq!(ask(&mut java, &format!("verify {directory}")), "true 1");
