@@ -31,7 +31,9 @@ fn source() -> LogBuffer {
 }
 
 fn is_zero_behind(log: &LogBuffer, at: usize) -> bool {
-    let mut rest = vec![1; TERM - at];
+    // An interpreter takes a minute over a term; nothing here is loaded beyond 4 KiB.
+    let end = if cfg!(miri) { 4096 + 64 } else { TERM };
+    let mut rest = vec![1; end - at];
     log.region().read(at, &mut rest).unwrap();
     rest.iter().all(|byte| *byte == 0)
 }
