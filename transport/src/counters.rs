@@ -410,6 +410,12 @@ pub fn heartbeat_client_id(key: &[u8; KEY_LENGTH]) -> i64 {
     long_at(key, 0)
 }
 
+/// What our clients and drivers say of themselves in labels.
+pub(crate) const VERSION_INFO: &str =
+    concat!("version=1.52.2 commit=taranis-", env!("CARGO_PKG_VERSION"));
+/// The part of it that every version has.
+pub(crate) const OUR_COMMIT: &str = " commit=taranis-";
+
 /// Label of a client's heartbeat counter, as the driver gives it; the client appends its name and version.
 pub fn heartbeat_label(client_id: i64) -> String {
     format!("client-heartbeat: id={client_id}")

@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     cnc::{CNC_FILE, NewCnc, create::DriverIdentity},
-    counters::SystemCounter,
+    counters::{SystemCounter, VERSION_INFO},
     loss_report::{LOSS_REPORT_FILE, LossReport},
     uri::CanonicalSuffixes,
 };
@@ -272,9 +272,8 @@ fn create_counters(
     };
     let counters =
         DriverCounters::new(cnc.cnc(), reuse_ms, now.epoch_ms()).map_err(layout::<BadCounters>)?;
-    let version = concat!("version=1.52.2 commit=taranis-", env!("CARGO_PKG_VERSION"));
-    counters.append_label(SystemCounter::Errors, &format!(": {version}"));
-    counters.append_label(SystemCounter::AeronVersion, &format!(": {version}"));
+    counters.append_label(SystemCounter::Errors, &format!(": {VERSION_INFO}"));
+    counters.append_label(SystemCounter::AeronVersion, &format!(": {VERSION_INFO}"));
     let name = settings.resolver_name.as_deref().unwrap_or_default();
     let driver_name = format!(": driverName={name}");
     counters.append_label(SystemCounter::ResolutionChanges, &driver_name);

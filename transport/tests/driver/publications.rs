@@ -54,3 +54,20 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
     assert_eq!(in_use(&world), before);
     assert_eq!(world.counter(0, SystemCounter::Errors), 2);
 }
+
+/// Client 77 does not say that it is ours.
+#[test]
+fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {
+    let mut world = World::of_two(&[("timer_interval", "10ms")]);
+    let (stream_id, channel) = (1, "aeron:ipc?term-length=64k");
+    let _subscription = world.subscribe(0, channel, stream_id);
+    world.command(0, 77, CommandBody::AddPublication { stream_id, channel });
+    let shared = publish(&mut world, 0, channel);
+    let own = world.publish(0, channel, stream_id);
+    world.run_for(30 * MS);
+    assert_eq!(shared.available_window(), Some(32 * 1024));
+    assert_eq!(own.available_window(), Some(64 * 1024));
+    world.command(0, 77, CommandBody::ClientClose);
+    world.run_for(30 * MS);
+    assert_eq!(shared.available_window(), Some(64 * 1024));
+}

@@ -149,6 +149,9 @@ impl Core {
                 correlation_id,
                 counter_id,
             } => {
+                if correlation_id == self.link.client_id {
+                    self.heartbeat.introduce(&self.link.counters);
+                }
                 self.on_counter_ready(correlation_id, counter_id);
                 self.tell_of_counter(CounterEvent::Available {
                     registration_id: correlation_id,

@@ -4,11 +4,8 @@ use taranis_runtime::mem::counters::{AtomicCounter, CountersReader};
 
 use crate::{
     client::error::ClientError,
-    counters::{heartbeat_client_id, type_id},
+    counters::{VERSION_INFO, heartbeat_client_id, type_id},
 };
-
-/// What a client says of itself behind its name.
-const VERSION_INFO: &str = concat!("version=1.52.2 commit=taranis-", env!("CARGO_PKG_VERSION"));
 
 /// Finds the counter, then keeps it up.
 #[derive(Debug)]
@@ -36,23 +33,27 @@ impl Heartbeat {
         counters: &CountersReader,
         epoch_ms: i64,
     ) -> Result<bool, ClientError> {
-        if let Some(counter) = &self.counter {
-            let counter_id = counter.id();
-            if !self.is_ours(counters, counter_id) {
-                return Err(ClientError::HeartbeatCounterGone { counter_id });
-            }
-            counter.set(epoch_ms);
-            return Ok(true);
-        }
-        let Some(counter) = find(counters, self.client_id) else {
+        self.introduce(counters);
+        let Some(counter) = &self.counter else {
             return Ok(false);
         };
+        let counter_id = counter.id();
+        if !self.is_ours(counters, counter_id) {
+            return Err(ClientError::HeartbeatCounterGone { counter_id });
+        }
         counter.set(epoch_ms);
-        if let Some(label) = counters.label(counter.id()) {
+        Ok(true)
+    }
+
+    /// Takes up the counter, once it is there, and says in its label who this is: our driver chooses IPC windows by that.
+    pub(super) fn introduce(&mut self, counters: &CountersReader) {
+        if self.counter.is_some() {
+            return;
+        }
+        self.counter = find(counters, self.client_id);
+        if let Some(label) = self.counter.as_ref().and_then(|it| counters.label(it.id())) {
             label.append(&format!(" name={} {VERSION_INFO}", self.client_name));
         }
-        self.counter = Some(counter);
-        Ok(true)
     }
 
     fn is_ours(&self, counters: &CountersReader, counter_id: i32) -> bool {

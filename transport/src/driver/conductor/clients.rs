@@ -2,12 +2,12 @@
 
 use super::{
     core::Core,
-    counters::{Allocated, Ids},
+    counters::{Allocated, DriverCounters, Ids},
     reply::Refusal,
 };
 use crate::{
     command::{ErrorCode, Event},
-    counters::{SystemCounter, heartbeat_key, heartbeat_label, type_id},
+    counters::{OUR_COMMIT, SystemCounter, heartbeat_key, heartbeat_label, type_id},
 };
 
 /// One client, from its first command that creates something.
@@ -19,6 +19,7 @@ pub(crate) struct Client {
     publications: Vec<PublicationLink>,
     counters: Vec<ClientCounter>,
     is_closed: bool,
+    is_ours: bool,
 }
 
 /// A client's hold on a publication.
@@ -42,6 +43,21 @@ struct ClientCounter {
 }
 
 impl Client {
+    /// Whether it has said, in the label of its heartbeat, that it is a client of Taranis.
+    pub(super) fn is_ours(&mut self, counters: &DriverCounters) -> bool {
+        self.is_ours = self.is_ours || counters.label_has(self.heartbeat.id, OUR_COMMIT);
+        self.is_ours
+    }
+
+    pub(super) fn ipc_publications(&self) -> impl Iterator<Item = i64> {
+        self.publications
+            .iter()
+            .filter_map(|link| match link.publication {
+                PublicationRef::Ipc(id) => Some(id),
+                PublicationRef::Network(_) => None,
+            })
+    }
+
     /// Whether its heartbeat has not changed for that long. It is a time of day, which somebody may set: what it says does
     /// not matter, only that it changes.
     fn is_silent(&mut self, now_ns: i64, liveness_ns: i64) -> bool {
@@ -81,6 +97,7 @@ impl Core {
                 publications: Vec::new(),
                 counters: Vec::new(),
                 is_closed: false,
+                is_ours: false,
             };
             self.clients.insert(client_id, client);
         }

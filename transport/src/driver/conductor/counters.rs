@@ -230,6 +230,13 @@ impl DriverCounters {
         debug_assert!(freed.is_ok(), "counter {counter_id} is freed once");
     }
 
+    pub(crate) fn label_has(&self, counter_id: i32, text: &str) -> bool {
+        let reader = self.manager.reader();
+        reader
+            .get(counter_id)
+            .is_some_and(|one| one.label().contains(text))
+    }
+
     /// A static counter that exists: its id, and whether it belongs to nobody, as static ones do.
     pub(crate) fn find(&self, type_id: i32, registration_id: i64) -> Option<(i32, bool)> {
         let reader = self.manager.reader();

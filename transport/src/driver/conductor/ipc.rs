@@ -25,6 +25,8 @@ pub(crate) struct IpcPublication {
     pub(crate) subscribers: Subscribers,
     state: State,
     holders: usize,
+    /// How far publishers may be ahead of the slowest reader.
+    window: i64,
     /// Furthest position ever consumed.
     consumed: i64,
     /// After a rejection: nobody is linked until then.
@@ -52,6 +54,7 @@ impl IpcPublication {
             session_id,
             stream_id,
             is_exclusive,
+            window: window(&params),
             params,
             log,
             subscribers: Subscribers::default(),
@@ -113,7 +116,7 @@ impl IpcPublication {
             return 0;
         }
         let position = self.log.show_position();
-        let window = own_window(&self.params);
+        let window = self.window;
         let (slowest, is_raised) = match (
             self.subscribers.min_working(position),
             self.subscribers.max_working(position),
@@ -166,7 +169,7 @@ impl IpcPublication {
     }
 }
 
-/// How far publishers may be ahead of the slowest reader. Short terms that nobody shortened the window of are used whole: of half
+/// The window of our own clients. Short terms that nobody shortened the window of are used whole: of half
 /// a one there is so little that publishers would wait for the next turn most of the time.
 fn own_window(params: &PublicationParams) -> i64 {
     let (window, term_length) = (window(params), i64::from(params.term_length.value));
@@ -186,6 +189,22 @@ impl Core {
         work
     }
 
+    /// Gives Aeron's window to each publication that a client of Aeron's holds: its programs count on where back pressure begins.
+    pub(super) fn fit_ipc_windows(&mut self) {
+        self.ipc
+            .for_each_mut(|_, one| one.window = own_window(&one.params));
+        self.clients.for_each_mut(|_, client| {
+            if client.ipc_publications().next().is_none() || client.is_ours(&self.counters) {
+                return;
+            }
+            for id in client.ipc_publications() {
+                if let Some(publication) = self.ipc.get_mut(id) {
+                    publication.window = window(&publication.params);
+                }
+            }
+        });
+    }
+
     pub(super) fn release_ipc(&mut self, id: i64, revoke: bool) {
         if let Some(publication) = self.ipc.get_mut(id) {
             publication.release(revoke);
@@ -199,6 +218,7 @@ impl Core {
         (client_id, correlation_id): (i64, i64),
     ) -> Result<(), Refusal> {
         let held = self.hold(client_id, correlation_id, PublicationRef::Ipc(id));
+        self.fit_ipc_windows();
         let Some(publication) = self.ipc.get_mut(id) else {
             return Ok(());
         };
@@ -221,6 +241,8 @@ impl Core {
 
     /// Timer: life of each IPC publication, the last first.
     pub(super) fn check_ipc(&mut self) {
+        // A client says what it is only after its first command.
+        self.fit_ipc_windows();
         let ids: Vec<i64> = self.ipc.keys().collect();
         for id in ids.into_iter().rev() {
             self.check_one_ipc(id);
@@ -277,7 +299,7 @@ impl Core {
         let Some(publication) = self.ipc.get_mut(id) else {
             return;
         };
-        let window = own_window(&publication.params);
+        let window = publication.window;
         let limit = publication.consumed - window + window / 4;
         let join = publication.join_position();
         let events = publication.subscribers.check_untethered(now_ns, limit);

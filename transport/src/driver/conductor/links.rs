@@ -270,6 +270,7 @@ impl Core {
             && let Some(publication) = self.ipc.get_mut(id)
         {
             publication.log.status.set_connected(true);
+            self.fit_ipc_windows();
         }
     }
 
