@@ -4,7 +4,7 @@ use taranis_runtime::{config::Nanos, sim::Settings};
 use taranis_transport::{
     client::{Handlers, ImageHandlers, Publication},
     command::CommandBody,
-    counters::SystemCounter,
+    counters::{SystemCounter, type_id},
 };
 
 use crate::world::{MS, SECOND, World};
@@ -70,4 +70,23 @@ fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {
     world.command(0, 77, CommandBody::ClientClose);
     world.run_for(30 * MS);
     assert_eq!(shared.available_window(), Some(64 * 1024));
+}
+
+#[test]
+fn the_socket_of_a_publication_is_closed_when_its_counters_are_gone() {
+    let mut world = World::of_two(&[("timer_interval", "10ms")]);
+    let channel = "aeron:udp?endpoint=10.0.0.2:20000|linger=0|session-id=7";
+    world.publish(0, channel, 1).close();
+    let is_open = world.until("its limit is gone", |nodes| {
+        let has = |id| {
+            nodes[0]
+                .aeron
+                .counters()
+                .iter()
+                .any(|it| it.type_id() == id)
+        };
+        (!has(type_id::PUBLISHER_LIMIT)).then(|| has(type_id::SEND_CHANNEL_STATUS))
+    });
+    assert!(!is_open);
+    assert_eq!(world.publish(0, channel, 1).session_id(), 7);
 }

@@ -36,6 +36,8 @@ pub(crate) struct SendEndpoint {
     /// Publications on it.
     pub(crate) users: usize,
     pub(crate) is_closing: bool,
+    /// Of its last publication. They go with the socket: whoever sees them go may add the channel again at once.
+    pub(crate) last_counters: Vec<i32>,
 }
 
 /// A destination of publications.
@@ -170,6 +172,9 @@ impl Core {
         };
         let now_ms = self.now_ms();
         self.note(Code::SendChannelClose, &endpoint.channel.uri);
+        for counter_id in endpoint.last_counters {
+            self.counters.free(now_ms, counter_id);
+        }
         self.counters.free(now_ms, endpoint.local_address.id);
         self.counters.free(now_ms, endpoint.status.id);
         if let Some(count) = endpoint.destination_count {

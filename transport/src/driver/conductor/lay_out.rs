@@ -391,6 +391,7 @@ impl Core {
             send_buffer,
             users: 0,
             is_closing: false,
+            last_counters: Vec::new(),
         };
         self.note(Code::SendChannelCreation, uri);
         self.send_endpoints.insert(id.0, endpoint);

@@ -356,15 +356,14 @@ impl Core {
             &counters.back_pressure,
             &counters.naks_received,
         ];
-        for counter in own
-            .into_iter()
-            .chain(sender)
-            .chain(counters.receivers.as_ref())
-        {
-            self.counters.free(now_ms, counter.id);
+        let all = own.into_iter().chain(sender).chain(&counters.receivers);
+        let ids = all.map(|counter| counter.id);
+        self.release_send_endpoint(publication.endpoint);
+        match self.send_endpoints.get_mut(publication.endpoint.0) {
+            Some(endpoint) if endpoint.is_closing => endpoint.last_counters.extend(ids),
+            _ => ids.for_each(|id| self.counters.free(now_ms, id)),
         }
         let region = publication.log.region().clone();
         self.free_log(publication.log.path.clone(), region);
-        self.release_send_endpoint(publication.endpoint);
     }
 }
