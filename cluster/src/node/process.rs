@@ -242,6 +242,9 @@ settings! {
         /// Whether threads with `backoff` wake each other when there is work, and wait until then. Without, they look for it again and again,
         /// at first at once and then every millisecond.
         pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
+        /// Whether clients of other users and in other containers can wake the driver, too: by a named pipe in its directory, at which programs that
+        /// copy the directory may hang.
+        pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
         /// Whether the command prints the settings of process and driver when it starts.
         pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
         /// The file that the events of `driver.event_log` are appended to. Empty: standard output.

@@ -113,7 +113,7 @@ impl Parts {
             Bells::none()
         };
         if let Some((directory, _)) = &self.driver_directory
-            && let Err(error) = bells.open_gate(directory)
+            && let Err(error) = bells.open_gate_with(directory, process.named_bell)
         {
             tracing::warn!(
                 "{}: {error}; clients in other processes are noticed a little later",

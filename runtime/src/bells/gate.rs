@@ -1,13 +1,17 @@
 //! The gate: how a driver's clients in other processes wake its threads.
 //!
-//! Beside the driver's CnC file lie a page that says which threads wait, and a named pipe whose every byte ends their waits. Who did
+//! Beside the driver's CnC file lies a page that says which threads wait, and where a pipe is whose every byte ends their waits. Who did
 //! something looks at the page, and writes only if somebody waits: one load otherwise. Aeron's clients know nothing of it; as long as
 //! there are some, threads look for their work by themselves, and wait for less long.
+//!
+//! The pipe has no name unless that is asked for: a program that copies the directory would wait at it for ever. Clients open the
+//! driver's descriptor under `/proc`; one that may not is like Aeron's.
 //!
 //! | offset | word | written by | read by |
 //! |---|---|---|---|
 //! | 0 | threads that wait, a bit each | they set their bits and clear them; who knocks clears all | whoever may knock, relaxed |
 //! | 8 | those of them that read what clients publish | the same | the same |
+//! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; a wrong one leads to no pipe |
 //! | 64 + 8 n | a client that knocks, by its id; 0: free | the client | the driver's conductor, relaxed |
 #![expect(
     clippy::disallowed_types,
@@ -28,7 +32,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering, compiler_fence},
 };
 
-use crate::mem::{FileNames, NameSource, Names, Pages, Word64};
+use crate::mem::{FileNames, NameSource, Names, Pages, Region, Word64};
 
 /// What lies in a driver's directory for its clients to knock at; whoever removes the driver's files removes them, too.
 pub const GATE_FILES: [&str; 2] = [WAITING, PIPE];
@@ -37,6 +41,7 @@ const WAITING: &str = "taranis-waiting.dat";
 const PIPE: &str = "taranis-bell";
 const PAGE: usize = 4_096;
 const READERS_AT: usize = 8;
+const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
 const GUESTS_AT: usize = 64;
 /// Clients that can say that they knock; a further one counts as one that does not.
 const GUESTS_MAX: usize = 128;
@@ -64,10 +69,17 @@ pub struct Knocker {
 
 impl Gate {
     /// Makes a new one, in place of what a dead driver has left.
-    pub(super) fn make(directory: &Path) -> io::Result<Self> {
+    pub(super) fn make(directory: &Path, is_named: bool) -> io::Result<Self> {
         let page = FileNames.create(&directory.join(WAITING), PAGE, Pages::Populated)?;
         let pipe = Pipe::make(&directory.join(PIPE))?;
         let word = |at| page.word64(at).map_err(io::Error::other);
+        for (at, value) in PIPE_AT.into_iter().zip(pipe.address()) {
+            word(at)?.fetch_set(value.cast_signed());
+        }
+        // Without `/proc` its name is the only way to it.
+        if !is_named && Pipe::find(&page).is_some() {
+            std::fs::remove_file(directory.join(PIPE))?;
+        }
         let guests = (0..GUESTS_MAX).map(|at| word(GUESTS_AT + 8 * at));
         Ok(Self {
             waiting: word(0)?,
@@ -116,7 +128,8 @@ impl Knocker {
     /// one.
     pub fn find(names: &Names, directory: &Path, client_id: i64) -> Option<Self> {
         let page = names.open(&directory.join(WAITING)).ok()?;
-        let pipe = Pipe::open(&directory.join(PIPE)).ok()?;
+        let named = Pipe::open(&directory.join(PIPE)).ok();
+        let pipe = named.or_else(|| Pipe::find(&page))?;
         let mut free = (0..GUESTS_MAX).filter_map(|at| page.word64(GUESTS_AT + 8 * at).ok());
         let guest = free.find(|guest| guest.compare_and_set(0, client_id));
         Some(Self {
@@ -184,7 +197,7 @@ impl Drop for Knocker {
     }
 }
 
-/// A named pipe that nobody reads, so that each byte is told to all who poll it.
+/// A pipe that nobody reads, so that each byte is told to all who poll it.
 #[derive(Debug)]
 struct Pipe {
     file: File,
@@ -204,6 +217,32 @@ impl Pipe {
             return Err(io::Error::last_os_error());
         }
         Self::open(path)
+    }
+
+    fn address(&self) -> [u64; 4] {
+        let descriptor = self.file.as_raw_fd().cast_unsigned();
+        [
+            std::process::id().into(),
+            descriptor.into(),
+            self.id.0,
+            self.id.1,
+        ]
+    }
+
+    /// The one whose address is in the page.
+    fn find(page: &Region) -> Option<Self> {
+        let read = |at| Some(page.word64(at).ok()?.load_relaxed().cast_unsigned());
+        let [process, descriptor, device, inode] = PIPE_AT.map(read);
+        let path = format!("/proc/{}/fd/{}", process?, descriptor?);
+        let id = (device?, inode?);
+        // In another container that number is another process, whose files are not even to be opened.
+        let about = std::fs::metadata(&path).ok()?;
+        if !about.file_type().is_fifo() || (about.dev(), about.ino()) != id {
+            return None;
+        }
+        Self::open(Path::new(&path))
+            .ok()
+            .filter(|pipe| pipe.id == id)
     }
 
     /// For reading, too: then there is always a reader, and writing ends no process.
@@ -331,5 +370,29 @@ mod tests {
         std::fs::write(directory.join(WAITING), [0; PAGE]).unwrap();
         std::fs::write(directory.join(PIPE), "a file").unwrap();
         assert!(knocker(directory.path(), 7).is_none());
+    }
+
+    #[test]
+    fn a_directory_with_a_gate_has_only_files_that_can_be_copied() {
+        let directory = FreshDir::in_shm("gate-copy");
+        let gate = Gate::make(directory.path(), false).unwrap();
+        for entry in std::fs::read_dir(directory.path()).unwrap() {
+            assert!(entry.unwrap().file_type().unwrap().is_file());
+        }
+        assert!(gate.is_where(&knocker(directory.path(), 7).unwrap()));
+    }
+
+    #[test]
+    fn where_the_address_leads_to_another_pipe_only_a_name_helps() {
+        for is_named in [false, true] {
+            let directory = FreshDir::in_shm("gate-elsewhere");
+            let gate = Gate::make(directory.path(), is_named).unwrap();
+            let other = Pipe::make(&directory.join("other")).unwrap();
+            let page = FileNames.open(&directory.join(WAITING)).unwrap();
+            let descriptor = page.word64(PIPE_AT[1]).unwrap();
+            descriptor.fetch_set(other.file.as_raw_fd().into());
+            let found = knocker(directory.path(), 7).map(|it| gate.is_where(&it));
+            assert_eq!(found, is_named.then_some(true));
+        }
     }
 }

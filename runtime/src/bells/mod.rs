@@ -148,9 +148,18 @@ impl Bells {
     /// # Errors
     /// As the system reports it. Without a gate threads look for such clients' work by themselves.
     pub fn open_gate(&self, directory: &Path) -> io::Result<()> {
+        self.open_gate_with(directory, false)
+    }
+
+    /// The same, with `named_pipe` also for clients of other users and in other containers. A program that reads every file of the
+    /// directory waits at that pipe for ever.
+    ///
+    /// # Errors
+    /// As [`Self::open_gate`].
+    pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
         if let Some(house) = &self.house {
             // A second one would be nobody's: a node has one driver.
-            let _ = house.gate.set(Gate::make(directory)?);
+            let _ = house.gate.set(Gate::make(directory, named_pipe)?);
         }
         Ok(())
     }
