@@ -239,22 +239,17 @@ pub(super) fn create_copy(path: &Path, len: usize) -> io::Result<Region> {
 fn create_at(path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
     let file = create_new(path)?;
     file.set_len(len as u64)?;
-    let map = MmapRaw::map_raw(&file)?;
+    let region = Region::mapped(MmapRaw::map_raw(&file)?);
     if pages == Pages::Populated {
-        // Unlike a touch, this reports a full tmpfs as an error instead of SIGBUS.
-        match map.advise(memmap2::Advice::PopulateWrite) {
+        match region.populate(0, len) {
             // Linux before 5.14. Allocating reports it, too, and leaves the mapping to the first touch.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 allocate(&file, len as u64)?;
             }
-            // A touch would be a fatal signal: the file system has no page left.
-            Err(error) if error.raw_os_error() == Some(libc::EFAULT) => {
-                return Err(io::Error::from_raw_os_error(libc::ENOSPC));
-            }
             done => done?,
         }
     }
-    Ok(Region::mapped(map))
+    Ok(region)
 }
 
 fn staging_name(path: &Path) -> std::path::PathBuf {

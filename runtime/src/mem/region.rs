@@ -141,6 +141,20 @@ impl Region {
         }
     }
 
+    /// Gives pages to a stretch of a whole mapping. Unlike a touch, this reports a full tmpfs as an error instead of SIGBUS.
+    pub(crate) fn populate(&self, offset: usize, len: usize) -> io::Result<()> {
+        let Keeper::Mapped { map } = &*self.keeper else {
+            return Ok(());
+        };
+        match map.advise_range(memmap2::Advice::PopulateWrite, offset, len) {
+            // A touch would be a fatal signal: the file system has no page left.
+            Err(error) if error.raw_os_error() == Some(libc::EFAULT) => {
+                Err(io::Error::from_raw_os_error(libc::ENOSPC))
+            }
+            done => done,
+        }
+    }
+
     /// Writes a mapping's changed pages to its file and waits until they are there; nothing to do for a heap block.
     ///
     /// May block for long: for a chore or for start-up, never for a duty cycle. Other processes see every store without it.

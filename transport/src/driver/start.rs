@@ -167,6 +167,7 @@ impl MediaDriver {
             clients: IdMap::new(),
             ipc: IdMap::new(),
             network: IdMap::new(),
+            promised: IdMap::new(),
             images: IdMap::new(),
             subscriptions: Vec::new(),
             send_endpoints: IdMap::new(),

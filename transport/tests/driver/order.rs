@@ -102,3 +102,50 @@ fn clients_that_ask_for_the_same_at_once_share_it() {
         assert_eq!(world.counter(0, SystemCounter::Errors), 0, "{channel}");
     }
 }
+
+#[test]
+fn another_stream_is_added_while_a_log_is_being_made() {
+    for channel in ["aeron:ipc?term-length=64k", CHANNEL] {
+        let mut world = slow_chores();
+        let add = |world: &World, client: usize, stream_id| {
+            let aeron = &world.drivers[client].aeron;
+            aeron.async_add_publication(channel, stream_id).unwrap()
+        };
+        let _first = world.answer(add(&world, 0, 1));
+        let mut slow = add(&world, 0, 2);
+        world.run_for(MS);
+        world.answer(add(&world, 1, 1));
+        assert!(slow.poll().unwrap().is_none(), "{channel}");
+        world.answer(slow);
+    }
+}
+
+#[test]
+fn a_session_is_taken_while_its_log_is_being_made() {
+    for channel in ["aeron:ipc?term-length=64k", CHANNEL] {
+        let mut world = slow_chores();
+        let (stream_id, channel) = (STREAM, &*format!("{channel}|session-id=7"));
+        for client_id in [998, 999] {
+            world.command(
+                0,
+                client_id,
+                CommandBody::AddExclusivePublication { stream_id, channel },
+            );
+        }
+        world.run_for(SECOND);
+        assert_eq!(world.log_buffers(0), 1, "{channel}");
+        assert_eq!(world.counter(0, SystemCounter::Errors), 1, "{channel}");
+    }
+}
+
+#[test]
+fn a_socket_stays_for_a_publication_whose_log_is_being_made() {
+    let mut settings = Settings::seeded(118);
+    settings.chore = Delay::between(200 * MS, 250 * MS);
+    let mut world = World::new(settings, 1, |it| it.timer_interval.0 = 10 * MS as i64);
+    let channel = format!("{CHANNEL}|linger=0");
+    publish(&mut world, 0, &channel).close();
+    let asked_ns = world.simulation.now_ns();
+    publish(&mut world, 0, &channel);
+    assert!(world.simulation.now_ns() - asked_ns < 300 * MS, "one chore");
+}

@@ -2,7 +2,7 @@
 
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
-use super::{Chore, perform};
+use super::{Chore, filling::Filling, perform};
 use crate::{
     agent::{Agent, Fault, Turn},
     cycle::Cycle,
@@ -17,7 +17,8 @@ pub(crate) const LOOK_AGAIN_NS: i64 = 2_000_000;
 
 /// Does chores, one per turn, in the order they were asked: Aeron's native resource agent (spec 01 §13.5).
 ///
-/// A bind to an address in use delays nothing. A name look-up may take many seconds, and delays the chores behind it: give look-ups
+/// A bind to an address in use delays nothing, nor does large shared memory, which gets its pages between other chores.
+/// A name look-up may take many seconds, and delays the chores behind it: give look-ups
 /// a desk of their own ([`ChoreCounter::with_resolver`]) wherever there is a thread for it. When a desk ends, what it has not done
 /// goes back to the threads that asked, and they do their chores themselves from then on: without them, theirs would be no orderly
 /// end. A desk for look-ups refuses what it has instead: an orderly end needs no name, and must not wait for a name server.
@@ -27,6 +28,7 @@ pub struct ChoreDesk {
     is_resolver: bool,
     requests: Receiver<Request>,
     binds: Vec<PendingBind>,
+    fillings: Vec<(Request, Filling)>,
 }
 
 /// What a thread's backend needs to reach a [`ChoreDesk`], or two.
@@ -83,6 +85,7 @@ impl ChoreDesk {
             is_resolver: false,
             requests,
             binds: Vec::new(),
+            fillings: Vec::new(),
         };
         (desk, sender)
     }
@@ -101,7 +104,9 @@ impl ChoreDesk {
         });
         if let Ok(mut request) = self.requests.try_recv() {
             work += 1;
-            if !request.perform(false) {
+            if let Some(filling) = request.chore.as_ref().and_then(Filling::begin) {
+                self.fillings.push((request, filling));
+            } else if !request.perform(false) {
                 self.binds.push(PendingBind {
                     request,
                     again_ns: now_ns + LOOK_AGAIN_NS,
@@ -109,7 +114,22 @@ impl ChoreDesk {
                 });
             }
         }
-        work
+        work + self.fill()
+    }
+
+    /// One piece of the shared memory that lacks least.
+    fn fill(&mut self) -> usize {
+        let all = self.fillings.iter_mut().map(|(_, one)| one).enumerate();
+        let Some((at, filling)) = all.min_by_key(|(_, one)| one.left()) else {
+            return 0;
+        };
+        let outcome = match filling.go_on() {
+            Ok(None) => return 1,
+            Ok(Some(region)) => Outcome::Region(region),
+            Err(error) => Outcome::Failed(error.into()),
+        };
+        self.fillings.remove(at).0.end(outcome);
+        1
     }
 }
 
@@ -152,6 +172,7 @@ impl Agent for ChoreDesk {
         // The agents before it on its thread may live on, and it with them.
         self.requests = never();
         self.binds.clear();
+        self.fillings.clear();
     }
 
     fn may_be_left(&self) -> bool {
@@ -188,13 +209,14 @@ impl Request {
     }
 
     /// Says that it is not done, and will not be.
-    fn refuse(mut self) {
+    fn refuse(self) {
+        let errno = libc::ECANCELED;
+        self.end(Outcome::Failed(IoFailure { errno }));
+    }
+
+    fn end(mut self, outcome: Outcome) {
         if self.chore.take().is_some() {
-            let errno = libc::ECANCELED;
-            self.tell(Reply::Done(
-                self.ticket,
-                Outcome::Failed(IoFailure { errno }),
-            ));
+            self.tell(Reply::Done(self.ticket, outcome));
         }
     }
 
@@ -218,7 +240,10 @@ fn is_in_use(outcome: &Outcome) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, SocketAddr};
+    use std::{
+        net::{Ipv4Addr, SocketAddr},
+        os::unix::fs::MetadataExt,
+    };
 
     use super::*;
     use crate::{
@@ -226,30 +251,43 @@ mod tests {
         cycle::Rng,
         io::{
             AgentId, SocketOptions, SocketToken,
+            chores::filling::PIECE,
             desk::Desk,
             plain::bind::bind,
             ticket::{Lane, Tickets},
         },
-        mem::Names,
+        mem::{Names, Pages},
+        testing::FreshDir,
     };
+
+    const AGENT: AgentId = AgentId {
+        slot: 0,
+        generation: 0,
+    };
+
+    /// Leaves chores at a desk; where its replies come.
+    fn ask<const N: usize>(desk: &Sender<Request>, chores: [Chore; N]) -> Receiver<Reply> {
+        let (reply, replies) = unbounded();
+        let mut tickets = Tickets::of(AGENT, Lane::Chores);
+        for chore in chores {
+            desk.send(Request::new(tickets.issue(), chore, &reply))
+                .unwrap();
+        }
+        replies
+    }
+
+    fn look_up() -> Chore {
+        let host = "localhost".to_owned();
+        Chore::Resolve { host }
+    }
 
     /// A desk with a bind to an address that another socket has.
     fn with_address_in_use() -> (ChoreDesk, SocketToken, Receiver<Reply>) {
         let options = SocketOptions::UNICAST;
         let held = bind((Ipv4Addr::LOCALHOST, 0).into(), &options).unwrap();
         let (mut desk, counter) = ChoreDesk::new();
-        let (reply, replies) = unbounded();
-        let agent = AgentId {
-            slot: 0,
-            generation: 0,
-        };
-        let mut tickets = Tickets::of(agent, Lane::Chores);
         let local = held.local_address();
-        let host = "localhost".to_owned();
-        for chore in [Chore::Bind { local, options }, Chore::Resolve { host }] {
-            let request = Request::new(tickets.issue(), chore, &reply);
-            counter.chores.send(request).unwrap();
-        }
+        let replies = ask(&counter.chores, [Chore::Bind { local, options }, look_up()]);
         assert_eq!([desk.turn(0), desk.turn(0), desk.turn(0)], [1, 1, 0]);
         let Ok(Reply::Done(_, Outcome::Addresses(_))) = replies.try_recv() else {
             panic!("the chore behind the bind is done");
@@ -261,18 +299,8 @@ mod tests {
     #[test]
     fn a_resolver_that_closes_asks_no_name_server() {
         let (mut resolver, counter) = ChoreDesk::new().1.with_resolver();
-        let (reply, replies) = unbounded();
-        let agent = AgentId {
-            slot: 0,
-            generation: 0,
-        };
-        let mut tickets = Tickets::of(agent, Lane::Chores);
-        for _ in 0..2 {
-            let host = "localhost".to_owned();
-            let request = Request::new(tickets.issue(), Chore::Resolve { host }, &reply);
-            counter.lookups.send(request).unwrap();
-        }
-        let mut desk = Desk::of(agent, Names::of_files(), Rng::new());
+        let replies = ask(&counter.lookups, [look_up(), look_up()]);
+        let mut desk = Desk::of(AGENT, Names::of_files(), Rng::new());
         let mut cycle = desk.cycle(Now::read(), None);
         while resolver.close_work(&mut cycle).unwrap() != Turn::Finished {}
         for _ in 0..2 {
@@ -316,5 +344,29 @@ mod tests {
         assert_eq!(desk.turn(ADDRESS_IN_USE_NS - 1 + LOOK_AGAIN_NS), 1);
         let reply = replies.try_recv().unwrap();
         assert_eq!(bound_to(&reply), Err(libc::EADDRINUSE));
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn smaller_shared_memory_is_made_while_a_large_one_gets_its_pages() {
+        let directory = FreshDir::in_shm("filling");
+        let (mut desk, counter) = ChoreDesk::new();
+        let lengths = [8 * PIECE + 4_096, 4_096, 3 * PIECE];
+        let path = |len: usize| directory.path().join(len.to_string());
+        let create = |len| Chore::CreateShared {
+            path: path(len),
+            len,
+            pages: Pages::Populated,
+        };
+        let replies = ask(&counter.chores, lengths.map(create));
+        let mut made = Vec::new();
+        while desk.turn(0) > 0 {
+            while let Ok(Reply::Done(_, Outcome::Region(region))) = replies.try_recv() {
+                let blocks = std::fs::metadata(path(region.len())).unwrap().blocks();
+                assert!(blocks * 512 >= region.len() as u64);
+                made.push(region.len());
+            }
+        }
+        assert_eq!(made, [lengths[1], lengths[2], lengths[0]]);
     }
 }

@@ -6,6 +6,7 @@
 //! mail.
 
 mod desk_agent;
+mod filling;
 mod link;
 mod perform;
 

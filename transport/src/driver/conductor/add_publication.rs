@@ -1,9 +1,6 @@
 //! Adding publications: reuse, or checks, socket, log, counters, announcement (spec 04 §2.6).
 
-use taranis_runtime::{
-    io::{Outcome, SocketToken},
-    mem::Region,
-};
+use taranis_runtime::{io::Outcome, mem::Region};
 
 use super::{
     add_subscription::{check_supported, confirm_timestamp},
@@ -59,16 +56,15 @@ pub(crate) struct OpenSend {
 #[derive(Debug)]
 pub(crate) struct MapNetwork {
     add: AddPublication,
-    endpoint: Endpoint,
+    endpoint: SendEndpointId,
 }
 
+/// An add that waits for another client's publication.
 #[derive(Debug)]
-enum Endpoint {
-    Existing(SendEndpointId),
-    New {
-        channel: Box<UdpChannel>,
-        socket: SocketToken,
-    },
+pub(crate) struct AddAgain {
+    add: AddPublication,
+    /// `None`: IPC.
+    channel: Option<UdpChannel>,
 }
 
 impl Core {
@@ -78,7 +74,6 @@ impl Core {
         (stream_id, channel): (i32, &str),
         is_exclusive: bool,
     ) -> Result<Progress, Refusal> {
-        self.check_unused(asked.correlation_id)?;
         let uri = self.read_channel(channel)?;
         if uri.is_spy() {
             let text = format!("a publication can't be a spy: channel={channel}");
@@ -102,7 +97,10 @@ impl Core {
 
     /// Publications are found by the correlation id they were asked for with: a second one would hide the first for good.
     fn check_unused(&self, correlation_id: i64) -> Result<(), Refusal> {
-        if !self.ipc.contains_key(correlation_id) && !self.network.contains_key(correlation_id) {
+        if !self.ipc.contains_key(correlation_id)
+            && !self.network.contains_key(correlation_id)
+            && !self.promised.contains_key(correlation_id)
+        {
             return Ok(());
         }
         let text = format!("there is a publication of that correlation_id={correlation_id}");
@@ -121,7 +119,18 @@ impl Core {
         })
     }
 
+    pub(super) fn add_again(&mut self, asked: Asked, step: AddAgain) -> Result<Progress, Refusal> {
+        match step.channel {
+            Some(channel) => self.add_network_publication(asked, step.add, channel),
+            None => self.add_ipc(asked, step.add),
+        }
+    }
+
     fn add_ipc(&mut self, asked: Asked, add: AddPublication) -> Result<Progress, Refusal> {
+        self.check_unused(asked.correlation_id)?;
+        if let Some(id) = self.promise_before(&add, None) {
+            return Ok(follow(id, add, None));
+        }
         let of_stream = |publication: &&IpcPublication| publication.stream_id == add.stream_id;
         if !add.is_exclusive {
             let shared = self
@@ -153,6 +162,7 @@ impl Core {
             None => self.take_session_id(is_used),
         };
         self.check_ipc_response(asked, &add, session_id)?;
+        self.promise(asked.correlation_id, &add, None, Some(session_id));
         let log = self.log_to_map(asked.correlation_id, &add.params);
         let step = Step::MapIpc(Box::new(MapIpc { add, session_id }));
         Ok(Progress::Maps(step, log))
@@ -209,6 +219,7 @@ impl Core {
         add: AddPublication,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
+        self.check_unused(asked.correlation_id)?;
         check_publication(&channel)?;
         self.check_correlation(&add.params)?;
         check_supported(&channel.uri)?;
@@ -220,6 +231,9 @@ impl Core {
                 chore,
             ));
         };
+        if let Some(id) = self.promise_before(&add, Some(endpoint)) {
+            return Ok(follow(id, add, Some(channel)));
+        }
         if let Some(existing) = self.send_endpoints.get(endpoint.0) {
             check_sharing(&existing.channel, &add)?;
             confirm_timestamp(
@@ -256,12 +270,20 @@ impl Core {
             }
         }
         self.check_session(endpoint, &add)?;
-        let log = self.log_to_map(asked.correlation_id, &add.params);
-        let step = MapNetwork {
-            add,
-            endpoint: Endpoint::Existing(endpoint),
-        };
-        Ok(Progress::Maps(Step::MapNetwork(Box::new(step)), log))
+        Ok(self.map_network(asked, add, endpoint))
+    }
+
+    fn map_network(
+        &mut self,
+        asked: Asked,
+        add: AddPublication,
+        endpoint: SendEndpointId,
+    ) -> Progress {
+        let id = asked.correlation_id;
+        self.promise(id, &add, Some(endpoint), add.params.session_id);
+        let log = self.log_to_map(id, &add.params);
+        let step = MapNetwork { add, endpoint };
+        Progress::Maps(Step::MapNetwork(Box::new(step)), log)
     }
 
     pub(super) fn on_send_socket(
@@ -280,13 +302,9 @@ impl Core {
             ("channel", &channel.uri),
             socket.granted().send_buffer_bytes,
         )?;
-        let log = self.log_to_map(asked.correlation_id, &add.params);
-        let endpoint = Endpoint::New {
-            channel: Box::new(channel),
-            socket,
-        };
-        let step = Step::MapNetwork(Box::new(MapNetwork { add, endpoint }));
-        Ok(Progress::Maps(step, log))
+        self.check_unused(asked.correlation_id)?;
+        let endpoint = self.create_send_endpoint(asked, &add, channel, socket)?;
+        Ok(self.map_network(asked, add, endpoint))
     }
 
     pub(super) fn on_network_log(
@@ -313,15 +331,7 @@ impl Core {
     ) -> Result<(), Refusal> {
         let MapNetwork { add, endpoint } = step;
         let id = asked.correlation_id;
-        let endpoint = match endpoint {
-            Endpoint::Existing(endpoint) => endpoint,
-            Endpoint::New { channel, socket } => {
-                self.create_send_endpoint(asked, &add, *channel, socket)?
-            }
-        };
-        let made = self.lay_out_network(asked, &add, endpoint, region);
-        let (publication, seed) =
-            made.inspect_err(|_| self.close_unused_send_endpoint(endpoint))?;
+        let (publication, seed) = self.lay_out_network(asked, &add, endpoint, region)?;
         if let Some(endpoint) = self.send_endpoints.get_mut(endpoint.0) {
             endpoint.users += 1;
         }
@@ -339,11 +349,7 @@ impl Core {
         region: Region,
     ) -> Result<(NetworkPublication, SenderSeed), Refusal> {
         let id = asked.correlation_id;
-        let existing = self
-            .send_endpoints
-            .get(endpoint.0)
-            .filter(|one| !one.is_closing);
-        let Some(existing) = existing else {
+        let Some(existing) = self.send_endpoints.get(endpoint.0) else {
             return Err(closing("send_channel_endpoint"));
         };
         let group = existing.channel.has_group_semantics();
@@ -403,17 +409,6 @@ impl Core {
         Ok((publication, seed))
     }
 
-    /// An endpoint made for a publication that failed afterwards goes again.
-    fn close_unused_send_endpoint(&mut self, id: SendEndpointId) {
-        if self
-            .send_endpoints
-            .get(id.0)
-            .is_some_and(|endpoint| endpoint.users == 0)
-        {
-            self.release_send_endpoint(id);
-        }
-    }
-
     fn check_session(&self, endpoint: SendEndpointId, add: &AddPublication) -> Result<(), Refusal> {
         match add.params.session_id {
             Some(id) if self.holds_session(endpoint, add.stream_id, id) => Err(clash(id, add)),
@@ -441,6 +436,10 @@ impl Core {
                     .any(|one| one.stream_id == stream_id && one.session_id == id)
         })
     }
+}
+
+fn follow(id: i64, add: AddPublication, channel: Option<UdpChannel>) -> Progress {
+    Progress::Follows(Step::AddAgain(Box::new(AddAgain { add, channel })), id)
 }
 
 fn clash(session_id: i32, add: &AddPublication) -> Refusal {

@@ -24,6 +24,7 @@ use super::{
     look_ups::LookUps,
     network::NetworkPublication,
     ports::Ports,
+    promised::Promised,
     reply::{Refusal, Reply},
     subscriptions::Subscription,
     work::unexpected,
@@ -55,6 +56,7 @@ pub(crate) struct Core {
     pub(in crate::driver) clients: IdMap<Client>,
     pub(in crate::driver) ipc: IdMap<IpcPublication>,
     pub(in crate::driver) network: IdMap<NetworkPublication>,
+    pub(in crate::driver) promised: IdMap<Promised>,
     pub(in crate::driver) images: IdMap<PublicationImage>,
     pub(in crate::driver) subscriptions: Vec<Subscription>,
     pub(in crate::driver) send_endpoints: IdMap<SendEndpoint>,
@@ -140,7 +142,8 @@ impl Core {
     /// The session id for a new publication: the first after the last one that `is_used` does not know (04 §2.5).
     pub(super) fn take_session_id(&mut self, is_used: impl Fn(&Self, i32) -> bool) -> i32 {
         let mut id = self.unreserved(self.next_session_id);
-        while is_used(self, id) {
+        let is_promised = |id| self.promised.values().any(|one| one.session_id == Some(id));
+        while is_used(self, id) || is_promised(id) {
             id = self.unreserved(id.wrapping_add(1));
         }
         self.next_session_id = id.wrapping_add(1);

@@ -33,7 +33,7 @@ pub(crate) struct SendEndpoint {
     pub(crate) destinations: Vec<SendDestination>,
     /// Send buffer that its socket was granted, in bytes.
     pub(crate) send_buffer: usize,
-    /// Publications on it.
+    /// Publications on it, and those that are promised.
     pub(crate) users: usize,
     pub(crate) is_closing: bool,
     /// Of its last publication. They go with the socket: whoever sees them go may add the channel again at once.

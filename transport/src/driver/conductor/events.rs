@@ -1,4 +1,4 @@
-//! What sender and receiver report (spec 04 §2.3.4), and the one image that is being made.
+//! What sender and receiver report (spec 04 §2.3.4), and the images that are being made.
 
 use taranis_runtime::{
     cycle::Cycle,
@@ -13,6 +13,9 @@ use crate::{
     driver::delegates::{FromReceiver, FromSender, ImageRequest, PublicationError as ErrorFrame},
 };
 
+/// Images whose logs are made side by side.
+const IMAGES_AT_ONCE: usize = 8;
+
 /// An image whose log is being mapped.
 #[derive(Debug)]
 pub(super) struct ImageWork {
@@ -22,10 +25,13 @@ pub(super) struct ImageWork {
 }
 
 impl DriverConductor {
-    /// Events of both network agents, within the bound of a cycle. One image is made at a time; the receiver's other
+    /// Events of both network agents, within the bound of a cycle. While an image has to wait, the receiver's other
     /// events wait behind it.
     pub(super) fn take_events(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = self.work_on_image();
+        if let Some(request) = self.next_image.take() {
+            self.begin_image(request, cycle);
+        }
         for _ in 0..EVENTS_PER_CYCLE {
             let Ok(event) = self.from_sender.try_recv() else {
                 break;
@@ -34,7 +40,7 @@ impl DriverConductor {
             work += 1;
         }
         for _ in 0..EVENTS_PER_CYCLE {
-            if self.image_work.is_some() {
+            if self.next_image.is_some() {
                 break;
             }
             let Ok(event) = self.from_receiver.try_recv() else {
@@ -50,6 +56,12 @@ impl DriverConductor {
     }
 
     fn begin_image(&mut self, request: Box<ImageRequest>, cycle: &mut Cycle<'_>) {
+        let key = |it: &ImageRequest| (it.endpoint, it.stream_id, it.session_id);
+        let is_same = |work: &ImageWork| key(&work.request) == key(&request);
+        if self.image_work.len() == IMAGES_AT_ONCE || self.image_work.iter().any(is_same) {
+            self.next_image = Some(request);
+            return;
+        }
         let (len, is_sparse) = match self.core.check_image(&request) {
             Ok(Some(wanted)) => wanted,
             Ok(None) => return self.core.forget(&request),
@@ -66,26 +78,23 @@ impl DriverConductor {
             Err(refusal) => return self.core.fail_image(&request, &refusal),
         };
         match cycle.chores.ask(chore) {
-            Ok(ticket) => {
-                self.image_work = Some(ImageWork {
-                    request,
-                    correlation_id,
-                    ticket,
-                })
-            }
+            Ok(ticket) => self.image_work.push(ImageWork {
+                request,
+                correlation_id,
+                ticket,
+            }),
             // The next SETUP tries again.
             Err(_) => self.core.forget(&request),
         }
     }
 
     fn work_on_image(&mut self) -> usize {
-        let Some(work) = self.image_work.take() else {
+        let done = (0..self.image_work.len())
+            .find_map(|at| Some((at, self.outcome_of(self.image_work[at].ticket)?)));
+        let Some((at, completion)) = done else {
             return 0;
         };
-        let Some(completion) = self.outcome_of(work.ticket) else {
-            self.image_work = Some(work);
-            return 0;
-        };
+        let work = self.image_work.remove(at);
         let core = &mut self.core;
         let made = core
             .mapped_log(completion.outcome)
@@ -99,13 +108,14 @@ impl DriverConductor {
     /// Failures of chores that nobody waits for: a log that can't be removed is counted.
     pub(super) fn note_loose_outcomes(&mut self) {
         let looked_up = self.core.look_ups.under_way.as_ref();
-        let waited = [
-            looked_up.map(|name| name.ticket),
-            self.image_work.as_ref().map(|work| work.ticket),
-        ];
+        let looked_up = looked_up.map(|name| name.ticket);
         let core = &mut self.core;
         self.completions.retain(|completion| {
-            let is_waited_for = waited.contains(&Some(completion.ticket))
+            let is_waited_for = looked_up == Some(completion.ticket)
+                || self
+                    .image_work
+                    .iter()
+                    .any(|work| work.ticket == completion.ticket)
                 || self.order.waits_for(completion.ticket);
             let is_loose = !is_waited_for && !core.look_ups.was_given_up(completion.ticket);
             if is_loose && matches!(completion.outcome, Outcome::Failed(_)) {

@@ -25,6 +25,7 @@ mod names;
 mod network;
 mod order;
 pub(crate) mod ports;
+mod promised;
 mod publication_counters;
 mod publication_log;
 pub(crate) mod reply;
@@ -39,7 +40,7 @@ use taranis_runtime::{
     agent::{Agent, Fault, Turn},
     clock::Now,
     cycle::Cycle,
-    io::{Completion, Outcome, Ticket},
+    io::{Chore, Completion, Outcome, Ticket},
     mem::ring::mpsc::Consumer,
 };
 
@@ -50,7 +51,7 @@ use self::{
     work::{Asked, Progress, Step, Waiting, Work},
 };
 use super::{
-    delegates::{FromReceiver, FromSender},
+    delegates::{FromReceiver, FromSender, ImageRequest},
     event_log::EventLogReader,
     stall::StallTracker,
 };
@@ -70,7 +71,9 @@ pub struct DriverConductor {
     from_receiver: crossbeam_channel::Receiver<FromReceiver>,
     order: Order,
     event_log: Option<EventLogReader>,
-    image_work: Option<ImageWork>,
+    image_work: Vec<ImageWork>,
+    /// An image that has to wait for one of those.
+    next_image: Option<Box<ImageRequest>>,
     completions: Vec<Completion>,
     next_timer_ns: i64,
     blocked: BlockedCommand,
@@ -127,7 +130,8 @@ impl DriverConductor {
             from_receiver: ends.from_receiver,
             order: Order::default(),
             event_log: ends.event_log,
-            image_work: None,
+            image_work: Vec::new(),
+            next_image: None,
             completions: Vec::new(),
             stall: ends.stall,
             on_terminate: ends.on_terminate,
@@ -231,8 +235,10 @@ impl DriverConductor {
                 }
                 None
             }
-            // Its next step may be to make something, too.
-            Waiting::Outcome(_) if !work.step.makes() && self.order.is_making() => None,
+            _ if work.step.may_bind_next() && self.order.is_binding() => None,
+            Waiting::Promise(id) => {
+                (!self.core.promised.contains_key(*id)).then_some(Outcome::Done)
+            }
             Waiting::Outcome(ticket) => {
                 let outcome = self.outcome_of(*ticket).map(|done| done.outcome);
                 outcome.or_else(|| self.stand_in(&work.step, *ticket, cycle))
@@ -268,17 +274,28 @@ impl DriverConductor {
         progress: Result<Progress, reply::Refusal>,
         cycle: &mut Cycle<'_>,
     ) {
+        let mut ask = |chore: Chore| match cycle.chores.ask(chore.clone()) {
+            Ok(ticket) => Waiting::Outcome(ticket),
+            Err(_) => Waiting::Room(chore),
+        };
         let next = match progress {
             Ok(Progress::Done) => return,
-            Ok(Progress::Waits(step, chore)) => Ok((step, chore)),
+            Ok(Progress::Waits(step, chore)) => Ok((step, ask(chore))),
+            Ok(Progress::Follows(step, id)) => Ok((step, Waiting::Promise(id))),
             Ok(Progress::Maps(step, log)) => {
                 let chore = self.core.make_log(log, cycle.names);
-                chore.map(|chore| (step, chore))
+                let chore = chore.inspect_err(|_| self.core.end_promise(asked.correlation_id));
+                chore.map(|chore| (step, ask(chore)))
             }
             Err(refusal) => Err(refusal),
         };
         match next {
-            Ok((step, chore)) => self.wait_for(asked, step, chore, cycle),
+            Ok((step, waiting)) => self.order.under_way.push_back(Work {
+                since_ns: cycle.now.mono_ns,
+                asked,
+                step,
+                waiting,
+            }),
             Err(refusal) => {
                 let now_ms = self.core.now.epoch_ms();
                 self.core
@@ -286,25 +303,6 @@ impl DriverConductor {
                     .refuse(now_ms, asked.correlation_id, &refusal);
             }
         }
-    }
-
-    fn wait_for(
-        &mut self,
-        asked: Asked,
-        step: Step,
-        chore: taranis_runtime::io::Chore,
-        cycle: &mut Cycle<'_>,
-    ) {
-        let waiting = match cycle.chores.ask(chore.clone()) {
-            Ok(ticket) => Waiting::Outcome(ticket),
-            Err(_) => Waiting::Room(chore),
-        };
-        self.order.under_way.push_back(Work {
-            since_ns: cycle.now.mono_ns,
-            asked,
-            step,
-            waiting,
-        });
     }
 
     /// Hands over what waits for room elsewhere.

@@ -1,8 +1,8 @@
 //! Whose command is next.
 //!
 //! Commands are done one after the other, as in Aeron, until one has waited for [`PATIENCE_NS`]. Then those of other clients pass it.
-//! Two rules always hold: a client's commands keep their order; and only one command at a time makes a socket or a log, so
-//! that what it found before (no such endpoint, no such session) is still so afterwards.
+//! Two rules always hold: a client's commands keep their order; and only one command at a time makes a socket, so
+//! that what it found before (no such endpoint) is still so afterwards. Logs are made side by side ([`promised`](super::promised)).
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ const COMMANDS_MAX: usize = 1_024;
 /// Commands that were taken from the ring and have no answer yet.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// Those that wait for a chore: one of a client at most.
+    /// Those that wait for a chore or a promise: one of a client at most.
     pub(super) under_way: VecDeque<Work>,
     /// Those that have not begun, by client.
     held: IdMap<VecDeque<Held>>,
@@ -31,7 +31,7 @@ pub(super) struct Held {
     pub(super) type_id: i32,
     pub(super) message: Box<[u8]>,
     number: u64,
-    may_make: bool,
+    may_bind: bool,
 }
 
 impl Order {
@@ -43,8 +43,8 @@ impl Order {
             .max()
     }
 
-    pub(super) fn is_making(&self) -> bool {
-        self.under_way.iter().any(|work| work.step.makes())
+    pub(super) fn is_binding(&self) -> bool {
+        self.under_way.iter().any(|work| work.step.binds())
     }
 
     pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
@@ -59,8 +59,8 @@ impl Order {
 
     /// Sets a new command aside if it is not its turn; whether it did.
     pub(super) fn hold(&mut self, command: &Command<'_>, message: &[u8]) -> bool {
-        let (client_id, may_make) = (command.client_id, may_make(&command.body));
-        let is_next = !self.held.contains_key(client_id) && self.may_begin(client_id, may_make);
+        let (client_id, may_bind) = (command.client_id, may_bind(&command.body));
+        let is_next = !self.held.contains_key(client_id) && self.may_begin(client_id, may_bind);
         // Who waits for an answer must not look dead meanwhile.
         if is_next || command.body == CommandBody::ClientKeepalive {
             return false;
@@ -71,7 +71,7 @@ impl Order {
             type_id: command.body.code().to_wire(),
             message: message.into(),
             number: self.next_number,
-            may_make,
+            may_bind,
         });
         true
     }
@@ -82,7 +82,7 @@ impl Order {
             .held
             .iter()
             .filter_map(|(id, queue)| Some((id, queue.front()?)));
-        let ready = firsts.filter(|(id, first)| self.may_begin(*id, first.may_make));
+        let ready = firsts.filter(|(id, first)| self.may_begin(*id, first.may_bind));
         let (client_id, _) = ready.min_by_key(|(_, first)| first.number)?;
         let queue = self.held.get_mut(client_id)?;
         let first = queue.pop_front();
@@ -92,18 +92,19 @@ impl Order {
         first
     }
 
-    fn may_begin(&self, client_id: i64, may_make: bool) -> bool {
+    fn may_begin(&self, client_id: i64, may_bind: bool) -> bool {
         let is_in_the_way =
-            |work: &Work| work.asked.client_id == client_id || (may_make && work.step.makes());
+            |work: &Work| work.asked.client_id == client_id || (may_bind && work.step.binds());
         !self.under_way.iter().any(is_in_the_way)
     }
 }
 
-/// Whether a command may come to need a socket or a log.
-fn may_make(body: &CommandBody<'_>) -> bool {
+/// Whether a command may come to need a socket.
+fn may_bind(body: &CommandBody<'_>) -> bool {
     match body {
-        CommandBody::AddPublication { .. } | CommandBody::AddExclusivePublication { .. } => true,
-        CommandBody::AddSubscription { channel, .. }
+        CommandBody::AddPublication { channel, .. }
+        | CommandBody::AddExclusivePublication { channel, .. }
+        | CommandBody::AddSubscription { channel, .. }
         | CommandBody::AddRcvDestination { channel, .. } => channel.starts_with("aeron:udp"),
         _ => false,
     }

@@ -5,7 +5,7 @@
 use taranis_runtime::io::{Chore, Outcome, Ticket};
 
 use super::{
-    add_publication::{MapIpc, MapNetwork, OpenSend},
+    add_publication::{AddAgain, MapIpc, MapNetwork, OpenSend},
     add_subscription::OpenReceive,
     core::Core,
     destinations::OpenDestination,
@@ -33,6 +33,7 @@ impl Asked {
 pub(crate) enum Step {
     Resolve(Box<Resolve>),
     ChooseInterface(Box<ChooseInterface>),
+    AddAgain(Box<AddAgain>),
     OpenSend(Box<OpenSend>),
     MapIpc(Box<MapIpc>),
     MapNetwork(Box<MapNetwork>),
@@ -41,9 +42,20 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    /// Whether it waits for a socket or a log. Until then a command has only read its channel.
-    pub(super) fn makes(&self) -> bool {
-        !matches!(self, Self::Resolve(_) | Self::ChooseInterface(_))
+    /// Whether it waits for a socket.
+    pub(super) fn binds(&self) -> bool {
+        matches!(
+            self,
+            Self::OpenSend(_) | Self::OpenReceive(_) | Self::OpenDestination(_)
+        )
+    }
+
+    /// Whether its next step may be to ask for one.
+    pub(super) fn may_bind_next(&self) -> bool {
+        matches!(
+            self,
+            Self::Resolve(_) | Self::ChooseInterface(_) | Self::AddAgain(_)
+        )
     }
 }
 
@@ -56,6 +68,8 @@ pub(crate) enum Progress {
     Waits(Step, Chore),
     /// It goes on when the log buffer is there.
     Maps(Step, NewLog),
+    /// It goes on when the publication that is promised under that id is there, or refused.
+    Follows(Step, i64),
 }
 
 /// A command under way.
@@ -75,6 +89,8 @@ pub(crate) enum Waiting {
     Room(Chore),
     /// The outcome of a chore.
     Outcome(Ticket),
+    /// The end of a promise.
+    Promise(i64),
 }
 
 impl Core {
@@ -85,7 +101,9 @@ impl Core {
         step: Step,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
-        match step {
+        let ends_promise = matches!(step, Step::MapIpc(_) | Step::MapNetwork(_));
+        let progress = match step {
+            Step::AddAgain(step) => self.add_again(asked, *step),
             Step::Resolve(step) => self.on_resolved(asked, *step, &outcome),
             Step::ChooseInterface(step) => self.on_interfaces(asked, *step, &outcome),
             Step::OpenSend(step) => self.on_send_socket(asked, *step, outcome),
@@ -93,7 +111,11 @@ impl Core {
             Step::MapNetwork(step) => self.on_network_log(asked, *step, outcome),
             Step::OpenReceive(step) => self.on_receive_socket(asked, *step, outcome),
             Step::OpenDestination(step) => self.on_destination_socket(asked, *step, outcome),
+        };
+        if ends_promise {
+            self.end_promise(asked.correlation_id);
         }
+        progress
     }
 }
 

@@ -1,0 +1,58 @@
+//! Publications whose logs are being made. Only an add that would share one of them, or clash with it, waits for that.
+
+use super::{add_publication::AddPublication, core::Core};
+use crate::driver::delegates::SendEndpointId;
+
+/// What a publication will be, as far as other adds depend on it.
+#[derive(Debug)]
+pub(crate) struct Promised {
+    /// `None`: IPC.
+    endpoint: Option<SendEndpointId>,
+    stream_id: i32,
+    /// `None`: it takes a free one in the end.
+    pub(super) session_id: Option<i32>,
+    is_exclusive: bool,
+}
+
+impl Core {
+    /// Keeps a publication's place, and its endpoint open, until [`Self::end_promise`].
+    pub(super) fn promise(
+        &mut self,
+        id: i64,
+        add: &AddPublication,
+        endpoint: Option<SendEndpointId>,
+        session_id: Option<i32>,
+    ) {
+        if let Some(endpoint) = endpoint.and_then(|id| self.send_endpoints.get_mut(id.0)) {
+            endpoint.users += 1;
+        }
+        let promised = Promised {
+            endpoint,
+            stream_id: add.stream_id,
+            session_id,
+            is_exclusive: add.is_exclusive,
+        };
+        self.promised.insert(id, promised);
+    }
+
+    /// The publication is there, or was refused.
+    pub(super) fn end_promise(&mut self, id: i64) {
+        if let Some(endpoint) = self.promised.remove(id).and_then(|one| one.endpoint) {
+            self.release_send_endpoint(endpoint);
+        }
+    }
+
+    /// The publication on whose outcome the answer to an add depends.
+    pub(super) fn promise_before(
+        &self,
+        add: &AddPublication,
+        endpoint: Option<SendEndpointId>,
+    ) -> Option<i64> {
+        self.promised.iter().find_map(|(id, one)| {
+            let is_beside = (one.endpoint, one.stream_id) == (endpoint, add.stream_id);
+            let shares = !one.is_exclusive && !add.is_exclusive;
+            let clashes = one.session_id.is_some() && one.session_id == add.params.session_id;
+            (is_beside && (shares || clashes)).then_some(id)
+        })
+    }
+}
