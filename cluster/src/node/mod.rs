@@ -24,6 +24,7 @@ mod origins;
 mod parts;
 mod process;
 mod properties;
+mod resolvers;
 mod run;
 mod settings;
 mod stat;

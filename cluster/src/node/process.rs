@@ -245,6 +245,8 @@ settings! {
         /// Whether clients of other users and in other containers can wake the driver, too: by a named pipe in its directory, at which programs that
         /// copy the directory may hang.
         pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
+        /// Further threads that look up a driver's names: so many slow look-ups at once keep no other name waiting.
+        pub spare_resolvers: u8 = "1", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
         /// Whether the command prints the settings of process and driver when it starts.
         pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
         /// The file that the events of `driver.event_log` are appended to. Empty: standard output.

@@ -30,6 +30,7 @@ use super::{
     metrics,
     parts::{BY_CLIENT, BY_PROGRAM, Parts},
     process::{Crew, Process},
+    resolvers,
 };
 use crate::module::BEGINS_ANEW;
 
@@ -106,7 +107,10 @@ impl Parts {
             Pulse::default()
         };
         self.locks.iter().for_each(DirectoryLock::settle);
-        let crews = process.place(self.agents, pin::allowed_cores())?;
+        let mut crews = process.place(self.agents, pin::allowed_cores())?;
+        if self.driver_directory.is_some() {
+            resolvers::add_spares(&mut crews, &self.chores, process.spare_resolvers);
+        }
         let bells = if process.bells {
             Bells::new()
         } else {

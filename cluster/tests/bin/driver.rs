@@ -46,6 +46,7 @@ fn clients_exchange_messages_in_every_threading_mode() {
                 "name-resolver",
                 "receiver",
                 "sender",
+                "spare-resolver",
             ][..],
         ),
         (
@@ -56,11 +57,18 @@ fn clients_exchange_messages_in_every_threading_mode() {
                 "log",
                 "name-resolver",
                 "sender,receiver",
+                "spare-resolver",
             ],
         ),
         (
             "SHARED",
-            &["aeron-md-nra", "driver", "log", "name-resolver"],
+            &[
+                "aeron-md-nra",
+                "driver",
+                "log",
+                "name-resolver",
+                "spare-resolver",
+            ],
         ),
         ("ONE_CORE", &["log", "node"]),
     ] {

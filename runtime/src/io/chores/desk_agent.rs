@@ -1,5 +1,7 @@
 //! The agent that does chores for the agents of other threads.
 
+use std::sync::{Arc, Weak};
+
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
 use super::{Chore, filling::Filling, perform};
@@ -26,7 +28,8 @@ pub(crate) const LOOK_AGAIN_NS: i64 = 2_000_000;
 pub struct ChoreDesk {
     name: &'static str,
     is_resolver: bool,
-    requests: Receiver<Request>,
+    is_spare: bool,
+    requests: Arc<Receiver<Request>>,
     binds: Vec<PendingBind>,
     fillings: Vec<(Request, Filling)>,
 }
@@ -37,6 +40,8 @@ pub struct ChoreCounter {
     pub(super) chores: Sender<Request>,
     /// For names to be resolved.
     pub(super) lookups: Sender<Request>,
+    /// Where those lie, if they have a desk of their own. Weak: who asks must learn when the last desk is gone.
+    resolver: Weak<Receiver<Request>>,
     /// Where what waits for a disk is done, if anywhere.
     pub(in crate::io) flushes: Option<Sender<FlushRequest>>,
 }
@@ -72,6 +77,7 @@ impl ChoreDesk {
         let counter = ChoreCounter {
             chores,
             lookups,
+            resolver: Weak::new(),
             flushes: None,
         };
         (desk, counter)
@@ -83,7 +89,8 @@ impl ChoreDesk {
         let desk = Self {
             name,
             is_resolver: false,
-            requests,
+            is_spare: false,
+            requests: Arc::new(requests),
             binds: Vec::new(),
             fillings: Vec::new(),
         };
@@ -137,9 +144,28 @@ impl ChoreCounter {
     /// Lets another desk look up names: while it waits for an answer, files and sockets are made all the same.
     #[must_use]
     pub fn with_resolver(self) -> (ChoreDesk, Self) {
-        let (mut resolver, lookups) = ChoreDesk::named("name-resolver");
-        resolver.is_resolver = true;
-        (resolver, Self { lookups, ..self })
+        let (mut desk, lookups) = ChoreDesk::named("name-resolver");
+        desk.is_resolver = true;
+        let resolver = Arc::downgrade(&desk.requests);
+        (
+            desk,
+            Self {
+                lookups,
+                resolver,
+                ..self
+            },
+        )
+    }
+
+    /// One more desk for names, which takes those that lie waiting while the first waits for an answer; `None` without a first. It is for
+    /// a thread of its own that sleeps between its turns: nobody spends a system call on waking it.
+    pub fn spare_resolver(&self) -> Option<ChoreDesk> {
+        Some(ChoreDesk {
+            is_resolver: true,
+            is_spare: true,
+            requests: self.resolver.upgrade()?,
+            ..ChoreDesk::named("spare-resolver").0
+        })
     }
 }
 
@@ -170,7 +196,7 @@ impl Agent for ChoreDesk {
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
         // The agents before it on its thread may live on, and it with them.
-        self.requests = never();
+        self.requests = Arc::new(never());
         self.binds.clear();
         self.fillings.clear();
     }
@@ -180,7 +206,7 @@ impl Agent for ChoreDesk {
     }
 
     fn only_serves(&self) -> bool {
-        true
+        !self.is_spare
     }
 }
 
@@ -368,5 +394,21 @@ mod tests {
             }
         }
         assert_eq!(made, [lengths[1], lengths[2], lengths[0]]);
+    }
+
+    #[test]
+    fn a_spare_resolver_takes_what_the_first_has_no_time_for() {
+        let (_desk, counter) = ChoreDesk::new();
+        assert!(counter.spare_resolver().is_none());
+        let (busy, counter) = counter.with_resolver();
+        let mut spare = counter.spare_resolver().unwrap();
+        let replies = ask(&counter.lookups, [look_up(), look_up()]);
+        spare.turn(0);
+        assert!(matches!(
+            replies.try_recv(),
+            Ok(Reply::Done(_, Outcome::Addresses(_)))
+        ));
+        drop((busy, spare));
+        assert!(matches!(replies.try_recv(), Ok(Reply::Undone(..))));
     }
 }
