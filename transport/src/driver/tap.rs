@@ -8,7 +8,7 @@ use super::{context::DriverSettings, event_log::EventLog, interceptors::Intercep
 #[derive(Debug, Default)]
 pub(super) struct Tap {
     interceptors: Vec<Interceptor>,
-    events: EventLog,
+    pub(super) events: EventLog,
 }
 
 impl Tap {

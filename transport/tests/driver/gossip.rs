@@ -22,10 +22,11 @@ use crate::{
 const STREAM: i32 = 1001;
 
 /// Drivers `driver1` and so on, each of which knows the one before it.
-fn world(seed: u64, drivers: u8) -> World {
+pub(crate) fn world(seed: u64, drivers: u8) -> World {
     let number = Cell::new(0);
     let change = |settings: &mut DriverSettings| {
         number.set(number.get() + 1);
+        settings.event_log = Some("admin".to_owned());
         settings.name_resolver_supplier = NameResolver::Driver;
         settings.resolver_name = Some(format!("name{}", number.get()));
         settings.resolver_interface = Some("0.0.0.0:8050".to_owned());

@@ -19,7 +19,10 @@ use super::{
 use crate::{
     command::ErrorCode,
     counters::{SystemCounter, bootstrap_key, type_id},
-    driver::{name_settings::GossipSettings, send_failures::SendFailures, silence::Rounds},
+    driver::{
+        event_log::Code, name_settings::GossipSettings, send_failures::SendFailures,
+        silence::Rounds,
+    },
     frame::{EntryFault, Resolution},
     uri::HostPort,
 };
@@ -211,7 +214,10 @@ impl DriverConductor {
         };
         let is_time = gossip.own_rounds.is_due(now_ns);
         if is_time {
-            gossip.hearsay.expire(now_ns);
+            let events = &self.core.reply.events;
+            gossip.hearsay.expire(now_ns, |gone| {
+                events.note(Code::NeighborRemoved, || gone.to_string())
+            });
             gossip.tell_own_name(socket, cycle.net);
         }
         if gossip.names_rounds.is_due(now_ns) {
@@ -276,8 +282,14 @@ impl DriverConductor {
                 continue;
             };
             let frame = Resolution::decode(datagram.bytes).map_err(EntryFault::Invalid);
+            let known = gossip.hearsay.neighbors().count();
             let taken =
                 frame.and_then(|frame| gossip.hearsay.on_frame(&frame, datagram.from, now_ns));
+            for new in gossip.hearsay.neighbors().skip(known) {
+                core.reply
+                    .events
+                    .note(Code::NeighborAdded, || new.to_string());
+            }
             match taken {
                 Ok(()) => {}
                 Err(EntryFault::Invalid(_)) => {

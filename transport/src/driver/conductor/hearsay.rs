@@ -54,7 +54,7 @@ impl Hearsay {
         self.names.len()
     }
 
-    /// Where the other drivers are.
+    /// Where the other drivers are, the newest last.
     pub(crate) fn neighbors(&self) -> impl Iterator<Item = SocketAddr> {
         self.neighbors.iter().map(|one| one.address)
     }
@@ -135,12 +135,13 @@ impl Hearsay {
         }
     }
 
-    /// Forgets whoever was not heard of for too long.
-    pub(crate) fn expire(&mut self, now_ns: i64) {
+    /// Forgets whoever was not heard of for too long; `on_gone` is told of each such neighbour.
+    pub(crate) fn expire(&mut self, now_ns: i64, on_gone: impl FnMut(SocketAddr)) {
         let timeout_ns = self.timeout_ns;
         let is_alive = |heard_ns: i64| now_ns < heard_ns.saturating_add(timeout_ns);
         self.names.retain(|known| is_alive(known.heard_ns));
-        self.neighbors.retain(|one| is_alive(one.heard_ns));
+        let gone = self.neighbors.extract_if(.., |one| !is_alive(one.heard_ns));
+        gone.map(|one| one.address).for_each(on_gone);
     }
 
     fn is_over(&self, heard_ns: i64, now_ns: i64) -> bool {
@@ -229,8 +230,8 @@ mod tests {
         for now_ns in (2..12).map(|now| now * SECOND) {
             tell(&two, &mut three, now_ns);
             tell(&three, &mut two, now_ns);
-            two.expire(now_ns);
-            three.expire(now_ns);
+            two.expire(now_ns, drop);
+            three.expire(now_ns, drop);
         }
         assert_eq!((two.names(), three.names()), (1, 1));
         assert_eq!(three.neighbors().collect::<Vec<_>>(), [at(2)]);

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     driver::{
         delegates::{Forgotten, ImageRequest, ReceiveEndpointId, ToReceiver},
+        event_log::Code,
         image_state::ConductorImageState,
         receiver::{congestion::Seen, loss::LossDetector, rebuild::Rebuild},
     },
@@ -223,6 +224,14 @@ impl Core {
                 if revoked || (waited && image.subscribers.are_drained(image.rebuilt)) {
                     image.state = State::Linger;
                     image.since_ns = now_ns;
+                    if revoked {
+                        let position = image.log.status().end_of_stream_position();
+                        self.note_stream(
+                            Code::ImageRevoke,
+                            Source::Image(id),
+                            format_args!("position={position}"),
+                        );
+                    }
                     self.end_image(id);
                 } else {
                     let end = image.rebuilt;

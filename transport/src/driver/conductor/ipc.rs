@@ -257,10 +257,8 @@ impl Core {
         match publication.state {
             State::Active if publication.log.is_revoked() => {
                 publication.revoke();
-                self.counters
-                    .system(SystemCounter::PublicationsRevoked)
-                    .increment();
-                self.unlink_source(Source::Ipc(id));
+                let position = publication.log.producer_position();
+                self.on_revoked(Source::Ipc(id), position);
             }
             State::Active => {
                 publication

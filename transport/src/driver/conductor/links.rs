@@ -1,5 +1,7 @@
 //! Who reads what: the one place that matches subscriptions with publications and images (spec 04 §2.9).
 
+use std::fmt::Arguments;
+
 use super::{
     core::Core,
     counters::Ids,
@@ -9,7 +11,8 @@ use super::{
 };
 use crate::{
     command::{AvailableImage, Event},
-    counters::{StreamKey, type_id},
+    counters::{StreamKey, SystemCounter, type_id},
+    driver::event_log::Code,
 };
 
 /// Where a stream comes from.
@@ -116,12 +119,43 @@ impl Core {
         }
     }
 
+    /// An entry of the event log about a source, if it is wanted.
+    pub(super) fn note_stream(&self, code: Code, source: Source, what: Arguments<'_>) {
+        if let Some(stream) = self.stream_of(source) {
+            let (session_id, stream_id) = (stream.session_id, stream.stream_id);
+            self.note(
+                code,
+                &format_args!("session_id={session_id} stream_id={stream_id} {what}"),
+            );
+        }
+    }
+
+    /// A publication was revoked at `position`: its readers here lose it at once.
+    pub(super) fn on_revoked(&mut self, source: Source, position: i64) {
+        self.counters
+            .system(SystemCounter::PublicationsRevoked)
+            .increment();
+        self.note_stream(
+            Code::PublicationRevoke,
+            source,
+            format_args!("position={position}"),
+        );
+        self.unlink_source(source);
+    }
+
     /// What became of untethered subscribers of a source.
     pub(super) fn apply_untethered(&mut self, source: Source, join: i64, events: Vec<Untethered>) {
         for event in events {
+            let (id, change) = event.change();
+            self.note_stream(
+                Code::Untethered,
+                source,
+                format_args!("subscription={id} {change}"),
+            );
             match event {
+                Untethered::Rests { .. } => {}
                 Untethered::Lost { subscription_id } => self.tell_lost(source, subscription_id),
-                Untethered::Closed { counter_id } => {
+                Untethered::Closed { counter_id, .. } => {
                     self.counters.free(self.now.epoch_ms(), counter_id)
                 }
                 Untethered::Rejoins { subscription_id } => {

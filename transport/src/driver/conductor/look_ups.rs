@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::io::{Chore, Ticket};
+use taranis_runtime::io::Ticket;
 
 use super::name_table::NameTable;
 use crate::driver::stall::StallTracker;
@@ -71,14 +71,9 @@ impl LookUps {
         }
     }
 
-    /// What has to be done to look a name up; an error says why that is in vain.
-    pub(super) fn chore(&self, host: &str) -> Result<Chore, &'static str> {
-        let host = match &self.table {
-            Some(table) => table.host_for(host)?,
-            None => host,
-        };
-        let host = host.to_owned();
-        Ok(Chore::Resolve { host })
+    /// What the system is asked for in place of a name; an error says why that is in vain.
+    pub(super) fn host_for<'a>(&'a self, host: &'a str) -> Result<&'a str, &'static str> {
+        self.table.as_ref().map_or(Ok(host), |it| it.host_for(host))
     }
 
     /// Has a name looked up again, if it is not about to be.
@@ -128,7 +123,7 @@ impl LookUps {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::testing::held::HeldDesk;
+    use taranis_runtime::{io::Chore, testing::held::HeldDesk};
 
     use super::*;
 

@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     counters::SystemCounter,
-    driver::delegates::{ReceiveEndpointId, SendEndpointId, ToReceiver, ToSender},
+    driver::{
+        delegates::{ReceiveEndpointId, SendEndpointId, ToReceiver, ToSender},
+        event_log::Code,
+    },
     uri::{ChannelUri, Host, HostPort},
 };
 
@@ -126,10 +129,17 @@ impl Core {
     pub(super) fn way_to(&self, host: &str) -> Way {
         let gossip = self.gossip.as_ref();
         if let Some(ip) = gossip.and_then(|gossip| gossip.hearsay.address_of(host)) {
+            self.note(
+                Code::Resolve,
+                &format_args!("{host}: {ip}, a driver's name"),
+            );
             return Way::Known(ip);
         }
-        match self.look_ups.chore(host) {
-            Ok(chore) => Way::Ask(chore),
+        let found = self.look_ups.host_for(host);
+        let (Ok(text) | Err(text)) = found;
+        self.note(Code::Lookup, &format_args!("{host}: {text}"));
+        match found.map(str::to_owned) {
+            Ok(host) => Way::Ask(Chore::Resolve { host }),
             Err(why) => Way::Nowhere(why),
         }
     }
@@ -296,9 +306,12 @@ impl DriverConductor {
                 return 0;
             };
             self.core.look_ups.end(&under_way, now_ns);
-            match address_of(&completion.outcome) {
-                Some(ip) => self.core.on_found(&under_way.host, ip),
-                None => self.core.on_lost(&under_way.host, UNANSWERED),
+            let (host, outcome) = (&under_way.host, &completion.outcome);
+            self.core
+                .note(Code::Resolve, &format_args!("{host}, again: {outcome:?}"));
+            match address_of(outcome) {
+                Some(ip) => self.core.on_found(host, ip),
+                None => self.core.on_lost(host, UNANSWERED),
             }
             return 1;
         }

@@ -282,10 +282,8 @@ impl Core {
         match publication.state {
             State::Active if publication.log.is_revoked() => {
                 publication.revoke();
-                self.counters
-                    .system(SystemCounter::PublicationsRevoked)
-                    .increment();
-                self.unlink_source(Source::Spied(id));
+                let position = publication.log.producer_position();
+                self.on_revoked(Source::Spied(id), position);
             }
             State::Active => {
                 let sent = publication.spy_join_position();

@@ -39,10 +39,29 @@ enum Tether {
 pub(crate) enum Untethered {
     /// Its image is unavailable from now on.
     Lost { subscription_id: i64 },
+    /// It holds nothing back any more.
+    Rests { subscription_id: i64 },
     /// It joins again, at the stream's join position.
     Rejoins { subscription_id: i64 },
     /// Its counter is to be freed; it stays lost.
-    Closed { counter_id: i32 },
+    Closed {
+        subscription_id: i64,
+        counter_id: i32,
+    },
+}
+
+impl Untethered {
+    /// Whose it is, and the change in Aeron's words.
+    pub(super) fn change(self) -> (i64, &'static str) {
+        match self {
+            Self::Lost { subscription_id } => (subscription_id, "ACTIVE -> LINGER"),
+            Self::Rests { subscription_id } => (subscription_id, "LINGER -> RESTING"),
+            Self::Rejoins { subscription_id } => (subscription_id, "RESTING -> ACTIVE"),
+            Self::Closed {
+                subscription_id, ..
+            } => (subscription_id, "LINGER -> CLOSED"),
+        }
+    }
 }
 
 impl Subscriber {
@@ -90,35 +109,33 @@ impl Subscriber {
             .timeouts
             .linger_ns
             .unwrap_or(self.timeouts.window_limit_ns);
+        let subscription_id = self.subscription_id;
         let (state, event) = match self.state {
             Tether::Active if self.is_tether || self.at() > limit => {
                 self.since_ns = now_ns;
                 return None;
             }
-            Tether::Active if waited > self.timeouts.window_limit_ns => (
-                Tether::Linger,
-                Some(Untethered::Lost {
-                    subscription_id: self.subscription_id,
-                }),
-            ),
-            Tether::Linger if waited > linger_ns && self.is_rejoin => (Tether::Resting, None),
+            Tether::Active if waited > self.timeouts.window_limit_ns => {
+                (Tether::Linger, Untethered::Lost { subscription_id })
+            }
+            Tether::Linger if waited > linger_ns && self.is_rejoin => {
+                (Tether::Resting, Untethered::Rests { subscription_id })
+            }
             Tether::Linger if waited > linger_ns => (
                 Tether::Closed,
-                Some(Untethered::Closed {
+                Untethered::Closed {
+                    subscription_id,
                     counter_id: self.position.id,
-                }),
+                },
             ),
-            Tether::Resting if waited > self.timeouts.resting_ns => (
-                Tether::Active,
-                Some(Untethered::Rejoins {
-                    subscription_id: self.subscription_id,
-                }),
-            ),
+            Tether::Resting if waited > self.timeouts.resting_ns => {
+                (Tether::Active, Untethered::Rejoins { subscription_id })
+            }
             Tether::Active | Tether::Linger | Tether::Resting | Tether::Closed => return None,
         };
         self.state = state;
         self.since_ns = now_ns;
-        event
+        Some(event)
     }
 }
 
@@ -253,7 +270,10 @@ mod tests {
             Some(0),
             "a lingering one still holds back"
         );
-        assert_eq!(subscribers.check_untethered(11 * SECOND, 100), []);
+        assert_eq!(
+            subscribers.check_untethered(11 * SECOND, 100),
+            [Untethered::Rests { subscription_id: 1 }]
+        );
         assert_eq!(
             subscribers.min_working(1_024),
             Some(64),
@@ -270,7 +290,10 @@ mod tests {
         subscribers.check_untethered(6 * SECOND, 1);
         assert_eq!(
             subscribers.check_untethered(12 * SECOND, 1),
-            [Untethered::Closed { counter_id: 7 }]
+            [Untethered::Closed {
+                subscription_id: 7,
+                counter_id: 7
+            }]
         );
         assert_eq!(subscribers.remove(7), Some(None));
         assert_eq!(subscribers.remove(7), None);

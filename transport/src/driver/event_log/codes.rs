@@ -76,26 +76,26 @@ events! {
     RemoveRcvDestination = 42 "CMD_IN_REMOVE_RCV_DESTINATION" in RemoveRcvDestination;
     ClientTimeout = 43 "CMD_OUT_ON_CLIENT_TIMEOUT" out ClientTimeout;
     TerminateDriver = 44 "CMD_IN_TERMINATE_DRIVER" in TerminateDriver;
+    Untethered = 45 "UNTETHERED_SUBSCRIPTION_STATE_CHANGE";
+    NeighborAdded = 46 "NAME_RESOLUTION_NEIGHBOR_ADDED";
+    NeighborRemoved = 47 "NAME_RESOLUTION_NEIGHBOR_REMOVED";
+    ReceiverAdded = 48 "FLOW_CONTROL_RECEIVER_ADDED";
+    ReceiverRemoved = 49 "FLOW_CONTROL_RECEIVER_REMOVED";
     Resolve = 50 "NAME_RESOLUTION_RESOLVE";
+    Lookup = 52 "NAME_RESOLUTION_LOOKUP";
     NakSent = 54 "NAK_SENT";
+    Resend = 55 "RESEND";
     RemoveDestinationById = 56 "CMD_IN_REMOVE_DESTINATION_BY_ID" in RemoveDestinationById;
     RejectImage = 57 "CMD_IN_REJECT_IMAGE" in RejectImage;
     NakReceived = 58 "NAK_RECEIVED";
+    PublicationRevoke = 59 "PUBLICATION_REVOKE";
+    ImageRevoke = 60 "PUBLICATION_IMAGE_REVOKE";
 }
 
-/// Events of Aeron's that are never written here. Lists may name them.
-const SILENT: [&str; 13] = [
-    "UNTETHERED_SUBSCRIPTION_STATE_CHANGE",
-    "NAME_RESOLUTION_NEIGHBOR_ADDED",
-    "NAME_RESOLUTION_NEIGHBOR_REMOVED",
-    "FLOW_CONTROL_RECEIVER_ADDED",
-    "FLOW_CONTROL_RECEIVER_REMOVED",
+/// Events of Aeron's that never happen here: no library is loaded, and nobody asks for the machine's name. Lists may name them.
+const SILENT: [&str; 4] = [
     "NAME_TEXT_DATA",
-    "NAME_RESOLUTION_LOOKUP",
     "NAME_RESOLUTION_HOST_NAME",
-    "RESEND",
-    "PUBLICATION_REVOKE",
-    "PUBLICATION_IMAGE_REVOKE",
     "ADD_DYNAMIC_DISSECTOR",
     "DYNAMIC_DISSECTOR_EVENT",
 ];

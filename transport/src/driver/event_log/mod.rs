@@ -5,7 +5,7 @@
 //!   sender, receiver ──first bytes───┴─► bounded queue ──► EventLogReader ──► lines
 //! ```
 //!
-//! No agent waits for the reader: what the queue has no room for is counted. Frames are logged without allocating.
+//! No agent waits for the reader: what the queue has no room for is counted. Sender and receiver log without allocating.
 
 mod codes;
 mod text;
@@ -37,11 +37,46 @@ struct Record {
 #[derive(Debug)]
 enum Body {
     Text(String),
+    Stream {
+        session_id: i32,
+        stream_id: i32,
+        event: StreamEvent,
+    },
     Datagram {
         head: [u8; CAPTURED],
         len: usize,
         peer: Option<SocketAddr>,
     },
+}
+
+/// What happens to a publication in the sender.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StreamEvent {
+    Resend {
+        term_id: i32,
+        term_offset: i32,
+        length: i64,
+    },
+    /// A receiver comes or goes; then there are `count`.
+    Receiver { id: i64, count: usize },
+}
+
+/// The sender's way into the log for one publication. By default it is off.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StreamLog {
+    log: EventLog,
+    session_id: i32,
+    stream_id: i32,
+}
+
+impl StreamLog {
+    pub(super) fn note(&self, code: Code, now_ns: i64, event: impl FnOnce() -> StreamEvent) {
+        self.log.push(code, now_ns, || Body::Stream {
+            session_id: self.session_id,
+            stream_id: self.stream_id,
+            event: event(),
+        });
+    }
 }
 
 /// An agent's way into the log. By default it is off.
@@ -88,6 +123,14 @@ impl EventLog {
             now_ns: 0,
         };
         (log, Some(EventLogReader { records, lost }))
+    }
+
+    pub(super) fn of_stream(&self, session_id: i32, stream_id: i32) -> StreamLog {
+        StreamLog {
+            log: self.clone(),
+            session_id,
+            stream_id,
+        }
     }
 
     /// An event of the conductor's; its text is made only if it is wanted.

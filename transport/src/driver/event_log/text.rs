@@ -1,6 +1,6 @@
 //! Events in words. Payloads, keys and tokens are left out.
 
-use super::{Body, CAPTURED, Record};
+use super::{Body, CAPTURED, Record, StreamEvent};
 use crate::{
     command::{Command, CommandBody, Event},
     frame::{BaseHeader, Frame},
@@ -11,13 +11,35 @@ const SECOND_NS: i64 = 1_000_000_000;
 pub(super) fn line(record: &Record) -> String {
     let (seconds, nanos) = (record.now_ns / SECOND_NS, record.now_ns % SECOND_NS);
     let start = format!("[{seconds}.{nanos:09}] DRIVER: {}", record.code.name());
+    let whole = |text: &str| format!("{start} [{0}/{0}]: {text}", text.len());
     match &record.body {
-        Body::Text(text) => format!("{start} [{0}/{0}]: {text}", text.len()),
+        Body::Text(text) => whole(text),
+        Body::Stream {
+            session_id,
+            stream_id,
+            event,
+        } => {
+            let what = of_stream(*event);
+            whole(&format!(
+                "session_id={session_id} stream_id={stream_id} {what}"
+            ))
+        }
         Body::Datagram { head, len, peer } => {
             let kept = CAPTURED.min(*len);
             let peer = peer.map_or_else(String::new, |peer| format!("address={peer} "));
             format!("{start} [{kept}/{len}]: {peer}{}", frame(&head[..kept]))
         }
+    }
+}
+
+fn of_stream(event: StreamEvent) -> String {
+    match event {
+        StreamEvent::Resend {
+            term_id,
+            term_offset,
+            length,
+        } => format!("term_id={term_id} term_offset={term_offset} length={length}"),
+        StreamEvent::Receiver { id, count } => format!("receiver_id={id} receiver_count={count}"),
     }
 }
 

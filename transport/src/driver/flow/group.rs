@@ -1,6 +1,12 @@
 //! Waiting for the slowest of a group of receivers (spec 03 §3.5).
 
-use crate::{driver::delegates::GroupSettings, frame::StatusMessage};
+use crate::{
+    driver::{
+        delegates::GroupSettings,
+        event_log::{Code, StreamEvent, StreamLog},
+    },
+    frame::StatusMessage,
+};
 
 /// Receivers of which room is kept for without allocating.
 const RECEIVERS_RESERVED: usize = 64;
@@ -16,6 +22,7 @@ pub(crate) struct Group {
     setup_was_asked: bool,
     /// While a newcomer joins, the limit stays where it was when its SETUP was sent.
     held: Option<Held>,
+    pub(super) events: StreamLog,
 }
 
 #[derive(Debug)]
@@ -40,6 +47,7 @@ impl Group {
             timeout_ns: settings.receiver_timeout_ns,
             setup_was_asked: false,
             held: None,
+            events: StreamLog::default(),
         }
     }
 
@@ -92,14 +100,27 @@ impl Group {
             heard_ns: now_ns,
             is_leaving: false,
         });
+        self.events
+            .note(Code::ReceiverAdded, now_ns, || StreamEvent::Receiver {
+                id: message.receiver_id,
+                count: self.receivers.len(),
+            });
         self.held = None;
         slowest.min(claimed)
     }
 
     pub(super) fn on_idle(&mut self, limit: i64, now_ns: i64) -> i64 {
         let timeout_ns = self.timeout_ns;
-        self.receivers
-            .retain(|one| !one.is_leaving && one.heard_ns.saturating_add(timeout_ns) >= now_ns);
+        let mut count = self.receivers.len();
+        self.receivers.retain(|one| {
+            let stays = !one.is_leaving && one.heard_ns.saturating_add(timeout_ns) >= now_ns;
+            if !stays {
+                count -= 1;
+                let event = || StreamEvent::Receiver { id: one.id, count };
+                self.events.note(Code::ReceiverRemoved, now_ns, event);
+            }
+            stays
+        });
         if self.receivers.is_empty() || self.receivers.len() < self.min_size {
             return limit;
         }

@@ -5,7 +5,7 @@ mod group;
 
 pub use self::by_default::GroupFlowControl;
 use self::group::Group;
-use super::delegates::FlowControlSettings;
+use super::{delegates::FlowControlSettings, event_log::StreamLog};
 use crate::frame::{GroupTag, StatusMessage};
 
 /// Retransmission limit in receiver windows, for one receiver and for a group (03 §3.2, §3.3).
@@ -35,6 +35,13 @@ impl FlowControl {
                 group: Group::new(group),
                 tag: *tag,
             },
+        }
+    }
+
+    /// Has receivers logged as they come and go, where they are counted.
+    pub(crate) fn log_to(&mut self, events: &StreamLog) {
+        if let Self::Min(group) | Self::Tagged { group, .. } = self {
+            group.events = events.clone();
         }
     }
 

@@ -243,7 +243,8 @@ impl Sender {
             .get(endpoint.0)
             .is_some_and(|endpoint| endpoint.group);
         match Stream::new(seed, group, now_ns) {
-            Ok(stream) => {
+            Ok(mut stream) => {
+                stream.log_to(&self.tap.events);
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     endpoint.streams += 1;
                 }

@@ -1,25 +1,28 @@
 //! The sender's half of one network publication (spec 03 §2.2–§2.8).
 
+mod resend;
+
 use taranis_runtime::io::{Full, NetOut, Ticket};
 
 use super::{
     endpoint::{Audience, Endpoint},
     flights::{Flight, Flights, Landed, Sent},
     receivers::Receivers,
-    retransmit::{Due, OnNak, Retransmits, Slots},
+    retransmit::{Retransmits, Slots},
     run::{self, Cut, Run},
 };
 use crate::{
     driver::{
         delegates::{Role, SendEndpointId, SenderCounters, SenderSeed, SenderSettings},
+        event_log::{EventLog, StreamLog},
         flow::FlowControl,
         network_counters::SenderSystem,
         stream_state::SenderState,
         timestamps::SendStamps,
     },
     frame::{
-        Heartbeat, Nak, Setup, StatusMessage, StreamState,
-        limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS, max_message_length},
+        Heartbeat, Setup, StatusMessage, StreamState,
+        limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
     log::{Available, LogBuffer, LogError, Scanner, Shape, Status},
 };
@@ -28,8 +31,6 @@ use crate::{
 const SENDS_PER_TURN: usize = 16;
 /// Bytes after which its turn ends.
 const BYTES_PER_TURN: i64 = 128 * 1024;
-/// Datagrams of one publication that are sent again in one turn.
-const RETRANSMITS_PER_TURN: i32 = 32;
 
 /// One network publication as the sender sees it.
 #[derive(Debug)]
@@ -54,6 +55,7 @@ pub(super) struct Stream {
     retransmits: Retransmits,
     flights: Flights,
     stamps: Option<SendStamps>,
+    events: StreamLog,
     /// `snd-pos` and `snd-lmt`: kept here, because anybody may write to the counters that show them.
     position: i64,
     limit: i64,
@@ -113,6 +115,7 @@ impl Stream {
                 settings.retransmit_linger_ns,
             ),
             stamps: settings.timestamp.map(SendStamps::new),
+            events: StreamLog::default(),
             settings,
             flights: Flights::new(),
             position,
@@ -132,6 +135,11 @@ impl Stream {
             is_last: false,
             is_removed: false,
         })
+    }
+
+    pub(super) fn log_to(&mut self, events: &EventLog) {
+        self.events = events.of_stream(self.session_id, self.stream_id);
+        self.flow.log_to(&self.events);
     }
 
     /// One turn: set-up, retransmissions, data, or else heartbeat and idle flow control.
@@ -503,81 +511,6 @@ impl Stream {
         let was_live = self.receivers.left(receiver_id);
         self.show_receivers();
         was_live
-    }
-
-    /// A NAK that fits the stream. Only what was sent, and what the log still holds, is sent again: in the turns that follow.
-    pub(super) fn on_nak(&mut self, nak: &Nak, system: &SenderSystem, now_ns: i64) {
-        self.counters.naks_received.add_release(1);
-        let shape = self.shape();
-        let Some(position) = shape.checked_position(nak.term_id, nak.term_offset) else {
-            return;
-        };
-        if !(self.oldest()..self.position).contains(&position) {
-            return;
-        }
-        let windows = match self.settings.retransmit_windows {
-            Some(windows) => windows.into(),
-            None => self.flow.retransmit_windows(),
-        };
-        let window = self.settings.initial_window.min(shape.term_length() / 2);
-        let longest = (i64::from(window) * windows)
-            .min(shape.left_in_term(position).into())
-            .min(self.position - position);
-        let end = position + i64::from(nak.length).min(longest);
-        if self.retransmits.on_nak(position..end, now_ns) == OnNak::Overflow {
-            system.retransmit_overflow.increment();
-        }
-    }
-
-    /// From where on something may be sent again: what lies before may be cleaned at any moment.
-    fn oldest(&self) -> i64 {
-        let term_length = self.shape().term_length();
-        self.position - i64::from(term_length / 2) - i64::from(max_message_length(term_length))
-    }
-
-    fn retransmit(
-        &mut self,
-        endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
-        now_ns: i64,
-    ) -> Result<(), Full> {
-        let mut left = RETRANSMITS_PER_TURN;
-        while left > 0 {
-            let Some(due) = self.retransmits.due(now_ns) else {
-                break;
-            };
-            left -= self.send_again(&due, left, endpoint, (&mut *out, now_ns))?;
-        }
-        Ok(())
-    }
-
-    /// Sends datagrams again, straight out of the term buffer; how many of the `left` ones. What does not begin with a whole frame
-    /// is not sent, nor what has grown too old while it waited.
-    fn send_again(
-        &mut self,
-        due: &Due,
-        left: i32,
-        endpoint: &mut Endpoint,
-        (out, now_ns): (&mut Out<'_>, i64),
-    ) -> Result<i32, Full> {
-        let position = due.range.start;
-        let cut = if position < self.oldest() {
-            Cut::Nothing
-        } else {
-            let window = due.range.end - position;
-            run::cut(&self.scanner, position, window, (self.mtu, left))
-        };
-        let Cut::Run(run) = cut else {
-            self.retransmits.sent(due.range.end, now_ns);
-            return Ok(1);
-        };
-        self.send_run(run, position, Flight::Other, endpoint, (&mut *out, now_ns))?;
-        self.retransmits.sent(position + run.room(), now_ns);
-        if due.is_begin {
-            out.system.retransmits_sent.increment();
-        }
-        out.system.retransmitted_bytes.add(run.room());
-        Ok(run.datagrams())
     }
 }
 

@@ -1,0 +1,111 @@
+//! What a publication sends again (spec 03 §2.8).
+
+use taranis_runtime::io::Full;
+
+use super::{Out, Stream};
+use crate::{
+    driver::{
+        event_log::{Code, StreamEvent},
+        network_counters::SenderSystem,
+        sender::{
+            endpoint::Endpoint,
+            flights::Flight,
+            retransmit::{Due, OnNak},
+            run::{self, Cut},
+        },
+    },
+    frame::{Nak, limits::max_message_length},
+};
+
+/// Datagrams of one publication that are sent again in one turn.
+const RETRANSMITS_PER_TURN: i32 = 32;
+
+impl Stream {
+    /// A NAK that fits the stream. Only what was sent, and what the log still holds, is sent again: in the turns that follow.
+    pub(in crate::driver::sender) fn on_nak(
+        &mut self,
+        nak: &Nak,
+        system: &SenderSystem,
+        now_ns: i64,
+    ) {
+        self.counters.naks_received.add_release(1);
+        let shape = self.shape();
+        let Some(position) = shape.checked_position(nak.term_id, nak.term_offset) else {
+            return;
+        };
+        if !(self.oldest()..self.position).contains(&position) {
+            return;
+        }
+        let windows = match self.settings.retransmit_windows {
+            Some(windows) => windows.into(),
+            None => self.flow.retransmit_windows(),
+        };
+        let window = self.settings.initial_window.min(shape.term_length() / 2);
+        let longest = (i64::from(window) * windows)
+            .min(shape.left_in_term(position).into())
+            .min(self.position - position);
+        let end = position + i64::from(nak.length).min(longest);
+        if self.retransmits.on_nak(position..end, now_ns) == OnNak::Overflow {
+            system.retransmit_overflow.increment();
+        }
+    }
+
+    /// From where on something may be sent again: what lies before may be cleaned at any moment.
+    fn oldest(&self) -> i64 {
+        let term_length = self.shape().term_length();
+        self.position - i64::from(term_length / 2) - i64::from(max_message_length(term_length))
+    }
+
+    pub(super) fn retransmit(
+        &mut self,
+        endpoint: &mut Endpoint,
+        out: &mut Out<'_>,
+        now_ns: i64,
+    ) -> Result<(), Full> {
+        let mut left = RETRANSMITS_PER_TURN;
+        while left > 0 {
+            let Some(due) = self.retransmits.due(now_ns) else {
+                break;
+            };
+            left -= self.send_again(&due, left, endpoint, (&mut *out, now_ns))?;
+        }
+        Ok(())
+    }
+
+    /// Sends datagrams again, straight out of the term buffer; how many of the `left` ones. What does not begin with a whole frame
+    /// is not sent, nor what has grown too old while it waited.
+    fn send_again(
+        &mut self,
+        due: &Due,
+        left: i32,
+        endpoint: &mut Endpoint,
+        (out, now_ns): (&mut Out<'_>, i64),
+    ) -> Result<i32, Full> {
+        let position = due.range.start;
+        let cut = if position < self.oldest() {
+            Cut::Nothing
+        } else {
+            let window = due.range.end - position;
+            run::cut(&self.scanner, position, window, (self.mtu, left))
+        };
+        let Cut::Run(run) = cut else {
+            self.retransmits.sent(due.range.end, now_ns);
+            return Ok(1);
+        };
+        self.send_run(run, position, Flight::Other, endpoint, (&mut *out, now_ns))?;
+        self.retransmits.sent(position + run.room(), now_ns);
+        if due.is_begin {
+            out.system.retransmits_sent.increment();
+            self.events.note(Code::Resend, now_ns, || {
+                let place = self.shape().place(position);
+                StreamEvent::Resend {
+                    term_id: place.term_id,
+                    term_offset: place.offset,
+                    length: due.range.end - position,
+                }
+            });
+        }
+        out.system.retransmitted_bytes.add(run.room());
+        Ok(run.datagrams())
+    }
+}
