@@ -1,31 +1,25 @@
 //! `taranis loss`
 
-use std::{path::PathBuf, process::ExitCode};
+use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::{Value, json};
-use taranis_cluster::node::NodeError;
+use taranis_cluster::{
+    node::NodeError,
+    operator::{Cell, Table},
+};
 use taranis_runtime::mem::Names;
 use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
-use crate::stat::driver_dir;
+use crate::stat::{Place, StreamFilter, driver_dir, has};
 
 /// Show which streams came to a driver with gaps, also to one that has ended: how often, how many bytes, and when.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis loss --dir /dev/shm/aeron-mine --stream 1001 --check")]
 pub(crate) struct Loss {
-    /// The driver's directory; that of AERON_DIR, or /dev/shm/aeron-$USER, unless given.
-    #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// Only the losses of this stream.
-    #[arg(long, value_name = "ID", allow_negative_numbers = true)]
-    stream: Option<i32>,
-    /// Only those of this session.
-    #[arg(long, value_name = "ID", allow_negative_numbers = true)]
-    session: Option<i32>,
-    /// Only those whose channel contains this.
-    #[arg(long, value_name = "TEXT")]
-    channel: Option<String>,
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    filter: StreamFilter,
     /// Only those whose sender's address and port contain this.
     #[arg(long, value_name = "TEXT")]
     source: Option<String>,
@@ -39,7 +33,7 @@ pub(crate) struct Loss {
 
 impl Loss {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let dir = driver_dir(self.dir.clone())?;
+        let dir = driver_dir(self.place.dir.clone())?;
         let read = loss_report::read(&Names::of_files_to_read(), &dir);
         let mut entries = read.map_err(|cause| NodeError::System {
             what: dir.join(LOSS_REPORT_FILE).display().to_string(),
@@ -47,7 +41,7 @@ impl Loss {
         })?;
         entries.retain(|entry| self.wants(entry));
         let text = if self.json {
-            format!("{}\n", entries.iter().map(object).collect::<Value>())
+            crate::json::table(&table(&entries))
         } else {
             let lines: String = entries.iter().map(|entry| entry.line() + "\n").collect();
             format!(
@@ -61,25 +55,33 @@ impl Loss {
     }
 
     fn wants(&self, entry: &LossEntry) -> bool {
-        let has = |text: &str, part: &Option<String>| {
-            part.as_ref().is_none_or(|part| text.contains(part))
-        };
-        self.stream.is_none_or(|id| id == entry.stream_id)
-            && self.session.is_none_or(|id| id == entry.session_id)
-            && has(&entry.channel, &self.channel)
-            && has(&entry.source, &self.source)
+        let ids = Some((entry.stream_id, entry.session_id));
+        self.filter.wants(ids, &entry.channel) && has(&entry.source, self.source.as_deref())
     }
 }
 
-fn object(entry: &LossEntry) -> Value {
-    json!({
-        "observation_count": entry.observation_count,
-        "total_bytes_lost": entry.total_bytes_lost,
-        "first_observation_ms": entry.first_observation_ms,
-        "last_observation_ms": entry.last_observation_ms,
-        "session_id": entry.session_id,
-        "stream_id": entry.stream_id,
-        "channel": entry.channel,
-        "source": entry.source,
-    })
+fn table(entries: &[LossEntry]) -> Table {
+    let mut table = Table::new(&[
+        "observation_count",
+        "total_bytes_lost",
+        "first_observation_ms",
+        "last_observation_ms",
+        "session_id",
+        "stream_id",
+        "channel",
+        "source",
+    ]);
+    for entry in entries {
+        table.add(vec![
+            Cell::Number(entry.observation_count),
+            Cell::Number(entry.total_bytes_lost),
+            Cell::Number(entry.first_observation_ms),
+            Cell::Number(entry.last_observation_ms),
+            Cell::Number(entry.session_id.into()),
+            Cell::Number(entry.stream_id.into()),
+            Cell::Text(entry.channel.clone()),
+            Cell::Text(entry.source.clone()),
+        ]);
+    }
+    table
 }

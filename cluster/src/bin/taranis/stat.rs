@@ -51,7 +51,7 @@ impl Stat {
         let ids = counter.stream().map(|key| (key.stream_id, key.session_id));
         (self.types.is_empty() || self.types.contains(&counter.type_id))
             && has(&counter.label, self.label.as_deref())
-            && self.look.wants(ids, counter.channel())
+            && self.look.filter.wants(ids, counter.channel())
     }
 }
 
@@ -106,6 +106,13 @@ pub(crate) struct Look {
     /// As JSON.
     #[arg(long, conflicts_with = "watch")]
     pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) filter: StreamFilter,
+}
+
+/// Flags that choose streams.
+#[derive(Debug, Args)]
+pub(crate) struct StreamFilter {
     /// Only of this stream.
     #[arg(long, value_name = "ID", allow_negative_numbers = true)]
     stream: Option<i32>,
@@ -117,7 +124,7 @@ pub(crate) struct Look {
     channel: Option<String>,
 }
 
-impl Look {
+impl StreamFilter {
     /// Whether the filters let that stream and session through, or what is of none.
     pub(crate) fn wants(&self, ids: Option<(i32, i32)>, channel: &str) -> bool {
         let (stream, session) = ids.unzip();
@@ -125,7 +132,9 @@ impl Look {
             && (self.session.is_none() || self.session == session)
             && has(channel, self.channel.as_deref())
     }
+}
 
+impl Look {
     /// Prints a report. What a dead driver has left is shown too, but is no success.
     pub(crate) fn show(
         &self,

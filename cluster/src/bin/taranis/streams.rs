@@ -104,7 +104,10 @@ impl Backlog {
 fn show(look: &Look, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCode, NodeError> {
     look.show(&|_, sample| {
         let mut streams = Stream::all_of(&sample);
-        streams.retain(|it| look.wants(Some((it.stream_id, it.session_id)), &it.channel));
+        streams.retain(|it| {
+            look.filter
+                .wants(Some((it.stream_id, it.session_id)), &it.channel)
+        });
         let table = table(&streams);
         if look.json {
             crate::json::table(&table)
