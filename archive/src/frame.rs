@@ -6,6 +6,7 @@ use taranis_transport::log::frame::{HEADER_LENGTH, TYPE_PAD};
 pub(crate) const HEADER: usize = HEADER_LENGTH as usize;
 
 const LENGTH: usize = 0;
+const FLAGS: usize = 5;
 const TYPE: usize = 6;
 const TERM_OFFSET: usize = 8;
 const SESSION_ID: usize = 12;
@@ -17,6 +18,7 @@ const TERM_ID: usize = 20;
 pub(crate) struct FrameHeader {
     /// With the header, not aligned; 0 or less where there is no frame.
     pub(crate) length: i32,
+    pub(crate) flags: u8,
     pub(crate) is_padding: bool,
     pub(crate) term_offset: i32,
     pub(crate) session_id: i32,
@@ -33,6 +35,7 @@ impl FrameHeader {
         };
         Some(Self {
             length: int(LENGTH),
+            flags: header[FLAGS],
             is_padding: u16::from_le_bytes([header[TYPE], header[TYPE + 1]]) == TYPE_PAD,
             term_offset: int(TERM_OFFSET),
             session_id: int(SESSION_ID),

@@ -75,7 +75,7 @@ pub enum BadCatalog {
         length: u64,
     },
     /// Of a format that this version can't read.
-    #[error("incompatible catalog file version {}, archive software is {}", dotted(*version), dotted(VERSION))]
+    #[error("incompatible catalog file version {}, archive software is {}{}", dotted(*version), dotted(VERSION), way_from(*version))]
     Version {
         /// The file's version.
         version: i32,
@@ -264,6 +264,17 @@ fn body(message: &impl Encode) -> Vec<u8> {
     let encoded = message.encode_body(&mut bytes);
     debug_assert!(encoded.is_ok(), "{encoded:?}");
     bytes
+}
+
+/// What to do about a file of that version.
+fn way_from(version: i32) -> &'static str {
+    match version >> 16 {
+        2 => "; `taranis archive migrate DIR --yes` converts it",
+        0 | 1 => {
+            "; convert it with `java -cp aeron-all.jar io.aeron.archive.ArchiveTool DIR migrate`"
+        }
+        _ => "",
+    }
 }
 
 /// A version as people write it.

@@ -94,6 +94,18 @@ pub fn open(
     Ok(catalog)
 }
 
+/// Refuses a catalog of an older format. Whatever else is wrong with one, [`open`] says.
+pub(crate) fn must_not_be_old(disk: &dyn Disk, directory: &Path) -> Result<(), CatalogError> {
+    let (path, mut word) = (directory.join(FILE_NAME), [0; 4]);
+    let is_read = disk.read_at(&path, 0, &mut word).is_ok();
+    let version = i32::from_le_bytes(word);
+    if is_read && (1..layout::VERSION_MAJOR << 16).contains(&version) {
+        let problem = BadCatalog::Version { version };
+        return Err(CatalogError::Bad { path, problem });
+    }
+    Ok(())
+}
+
 /// Puts a catalog that was read on the disk, for what is said from here on. A sync that failed leaves pages that the system takes for
 /// written, so a sync alone would say yes to them: they are written again first.
 ///

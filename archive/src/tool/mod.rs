@@ -1,12 +1,16 @@
 //! Looking at an archive's directory and mending it, without the archive: Aeron's `ArchiveTool` (07 §10).
 //!
-//! Read [`ArchiveTool`] first. `verify.rs` holds frames against the catalog, `tidy.rs` deletes, `marks.rs` reads the mark file.
+//! Read [`ArchiveTool`] first. `verify.rs` holds frames against the catalog, `tidy.rs` deletes, `marks.rs` reads the mark file,
+//! `dump.rs` gives frames, `migrate.rs` converts an older format.
 //! Every change is on the disk before the next begins, in an order that leaves an archive that starts wherever the power fails.
 
+mod dump;
 mod marks;
+mod migrate;
 mod tidy;
 mod verify;
 
+pub use dump::RecordedFrame;
 pub use marks::{LoggedError, MarkFacts};
 pub use tidy::Tidied;
 pub use verify::{Finding, Verification};
@@ -167,6 +171,20 @@ impl<'a> ArchiveTool<'a> {
         }
         Ok(is_change)
     }
+}
+
+/// Puts a catalog in the place of the directory's at one stroke, by way of a file of that name.
+fn replace_catalog(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    name: &str,
+    image: &[u8],
+) -> Result<(), CatalogError> {
+    let new = directory.join(name);
+    disk.remove(&new)
+        .and_then(|()| disk.create(&new, image, image.len() as u64))
+        .and_then(|()| disk.rename(&new, &directory.join(FILE_NAME)))
+        .map_err(at(&new))
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> CatalogError {

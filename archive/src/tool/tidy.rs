@@ -1,8 +1,8 @@
 //! Deleting what no valid recording needs (07 §10).
 
-use super::{ArchiveTool, ToolError, at};
+use super::{ArchiveTool, ToolError, at, replace_catalog};
 use crate::{
-    catalog::{Recording, layout::FILE_NAME, repair::id_of},
+    catalog::{Recording, repair::id_of},
     codecs::RecordingState,
     segment::SegmentName,
 };
@@ -50,12 +50,12 @@ impl ArchiveTool<'_> {
         let end = self.catalog.end();
         self.catalog.compact();
         if self.may_write {
-            let (new, image) = (self.directory.join(COMPACT_NAME), self.catalog.image());
-            self.disk
-                .remove(&new)
-                .and_then(|()| self.disk.create(&new, &image, image.len() as u64))
-                .and_then(|()| self.disk.rename(&new, &self.directory.join(FILE_NAME)))
-                .map_err(at(&new))?;
+            replace_catalog(
+                self.disk,
+                &self.directory,
+                COMPACT_NAME,
+                &self.catalog.image(),
+            )?;
         }
         Ok(Tidied {
             entries,

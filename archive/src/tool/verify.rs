@@ -1,5 +1,7 @@
 //! Holding recordings' frames against their entries (07 §10.1).
 
+use std::ops::ControlFlow;
+
 use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
 
 use super::{ArchiveTool, ToolError, at};
@@ -68,12 +70,10 @@ impl ArchiveTool<'_> {
         now_ms: i64,
     ) -> Result<Vec<(i64, Finding)>, ToolError> {
         self.catalog.use_checksum(asked.checksum);
-        let path = self.directory.join(progress::FILE_NAME);
         let grounds = Grounds {
             asked,
             files: self.segment_files()?,
-            // Without it frames are walked, as those of Aeron's archive are.
-            evidence: Evidence::read(self.names, &path, self.disk.boot_id()).unwrap_or_default(),
+            evidence: self.evidence(),
             is_live: !self.may_write && self.mark().is_ok_and(|mark| mark.is_active(now_ms)),
             now_ms,
         };
@@ -112,7 +112,7 @@ impl ArchiveTool<'_> {
                 let mut sums = Vec::new();
                 self.walk(&recording, segment, stop.position, |offset, _, payload| {
                     sums.push((offset, checksum.of(payload)));
-                    Ok(())
+                    Ok(ControlFlow::Continue(()))
                 })?;
                 if self.may_write {
                     self.put_checksums(segment, &sums)?;
@@ -146,7 +146,13 @@ impl ArchiveTool<'_> {
         Ok(self.disk.sync(&path).map_err(at(&path))?)
     }
 
-    fn segment_files(&self) -> Result<SegmentFiles, ToolError> {
+    /// Without it frames are walked, as those of Aeron's archive are.
+    pub(super) fn evidence(&self) -> Evidence {
+        let path = self.directory.join(progress::FILE_NAME);
+        Evidence::read(self.names, &path, self.disk.boot_id()).unwrap_or_default()
+    }
+
+    pub(super) fn segment_files(&self) -> Result<SegmentFiles, ToolError> {
         let entries = self
             .disk
             .list(&self.directory)
@@ -154,7 +160,7 @@ impl ArchiveTool<'_> {
         Ok(SegmentFiles::among(&entries)?)
     }
 
-    fn recording(&self, id: i64) -> Result<Recording, ToolError> {
+    pub(super) fn recording(&self, id: i64) -> Result<Recording, ToolError> {
         let descriptor = self
             .catalog
             .descriptor(id)
@@ -246,7 +252,12 @@ impl ArchiveTool<'_> {
                 recording,
                 segment,
                 stop,
-                |_, recorded, payload| match grounds
+                |_,
+                 FrameHeader {
+                     session_id: recorded,
+                     ..
+                 },
+                 payload| match grounds
                     .asked
                     .checksum
                     .map(|checksum| checksum.of(payload))
@@ -254,21 +265,22 @@ impl ArchiveTool<'_> {
                     Some(computed) if computed != recorded => Err(format!(
                         "recorded checksum={recorded}, computed checksum={computed}"
                     )),
-                    _ => Ok(()),
+                    _ => Ok(ControlFlow::Continue(())),
                 },
             )?;
         }
         Ok(())
     }
 
-    /// Visits a segment's data frames up to the stop: where each begins in the file, its session id, and its aligned payload.
-    fn walk(
+    /// Visits a segment's data frames up to the stop: where each begins in the file, its header, and its aligned payload.
+    /// Returns whether the visitor took them all.
+    pub(super) fn walk(
         &self,
         recording: &Recording,
         segment: SegmentName,
         stop: i64,
-        mut visit: impl FnMut(u64, i32, &[u8]) -> Result<(), String>,
-    ) -> Result<(), ToolError> {
+        mut visit: impl FnMut(u64, FrameHeader, &[u8]) -> Result<ControlFlow<()>, String>,
+    ) -> Result<bool, ToolError> {
         let path = segment.path_in(&self.directory);
         let mut file = Window::new(self.disk, &path);
         let mut position = segment.base.max(recording.start_position);
@@ -287,16 +299,14 @@ impl ArchiveTool<'_> {
             if !header.is_padding {
                 let length = aligned(header.length) as usize;
                 let frame = file.get(offset, length).map_err(at(&path))?;
-                visit(
-                    offset,
-                    header.session_id,
-                    frame.get(HEADER..length).ok_or_else(short)?,
-                )
-                .map_err(wrong)?;
+                let payload = frame.get(HEADER..length).ok_or_else(short)?;
+                if visit(offset, header, payload).map_err(wrong)?.is_break() {
+                    return Ok(false);
+                }
             }
             position += i64::from(aligned(header.length));
         }
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -332,7 +342,7 @@ fn check_header(
 }
 
 /// The files that hold bytes of a recording.
-fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
+pub(super) fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
     let (recording_id, start) = (recording.id, recording.start_position);
     let bases = recording
         .geometry
@@ -341,7 +351,7 @@ fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentNam
     bases.map(move |base| SegmentName { recording_id, base })
 }
 
-fn damaged(id: i64, problem: impl Into<String>) -> ToolError {
+pub(super) fn damaged(id: i64, problem: impl Into<String>) -> ToolError {
     ToolError::Damaged {
         id,
         problem: problem.into(),

@@ -1,8 +1,9 @@
 //! `taranis archive list`, `verify` and the others that work on an archive's directory.
 
+mod dump;
 mod report;
 
-use std::{error::Error, path::PathBuf, process::ExitCode};
+use std::{error::Error, num::NonZeroU64, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use taranis_archive::{
@@ -34,6 +35,14 @@ pub(crate) enum Tool {
     },
     /// Show the archive and all that the catalog says of its recordings, or of one.
     Describe(Recordings),
+    /// Show the data frames of the valid recordings, or of one, with their bytes.
+    Dump {
+        #[command(flatten)]
+        of: Recordings,
+        /// Show at most this many frames of each recording.
+        #[arg(long)]
+        limit: Option<NonZeroU64>,
+    },
     /// Show how many valid recordings there are.
     CountEntries(Place),
     /// Show the id of the process that uses the directory, or did last.
@@ -82,6 +91,13 @@ pub(crate) enum Tool {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Convert a directory of Aeron's format 2 to format 3.
+    Migrate {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Delete segment files before the start and behind the stop of recordings.
     DeleteOrphanedSegments {
         #[command(flatten)]
@@ -119,10 +135,10 @@ pub(crate) struct Recording {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Consent {
-    /// Delete.
+    /// Do it.
     #[arg(long)]
     yes: bool,
-    /// Only show what would be deleted.
+    /// Only show what would be done.
     #[arg(long)]
     dry_run: bool,
 }
@@ -141,6 +157,8 @@ impl Tool {
             Self::Describe(of) => of
                 .place
                 .look(|tool| Ok(report::describe(tool, &tool.entries(of.id)?, now_ms))),
+            Self::Dump { of, limit } => dump::dump(&of, limit),
+            Self::Migrate { place, consent } => place.migrate(&consent),
             Self::CountEntries(place) => {
                 place.look(|tool| Ok(report::number(tool.catalog().len())))
             }
@@ -208,17 +226,33 @@ impl Place {
         let mut disk = OsDisk;
         // First, so that no lock file is left in a directory that is no archive's.
         let mut tool = ArchiveTool::open(&mut disk, &FileNames, &self.archive_dir)?;
+        let held = writes.then(|| self.lock()).transpose()?;
+        if let Some((me, lock)) = &held {
+            tool = tool.take_over((*me, lock.previous()))?;
+        }
+        self.tell(work(&mut tool)?)
+    }
+
+    fn migrate(&self, consent: &Consent) -> Done {
+        let migrate =
+            |owners| ArchiveTool::migrate(&mut OsDisk, &FileNames, &self.archive_dir, owners);
+        let mut is_old = migrate(None)?;
+        if is_old && consent.yes {
+            let (me, lock) = self.lock()?;
+            is_old = migrate(Some((me, lock.previous())))?;
+        }
+        self.tell(report::migrated(is_old, consent.dry_run))
+    }
+
+    fn lock(&self) -> Result<(Owner, DirectoryLock), Box<dyn Error>> {
         let me = Owner {
             pid: std::process::id(),
             start_ms: Now::read().epoch_ms(),
         };
-        let lock = writes
-            .then(|| DirectoryLock::acquire(&self.archive_dir, me))
-            .transpose()?;
-        if let Some(lock) = &lock {
-            tool = tool.take_over((me, lock.previous()))?;
-        }
-        let report = work(&mut tool)?;
+        Ok((me, DirectoryLock::acquire(&self.archive_dir, me)?))
+    }
+
+    fn tell(&self, report: Report) -> Done {
         crate::VOICE.say(&if self.json {
             format!("{}\n", report.json)
         } else {

@@ -177,7 +177,19 @@ pub(super) fn tidied(tidied: &Tidied, is_dry_run: bool) -> Report {
     )
 }
 
-fn entry((state, one): &Entry<'_>) -> Value {
+pub(super) fn migrated(is_old: bool, is_dry_run: bool) -> Report {
+    let text = match (is_old, is_dry_run) {
+        (false, _) => "already of format 3\n",
+        (true, true) => "would convert format 2 to 3\n",
+        (true, false) => "converted format 2 to 3\n",
+    };
+    Report::of(
+        text.to_owned(),
+        json!({ "changed": is_old, "dry_run": is_dry_run }),
+    )
+}
+
+pub(super) fn entry((state, one): &Entry<'_>) -> Value {
     json!({
         "recording_id": one.recording_id,
         "state": name(*state),
@@ -197,7 +209,7 @@ fn entry((state, one): &Entry<'_>) -> Value {
     })
 }
 
-fn block(title: &str, object: &Value) -> String {
+pub(super) fn block(title: &str, object: &Value) -> String {
     let mut text = format!("{title}\n");
     let fields = object.as_object().into_iter().flatten();
     text.extend(fields.map(|(key, value)| format!("  {key:<22} {value}\n")));

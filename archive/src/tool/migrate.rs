@@ -1,0 +1,93 @@
+//! From format 2, whose catalog is slots of one length, to format 3 (07 §10.2). Segment files are the same in both.
+
+use std::{io, path::Path};
+
+use taranis_runtime::{
+    io::Disk,
+    mem::{
+        NameSource,
+        dir_lock::{Owner, Predecessors},
+    },
+    sbe::Decode as _,
+};
+
+use super::{ArchiveTool, ToolError, at, replace_catalog};
+use crate::{
+    catalog::{
+        Catalog, CatalogError,
+        layout::{self, ALIGNMENT, BadCatalog, ENTRY_HEADER_LENGTH, FILE_NAME, RawEntry, VERSION},
+    },
+    codecs::mark::MarkFileHeader,
+    mark::{self, must_not_live},
+};
+
+/// Of the header and of each entry in format 2.
+const SLOT_LENGTH: u32 = 1024;
+/// Aeron's name of the catalog that is to take the old one's place.
+const UPDATED_NAME: &str = "archive.catalog.updated";
+
+impl ArchiveTool<'_> {
+    /// Converts a directory of format 2, and says whether it was one. `owners` as for [`Self::take_over`]; without them nothing
+    /// is written. Where it is cut short it can be done again.
+    ///
+    /// # Errors
+    /// [`ToolError::File`] for other formats than 2 and 3, and for a damaged catalog; [`ToolError::Live`].
+    pub fn migrate(
+        disk: &mut dyn Disk,
+        names: &dyn NameSource,
+        directory: &Path,
+        owners: Option<(Owner, Predecessors)>,
+    ) -> Result<bool, ToolError> {
+        let path = directory.join(FILE_NAME);
+        let old = disk.read(&path).map_err(at(&path))?;
+        let new = match layout::decode_header(&old) {
+            Ok(_) => return Ok(false),
+            Err(BadCatalog::Version { version }) if version >> 16 == 2 => converted(&old),
+            Err(problem) => Err(problem),
+        };
+        let new = new.map_err(|problem| CatalogError::Bad { path, problem })?;
+        if let Some(owners) = owners {
+            must_not_live(disk, names, directory, owners)?;
+            let mark = mark::path_of(disk, directory).map_err(at(directory))?;
+            set_version(disk, &mark).map_err(at(&mark))?;
+            // Last, as it tells whether there is something to do.
+            replace_catalog(disk, directory, UPDATED_NAME, &new)?;
+        }
+        Ok(true)
+    }
+}
+
+fn converted(old: &[u8]) -> Result<Vec<u8>, BadCatalog> {
+    let (mut entries, mut next_id, mut at) = (Vec::new(), 0, u64::from(SLOT_LENGTH));
+    while let Some(entry) = RawEntry::decode(old, at, SLOT_LENGTH)? {
+        let descriptor = entry
+            .descriptor()
+            .map_err(|problem| BadCatalog::Entry { at, problem })?;
+        let mut body = layout::encode_descriptor(&descriptor, 0);
+        let length = (ENTRY_HEADER_LENGTH + body.len()).next_multiple_of(ALIGNMENT as usize);
+        body.resize(length - ENTRY_HEADER_LENGTH, 0);
+        entries.extend(layout::encode_entry_header(
+            length,
+            entry.state,
+            entry.checksum,
+        ));
+        entries.extend(body);
+        next_id = descriptor.recording_id.saturating_add(1);
+        at += u64::from(SLOT_LENGTH);
+    }
+    let new = [layout::encode_header(next_id), entries].concat();
+    // Nothing takes the old one's place that the other commands could not open.
+    Catalog::decode_damaged(new.clone())?;
+    Ok(new)
+}
+
+/// Of a mark file, if there is one: its first field, behind the message header that newer files have (06 §3.3).
+fn set_version(disk: &mut dyn Disk, mark: &Path) -> io::Result<()> {
+    let file = match disk.read(mark) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => read?,
+    };
+    let at = MarkFileHeader::decode(&file).map_or(0, |_| 8);
+    disk.write_at(mark, at, &VERSION.to_le_bytes())?;
+    disk.sync(mark)
+}

@@ -1,0 +1,94 @@
+//! `taranis archive dump`. It writes while it reads: a recording may be larger than memory.
+
+use std::{
+    io::{self, BufWriter, Write},
+    num::NonZeroU64,
+    ops::ControlFlow,
+    process::ExitCode,
+};
+
+use serde_json::json;
+use taranis_archive::{
+    codecs::RecordingState,
+    tool::{ArchiveTool, RecordedFrame},
+};
+use taranis_runtime::{io::OsDisk, mem::FileNames};
+
+use super::{Done, Recordings, report};
+
+const BYTES_PER_LINE: usize = 16;
+
+pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> Done {
+    let mut disk = OsDisk;
+    let tool = ArchiveTool::open(&mut disk, &FileNames, &of.place.archive_dir)?;
+    let mut entries = tool.entries(of.id)?;
+    entries.retain(|(state, _)| of.id.is_some() || *state == RecordingState::Valid);
+    let mut out = BufWriter::new(io::stdout().lock());
+    let mut written = Ok(());
+    for entry in &entries {
+        let id = entry.1.recording_id;
+        if !of.place.json {
+            let title = report::block(&format!("recording {id}"), &report::entry(entry));
+            written = written.and_then(|()| out.write_all(title.as_bytes()));
+        }
+        if written.is_err() {
+            break;
+        }
+        let mut left = limit.map_or(u64::MAX, NonZeroU64::get);
+        tool.dump(id, |frame| {
+            written = if of.place.json {
+                as_json(&mut out, id, frame)
+            } else {
+                as_text(&mut out, frame)
+            };
+            left -= 1;
+            if left == 0 || written.is_err() {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    match written.and_then(|()| out.flush()) {
+        // A reader that is gone has seen enough.
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("standard output: {error}").into())
+        }
+        _ => Ok(ExitCode::SUCCESS),
+    }
+}
+
+fn as_json(out: &mut impl Write, id: i64, frame: RecordedFrame<'_>) -> io::Result<()> {
+    let line = json!({
+        "recording_id": id,
+        "position": frame.position,
+        "flags": frame.flags,
+        "payload": hex(frame.payload, ""),
+    });
+    writeln!(out, "{line}")
+}
+
+fn as_text(out: &mut impl Write, frame: RecordedFrame<'_>) -> io::Result<()> {
+    let (position, length, flags) = (frame.position, frame.payload.len(), frame.flags);
+    writeln!(
+        out,
+        "frame at {position}: {length} bytes, flags {flags:#04x}"
+    )?;
+    for (line, bytes) in frame.payload.chunks(BYTES_PER_LINE).enumerate() {
+        let shown = |byte: &u8| match byte {
+            b' '..=b'~' => char::from(*byte),
+            _ => '.',
+        };
+        let text: String = bytes.iter().map(shown).collect();
+        let offset = line * BYTES_PER_LINE;
+        writeln!(out, "  {offset:04x}  {:<48} |{text}|", hex(bytes, " "))?;
+    }
+    Ok(())
+}
+
+fn hex(bytes: &[u8], after_each: &str) -> String {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    let digits = bytes.iter().map(|byte| [byte >> 4, byte & 15].map(digit));
+    digits
+        .flat_map(|two| two.into_iter().chain(after_each.chars()))
+        .collect()
+}
