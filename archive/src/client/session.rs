@@ -7,11 +7,14 @@ use taranis_transport::{
 };
 
 use super::{error::ArchiveError, subscriptions::RecordingSubscription};
-use crate::codecs::{
-    ControlResponseCode, RecordingSignal,
-    catalog::RecordingDescriptor,
-    control::CloseSessionRequest,
-    response::{ControlReply, RecordingSignalEvent},
+use crate::{
+    codecs::{
+        ControlResponseCode, RecordingSignal,
+        catalog::RecordingDescriptor,
+        control::CloseSessionRequest,
+        response::{ControlReply, RecordingSignalEvent},
+    },
+    error::ErrorCode,
 };
 
 /// Messages taken in one poll.
@@ -91,13 +94,19 @@ impl Response {
     pub fn into_result(self) -> Result<i64, ArchiveError> {
         match self.code {
             ControlResponseCode::Ok => Ok(self.relevant_id),
-            ControlResponseCode::Error
-            | ControlResponseCode::RecordingUnknown
-            | ControlResponseCode::SubscriptionUnknown => Err(ArchiveError::Refused {
+            // It has the recording's id where an error has its code, and no words.
+            ControlResponseCode::RecordingUnknown => Err(ArchiveError::Refused {
                 correlation_id: self.correlation_id,
-                code: self.relevant_id,
-                message: self.message,
+                code: ErrorCode::UnknownRecording as i64,
+                message: format!("unknown recording id: {}", self.relevant_id),
             }),
+            ControlResponseCode::Error | ControlResponseCode::SubscriptionUnknown => {
+                Err(ArchiveError::Refused {
+                    correlation_id: self.correlation_id,
+                    code: self.relevant_id,
+                    message: self.message,
+                })
+            }
         }
     }
 }

@@ -146,7 +146,13 @@ impl Core {
         id: i64,
         channel: &str,
     ) -> Result<(), Refusal> {
-        self.recording(id)?;
+        self.must_not_be_listing(asked)?;
+        if self.catalog.get(id).is_none() {
+            if let Some(session) = self.session(asked.session_id) {
+                session.recording_unknown(asked.correlation_id, id);
+            }
+            return Ok(());
+        }
         let stripped = stripped(&ChannelUri::parse(channel)?)?.to_string();
         let original = channel.to_owned();
         self.edits.push_back(Edit::Channel {

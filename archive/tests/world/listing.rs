@@ -50,3 +50,9 @@ fn a_slow_client_gets_a_long_listing_to_its_end() {
     let took_ns = world.simulation.now_ns() - begin_ns;
     assert!(took_ns > 10_000 * MS, "the connect timeout is 5 s");
 }
+
+#[test]
+fn the_channel_of_an_unknown_recording_is_not_updated() {
+    let words = World::new(1).refusal(|session| session.update_channel(9, "aeron:ipc"));
+    assert_eq!(words, "unknown recording id: 9");
+}
