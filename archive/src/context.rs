@@ -39,6 +39,9 @@ settings! {
         /// Checksum that replaces the session id of recorded frames and covers catalog entries.
         pub record_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_RECORD_CHECKSUM",
             allowed "CRC-32, CRC-32C, or nothing for none";
+        /// Checksum that every replayed frame is checked against; a recording without it can't be replayed.
+        pub replay_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_REPLAY_CHECKSUM",
+            allowed "CRC-32, CRC-32C, or nothing for none";
         /// How recorded bytes travel: through the page cache, or past it into allocated segment files.
         pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "buffered or direct";

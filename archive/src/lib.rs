@@ -30,3 +30,4 @@ pub mod replayer;
 mod replication;
 pub mod segment;
 pub mod tool;
+mod worker;

@@ -24,6 +24,7 @@ use super::{
     record::RecordingSubscription,
     recorders::Recorder,
     removal::Removal,
+    replays::Replay,
     requests::{Asked, Refusal},
     segments::Attachment,
     setup::{ArchiveSettings, ArchiveSetup},
@@ -34,10 +35,20 @@ use crate::{
     context::Context,
     control::ControlSession,
     mark::ArchiveMark,
-    recorder::{Progress, ProgressSlot},
+    recorder::{Progress, ProgressSlot, RecordingSession},
     replayer::ReplaySession,
     replication::ReplicationSession,
+    worker::{Link, Lost},
 };
+
+/// Why an archive can't go on.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Fatal {
+    #[error(transparent)]
+    Catalog(#[from] CatalogWriteFailed),
+    #[error(transparent)]
+    Worker(#[from] Lost),
+}
 
 /// The archive's tables. Verbs stand beside their kind of request.
 pub(super) struct Core {
@@ -59,9 +70,11 @@ pub(super) struct Core {
     /// By registration id.
     pub(super) subscriptions: IdMap<RecordingSubscription>,
     pub(super) recorders: Vec<Recorder>,
+    pub(super) recorder: Link<RecordingSession>,
     /// What ended recordings left for recovery, until the catalog's file has their stop.
     pub(super) leaving: Vec<(Mark, ProgressSlot)>,
-    pub(super) replays: Vec<ReplaySession>,
+    pub(super) replays: Vec<Replay>,
+    pub(super) replayer: Link<ReplaySession>,
     pub(super) replications: Vec<ReplicationSession>,
     pub(super) listings: BTreeMap<i64, Listing>,
     pub(super) truncations: Vec<Truncation>,
@@ -80,13 +93,16 @@ pub(super) struct Core {
 
 impl Core {
     pub(super) fn new(
-        setup: ArchiveSetup,
+        mut setup: ArchiveSetup,
         aeron: Aeron,
         file: CatalogFile,
         control: Vec<Subscription>,
         events: Option<Events>,
         rng: Rng,
     ) -> Self {
+        let archive_id = setup.settings.archive_id;
+        let archive_id = archive_id.unwrap_or_else(|| aeron.next_correlation_id());
+        let counters = Counters::add(&aeron, archive_id, &mut setup);
         let ArchiveSetup {
             context,
             settings,
@@ -95,12 +111,11 @@ impl Core {
             mark,
             guards,
             names,
+            recorder,
+            replayer,
+            token_key,
             client: _,
         } = setup;
-        let archive_id = settings
-            .archive_id
-            .unwrap_or_else(|| aeron.next_correlation_id());
-        let counters = Counters::add(&aeron, archive_id, settings.conductor_cycle_threshold.0);
         Self {
             context,
             settings,
@@ -116,15 +131,17 @@ impl Core {
             sessions: IdMap::new(),
             subscriptions: IdMap::new(),
             recorders: Vec::new(),
+            recorder,
             leaving: Vec::new(),
             replays: Vec::new(),
+            replayer,
             replications: Vec::new(),
             listings: BTreeMap::new(),
             truncations: Vec::new(),
             removals: Vec::new(),
             attachments: Vec::new(),
             migrations: Vec::new(),
-            tokens: Tokens::new(rng),
+            tokens: Tokens::new(token_key, rng),
             counters,
             events,
             names,
@@ -144,7 +161,7 @@ impl Core {
     }
 
     /// One turn of everything.
-    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, CatalogWriteFailed> {
+    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, Fatal> {
         self.now = cycle.now;
         self.mark.beat(self.now);
         let mut work = self.take_completions(cycle);
@@ -163,22 +180,22 @@ impl Core {
         work += self.turn_sessions();
         work += self.file.work(cycle.files, cycle.chores)?;
         self.free_progress();
+        self.recorder.check()?;
+        self.replayer.check()?;
         cycle.wake.tick(self.now);
         Ok(work)
     }
 
     /// One turn of closing: recordings end, what was cut goes, the catalog is written, then it is over.
-    pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, CatalogWriteFailed> {
+    pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, Fatal> {
         self.now = cycle.now;
         self.mark.beat(self.now);
         self.take_completions(cycle);
         self.edits.clear();
         self.end_replications();
         self.stop_all_recordings();
-        for replay in &mut self.replays {
-            replay.close(false, cycle.files);
-        }
-        self.replays.clear();
+        self.replays.iter().for_each(|replay| replay.words.abort());
+        self.turn_replays(cycle);
         self.turn_recorders(cycle);
         self.turn_truncations(cycle);
         self.turn_removals(cycle.chores);
@@ -187,15 +204,19 @@ impl Core {
         self.turn_sessions();
         self.file.work(cycle.files, cycle.chores)?;
         self.free_progress();
+        self.recorder.check_closing(self.now.mono_ns)?;
+        self.replayer.check_closing(self.now.mono_ns)?;
+        let is_quiet = self.recorders.is_empty() && self.replays.is_empty();
         let is_cut = self.truncations.is_empty() && self.removals.is_empty();
         let is_migrated = self.migrations.iter().all(Migration::is_stuck);
-        Ok(self.recorders.is_empty() && is_cut && is_migrated && self.file.is_idle())
+        Ok(is_quiet && is_cut && is_migrated && self.file.is_idle())
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let Self {
             file,
-            recorders,
+            recorder,
+            replayer,
             replays,
             truncations,
             removals,
@@ -208,9 +229,8 @@ impl Core {
         for completion in mail.take_completions() {
             count += 1;
             let mut left = file.take(completion, files, chores);
-            for recorder in recorders.iter_mut() {
-                left = left.and_then(|completion| recorder.writer.ended(completion, files));
-            }
+            left = left.and_then(|completion| recorder.ended(completion, files));
+            left = left.and_then(|completion| replayer.ended(completion, files));
             for replay in replays.iter_mut() {
                 left = left.and_then(|completion| replay.ended(completion, files));
             }
@@ -291,10 +311,11 @@ impl Core {
 
     /// How far an active recording is recorded.
     pub(super) fn recorded_position(&self, recording_id: i64) -> Option<i64> {
-        let active = self
-            .recorders
-            .iter()
-            .find(|recorder| recorder.recording_id == recording_id)?;
-        Some(active.writer.recorded().position())
+        Some(self.recorder_of(recording_id)?.words.position())
+    }
+
+    pub(super) fn recorder_of(&self, recording_id: i64) -> Option<&Recorder> {
+        let mut recorders = self.recorders.iter();
+        recorders.find(|recorder| recorder.recording_id == recording_id)
     }
 }

@@ -1,141 +1,126 @@
 //! What an archive shows of itself among its driver's counters (07 §11).
 
+use taranis_runtime::config::{Nanos, Setting};
 use taranis_transport::{
     client::{Aeron, ImageInfo},
     counters::type_id,
     uri::quantity::format_duration_ns,
 };
 
-use super::core::Core;
-use crate::gauge::Gauge;
+use super::{ArchiveSetup, ArchiveThreadingMode, ROLE, core::Core};
+use crate::{
+    gauge::Gauge,
+    worker::{Cycles, Link, Meters, Session},
+};
 
-/// The counters of the archive as a whole, and what they count.
+const WRITES: [i32; 3] = [
+    type_id::RECORDER_MAX_WRITE_TIME,
+    type_id::RECORDER_TOTAL_WRITE_BYTES,
+    type_id::RECORDER_TOTAL_WRITE_TIME,
+];
+const READS: [i32; 3] = [
+    type_id::REPLAYER_MAX_READ_TIME,
+    type_id::REPLAYER_TOTAL_READ_BYTES,
+    type_id::REPLAYER_TOTAL_READ_TIME,
+];
+
+/// The conductor's counters, and what they count.
 #[derive(Debug)]
 pub(super) struct Counters {
     pub(super) errors: i64,
-    pub(super) writes: Transfers,
-    pub(super) reads: Transfers,
     cycles: Cycles,
-    /// In the order of their type ids.
-    gauges: [Gauge; 12],
+    /// Errors, control sessions, recordings, replays.
+    gauges: [Gauge; 4],
 }
 
-/// Reads or writes, each timed from the turn that began it to the turn that saw its end.
-#[derive(Debug, Default)]
-pub(super) struct Transfers {
-    max_ns: i64,
-    bytes: i64,
-    total_ns: i64,
-}
-
-#[derive(Debug, Default)]
-struct Cycles {
-    begun_ns: Option<i64>,
-    max_ns: i64,
-    exceeded: i64,
-}
-
-impl Transfers {
-    pub(super) fn add(&mut self, bytes: i64, took_ns: i64) {
-        self.max_ns = self.max_ns.max(took_ns);
-        self.bytes += bytes;
-        self.total_ns += took_ns;
-    }
+/// Adds the counters of one archive.
+struct Adder<'a> {
+    aeron: &'a Aeron,
+    archive_id: i64,
+    mode: ArchiveThreadingMode,
 }
 
 impl Counters {
-    pub(super) fn add(aeron: &Aeron, archive_id: i64, threshold_ns: i64) -> Self {
-        let threshold = format_duration_ns(threshold_ns);
-        let exceeded = format!(
-            "archive-conductor work cycle time exceeded count: threshold={threshold} SHARED"
+    /// Gives recorder and replayer theirs, too.
+    pub(super) fn add(aeron: &Aeron, archive_id: i64, setup: &mut ArchiveSetup) -> Self {
+        let ArchiveSetup {
+            settings,
+            recorder,
+            replayer,
+            ..
+        } = setup;
+        let mode = if recorder.is_dedicated() {
+            ArchiveThreadingMode::Dedicated
+        } else {
+            ArchiveThreadingMode::Shared
+        };
+        let add = Adder {
+            aeron,
+            archive_id,
+            mode,
+        };
+        let errors = add.gauge(type_id::ARCHIVE_ERRORS, "Archive Errors");
+        let sessions = add.gauge(
+            type_id::ARCHIVE_CONTROL_SESSIONS,
+            "Archive Control Sessions",
         );
-        let names = [
-            (type_id::ARCHIVE_ERRORS, "Archive Errors"),
-            (
-                type_id::ARCHIVE_CONTROL_SESSIONS,
-                "Archive Control Sessions",
-            ),
-            (
-                type_id::ARCHIVE_MAX_CYCLE_TIME,
-                "archive-conductor max cycle time in ns: SHARED",
-            ),
-            (type_id::ARCHIVE_CYCLE_TIME_EXCEEDED, &exceeded),
-            (
-                type_id::RECORDER_MAX_WRITE_TIME,
-                "archive-recorder max write time in ns",
-            ),
-            (
-                type_id::RECORDER_TOTAL_WRITE_BYTES,
-                "archive-recorder total write bytes",
-            ),
-            (
-                type_id::RECORDER_TOTAL_WRITE_TIME,
-                "archive-recorder total write time in ns",
-            ),
-            (
-                type_id::REPLAYER_MAX_READ_TIME,
-                "archive-replayer max read time in ns",
-            ),
-            (
-                type_id::REPLAYER_TOTAL_READ_BYTES,
-                "archive-replayer total read bytes",
-            ),
-            (
-                type_id::REPLAYER_TOTAL_READ_TIME,
-                "archive-replayer total read time in ns",
-            ),
-            (type_id::RECORDING_SESSIONS, "Archive Recording Sessions"),
-            (type_id::REPLAY_SESSIONS, "Archive Replay Sessions"),
-        ];
-        let gauges = names.map(|(id, name)| {
-            let mut suffix = suffix(archive_id);
-            if id == type_id::ARCHIVE_ERRORS {
-                suffix += concat!(" version=", env!("CARGO_PKG_VERSION"));
-            }
-            Gauge::add(aeron, id, &archive_id.to_le_bytes(), name, &suffix)
-        });
+        let cycles = add.cycles(ROLE, settings.conductor_cycle_threshold);
+        add.meters(recorder, "write", WRITES, settings.recorder_cycle_threshold);
+        add.meters(replayer, "read", READS, settings.replayer_cycle_threshold);
+        let recordings = add.gauge(type_id::RECORDING_SESSIONS, "Archive Recording Sessions");
+        let replays = add.gauge(type_id::REPLAY_SESSIONS, "Archive Replay Sessions");
         Self {
             errors: 0,
-            writes: Transfers::default(),
-            reads: Transfers::default(),
-            cycles: Cycles::default(),
-            gauges,
+            cycles,
+            gauges: [errors, sessions, recordings, replays],
         }
+    }
+}
+
+impl Adder<'_> {
+    fn gauge(&self, id: i32, name: &str) -> Gauge {
+        let mut suffix = suffix(self.archive_id);
+        if id == type_id::ARCHIVE_ERRORS {
+            suffix += concat!(" version=", env!("CARGO_PKG_VERSION"));
+        }
+        let key = self.archive_id.to_le_bytes();
+        Gauge::add(self.aeron, id, &key, name, &suffix)
+    }
+
+    fn cycles(&self, role: &str, Nanos(threshold_ns): Nanos) -> Cycles {
+        let (threshold, mode) = (format_duration_ns(threshold_ns), self.mode.show());
+        let max = format!("{role} max cycle time in ns: {mode}");
+        let over = format!("{role} work cycle time exceeded count: threshold={threshold} {mode}");
+        let gauges = [
+            self.gauge(type_id::ARCHIVE_MAX_CYCLE_TIME, &max),
+            self.gauge(type_id::ARCHIVE_CYCLE_TIME_EXCEEDED, &over),
+        ];
+        Cycles::new(threshold_ns, gauges)
+    }
+
+    fn meters<S: Session>(&self, to: &mut Link<S>, verb: &str, ids: [i32; 3], threshold: Nanos) {
+        let (role, [max, bytes, total]) = (S::ROLE, ids);
+        to.show_on(Meters {
+            client_id: self.aeron.client_id(),
+            cycles: to.is_dedicated().then(|| self.cycles(role, threshold)),
+            transfers: [
+                self.gauge(max, &format!("{role} max {verb} time in ns")),
+                self.gauge(bytes, &format!("{role} total {verb} bytes")),
+                self.gauge(total, &format!("{role} total {verb} time in ns")),
+            ],
+        });
     }
 }
 
 impl Core {
     /// Once in every turn.
     pub(super) fn show_counters(&mut self) {
-        let Counters {
-            errors,
-            writes,
-            reads,
-            cycles,
-            gauges,
-        } = &mut self.counters;
-        if let Some(begun_ns) = cycles.begun_ns.replace(self.now.mono_ns) {
-            let took_ns = self.now.mono_ns - begun_ns;
-            cycles.max_ns = cycles.max_ns.max(took_ns);
-            cycles.exceeded += i64::from(took_ns > self.settings.conductor_cycle_threshold.0);
-        }
-        let values = [
-            *errors,
-            self.sessions.len() as i64,
-            cycles.max_ns,
-            cycles.exceeded,
-            writes.max_ns,
-            writes.bytes,
-            writes.total_ns,
-            reads.max_ns,
-            reads.bytes,
-            reads.total_ns,
-            self.recorders.len() as i64,
-            self.replays.len() as i64,
-        ];
-        for (gauge, value) in gauges.iter_mut().zip(values) {
-            gauge.show(value);
-        }
+        self.counters.cycles.show(self.now.mono_ns);
+        let [errors, sessions, recordings, replays] = &mut self.counters.gauges;
+        errors.show(self.counters.errors);
+        sessions.show(self.sessions.len() as i64);
+        recordings.show(self.recorders.len() as i64);
+        replays.show(self.replays.len() as i64);
     }
 
     /// The counter that tells who a control session's client is.

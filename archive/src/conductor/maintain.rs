@@ -70,7 +70,7 @@ impl Core {
 
     pub(super) fn purge(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
         let recording = self.recording(id)?;
-        if self.replays.iter().any(|replay| replay.recording_id == id) {
+        if self.replays.iter().any(|replay| replay.reads(id)) {
             let words = format!("cannot purge recording with active replay {id}");
             return Err(Refusal::new(ErrorCode::ActiveRecording, words));
         }

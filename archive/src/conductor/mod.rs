@@ -10,8 +10,8 @@
 //!                                └─► answers ─► control sessions
 //! ```
 //!
-//! Recorder and replayer have their turns inside the conductor's, as in Aeron's SHARED mode. Read [`ArchiveConductor`] first,
-//! then `core.rs`; one file per kind of request holds its verbs.
+//! Recorder and replayer have their turns inside the conductor's, or are agents of their own ([`ArchiveSetup::into_agents`]).
+//! Read [`ArchiveConductor`] first, then `core.rs`; one file per kind of request holds its verbs.
 
 mod core;
 mod counters;
@@ -24,14 +24,17 @@ mod record;
 mod recorders;
 mod removal;
 mod replay;
+mod replays;
 mod replicate;
 mod requests;
 mod segments;
 mod setup;
 mod start;
+mod threading;
 mod tokens;
 
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
+pub use threading::ArchiveThreadingMode;
 
 pub use crate::mark::ArchiveMarkError;
 
@@ -43,7 +46,9 @@ use taranis_transport::client::ClientConductor;
 
 use self::{core::Core, start::Starting};
 
-/// The archive as one agent, with its own Aeron client inside.
+const ROLE: &str = "archive-conductor";
+
+/// The archive's conductor, with its own Aeron client inside.
 pub struct ArchiveConductor {
     phase: Phase,
 }
@@ -57,7 +62,8 @@ enum Phase {
 }
 
 impl ArchiveConductor {
-    /// An archive over what setting up found on disk. It connects to the driver by itself.
+    /// The whole archive as one agent, whatever its `threading_mode`, over what setting up found on disk.
+    /// It connects to the driver by itself.
     pub fn new(setup: ArchiveSetup) -> Self {
         Self {
             phase: Phase::Starting(Box::new(Starting::new(setup))),
@@ -67,7 +73,7 @@ impl ArchiveConductor {
 
 impl Agent for ArchiveConductor {
     fn name(&self) -> &str {
-        "archive-conductor"
+        ROLE
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
@@ -121,9 +127,13 @@ impl Agent for ArchiveConductor {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        match &self.phase {
+        match &mut self.phase {
             Phase::Starting(starting) => starting.close(),
-            Phase::Running { core, .. } => core.mark.signal_terminated(),
+            Phase::Running { core, .. } => {
+                core.recorder.disconnect();
+                core.replayer.disconnect();
+                core.mark.signal_terminated();
+            }
         }
     }
 }

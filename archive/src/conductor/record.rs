@@ -226,9 +226,7 @@ impl Core {
         id: i64,
     ) -> Result<(), Refusal> {
         self.recording(id)?;
-        let mut recorders = self.recorders.iter_mut();
-        let active = recorders.find(|recorder| recorder.recording_id == id);
-        let recorded = active.map(|recorder| {
+        let recorded = self.recorder_of(id).map(|recorder| {
             recorder.stop();
             recorder.subscription_id
         });
@@ -255,7 +253,7 @@ impl Core {
         }
         for recorder in self
             .recorders
-            .iter_mut()
+            .iter()
             .filter(|one| one.subscription_id == id)
         {
             recorder.stop();
@@ -266,13 +264,11 @@ impl Core {
     pub(super) fn stop_all_recordings(&mut self) {
         self.subscriptions
             .for_each_mut(|_, subscription| subscription.is_stopped = true);
-        self.recorders.iter_mut().for_each(Recorder::stop);
+        self.recorders.iter().for_each(Recorder::stop);
     }
 
     pub(super) fn is_active(&self, recording_id: i64) -> bool {
-        self.recorders
-            .iter()
-            .any(|recorder| recorder.recording_id == recording_id)
+        self.recorder_of(recording_id).is_some()
     }
 
     /// One turn of all subscriptions and recorders.
@@ -280,14 +276,14 @@ impl Core {
         let mut work = self.turn_subscriptions();
         work += self.turn_edits();
         work += self.turn_counters();
-        for recorder in &mut self.recorders {
-            work += recorder.turn(cycle, &mut self.counters.writes);
-            if let Some(events) = &mut self.events {
-                recorder.tell_progress(events);
+        work += self.recorder.turn(cycle);
+        if let Some(events) = &mut self.events {
+            for recorder in &mut self.recorders {
+                work += usize::from(recorder.tell_progress(events));
             }
         }
         work += self.turn_replications();
-        work += self.end_recorders(cycle.files);
+        work += self.end_recorders();
         self.drop_subscriptions();
         work
     }

@@ -1,14 +1,12 @@
-//! Recorders: from an image to its recording, one each (07 §4).
+//! The conductor's half of recordings: from an image to the recorder, and back to the catalog (07 §4).
 
-use taranis_runtime::{cycle::Cycle, io::FileOps};
 use taranis_transport::{
-    client::{Counter, Image, Pending},
+    client::{Counter, Image, ImageInfo, Pending},
     counters::type_id,
 };
 
 use super::{
     core::Core,
-    counters::Transfers,
     edits::Edit,
     events::Events,
     record::RecordingSubscription,
@@ -23,7 +21,7 @@ use crate::{
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
     error::ErrorCode,
-    recorder::{Piece, ProgressSlot, RecPosKey, Writer, WriterSettings},
+    recorder::{RecPosKey, RecordingSession, RecordingWords, Writer, WriterSettings},
     segment::Geometry,
 };
 
@@ -31,30 +29,26 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Recorder {
     pub(super) recording_id: i64,
-    pub(super) writer: Writer,
+    pub(super) words: RecordingWords,
     pub(super) subscription_id: i64,
     asked: Asked,
-    pub(super) image: Image,
+    pub(super) image: ImageInfo,
     counter: CounterState,
-    slot: Option<ProgressSlot>,
+    /// Until it goes to the recorder.
+    session: Option<Box<RecordingSession>>,
     /// From here on the catalog file knows of the recording: not before is anything acknowledged.
     known: Mark,
     signal: RecordingSignal,
-    is_stopping: bool,
     join_position: i64,
     /// Of the last recording event.
     told_position: i64,
-    /// Up to here the bytes written are counted.
-    counted_position: i64,
-    /// Since when the next bytes are being written.
-    writing_since_ns: i64,
     auto_stop: bool,
 }
 
 #[derive(Debug)]
 enum CounterState {
     Adding(Pending<Counter>),
-    Added(Counter),
+    Added,
     /// The recording ends before it was announced.
     Refused(Refusal),
 }
@@ -64,63 +58,26 @@ type Begun = (Recording, RecordingSignal, Mark);
 
 impl Recorder {
     /// Nothing more is taken; what was taken is written.
-    pub(super) fn stop(&mut self) {
-        self.is_stopping = true;
+    pub(super) fn stop(&self) {
+        self.words.stop();
     }
 
-    /// One turn: from the term buffer to the files, and the positions after the completions.
-    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>, writes: &mut Transfers) -> usize {
-        let CounterState::Added(counter) = &self.counter else {
-            return 0;
-        };
-        let mut work = 0;
-        let now_ns = cycle.now.mono_ns;
-        if self.writer.next_position() == self.counted_position {
-            self.writing_since_ns = now_ns;
-        }
-        self.writer.begin_turn();
-        while !self.is_stopping
-            && let Some(limit) = self.writer.limit()
-            && let Some(block) = self.image.block(self.writer.next_position(), limit)
-        {
-            self.writer.take(&Piece::of(&block), cycle.files);
-            work += 1;
-        }
-        work += self.writer.work(cycle.files, cycle.chores);
-        let recorded = self.writer.recorded();
-        if recorded.position() > self.image.position() {
-            writes.add(
-                recorded.position() - self.counted_position,
-                now_ns - self.writing_since_ns,
-            );
-            (self.counted_position, self.writing_since_ns) = (recorded.position(), now_ns);
-            if let Some(slot) = &self.slot {
-                slot.advance(recorded);
-            }
-            counter.set(recorded.position());
-            self.image.commit(recorded.position());
-            work += 1;
-        }
-        if self.is_at_end() {
-            self.is_stopping = true;
-        }
-        work
-    }
-
-    /// What is not taken now is told later, with the position of then.
-    pub(super) fn tell_progress(&mut self, events: &mut Events) {
+    /// What is not taken now is told later, with the position of then. Returns whether something was told.
+    pub(super) fn tell_progress(&mut self, events: &mut Events) -> bool {
         let progress = RecordingProgress {
             recording_id: self.recording_id,
             start_position: self.join_position,
-            position: self.writer.recorded().position(),
+            position: self.words.position(),
         };
-        if progress.position > self.told_position && events.publish(&progress) {
+        let is_told = progress.position > self.told_position && events.publish(&progress);
+        if is_told {
             self.told_position = progress.position;
         }
+        is_told
     }
 
     fn tell_start(&self, channel: &str, events: &mut Events) {
-        let info = self.image.info();
+        let info = &self.image;
         events.publish(&RecordingStarted {
             recording_id: self.recording_id,
             start_position: self.join_position,
@@ -131,18 +88,18 @@ impl Recorder {
         });
     }
 
-    /// Whether it has written all it will. Not before its client was told of its begin, or why there is none.
-    fn is_over(&self) -> bool {
-        let is_announced = !matches!(self.counter, CounterState::Adding(_));
-        self.is_stopping && is_announced && self.writer.is_settled()
+    /// Its session, if that will never go to the recorder.
+    fn take_refused(&mut self) -> Option<Box<RecordingSession>> {
+        let is_refused = matches!(self.counter, CounterState::Refused(_));
+        self.session.take_if(|_| is_refused)
     }
 
     /// Why it ends, unless it was to.
-    fn refusal(&self) -> Option<Refusal> {
+    fn refusal(&self, writer: &Writer) -> Option<Refusal> {
         if let CounterState::Refused(refusal) = &self.counter {
             return Some(refusal.clone());
         }
-        let failed = self.writer.failed()?;
+        let failed = writer.failed()?;
         Some(Refusal::new(failed.code(), failed.to_string()))
     }
 
@@ -155,15 +112,6 @@ impl Recorder {
             position,
             signal,
         }
-    }
-
-    /// Whether nothing more will come.
-    fn is_at_end(&self) -> bool {
-        let info = self.image.info();
-        let has_all = self.writer.next_position() >= info.end_of_stream_position();
-        self.writer.failed().is_some()
-            || self.image.is_closed()
-            || (info.is_end_of_stream() && has_all)
     }
 }
 
@@ -352,25 +300,25 @@ impl Core {
         let asked_for =
             self.aeron
                 .async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);
-        let tag = run_tag(recording);
+        let slot = self
+            .progress
+            .claim(recording.id, run_tag(recording), join_position);
+        let session = RecordingSession::new(recording.id, writer, image, slot);
         self.recorders.push(Recorder {
             recording_id: recording.id,
-            writer,
+            words: session.words.clone(),
             subscription_id,
             asked,
-            image,
-            is_stopping: asked_for.is_err(),
+            image: session.image.info().clone(),
             counter: match asked_for {
                 Ok(pending) => CounterState::Adding(pending),
                 Err(error) => CounterState::Refused(error.into()),
             },
-            slot: self.progress.claim(recording.id, tag, join_position),
+            session: Some(Box::new(session)),
             signal: *signal,
             known: *known,
             join_position,
             told_position: join_position,
-            counted_position: join_position,
-            writing_since_ns: self.now.mono_ns,
             auto_stop,
         });
     }
@@ -388,7 +336,11 @@ impl Core {
             match pending.poll() {
                 Ok(Some(counter)) => {
                     counter.set(recorder.join_position);
-                    recorder.counter = CounterState::Added(counter);
+                    recorder.counter = CounterState::Added;
+                    if let Some(mut session) = recorder.session.take() {
+                        session.counter = Some(counter);
+                        self.recorder.hand_over(session);
+                    }
                     let signal = recorder.signalling(recorder.signal, recorder.join_position);
                     begun.push((recorder.asked.session_id, signal));
                     if let Some(events) = &mut self.events
@@ -398,10 +350,7 @@ impl Core {
                     }
                 }
                 Ok(None) => {}
-                Err(error) => {
-                    recorder.counter = CounterState::Refused(error.into());
-                    recorder.is_stopping = true;
-                }
+                Err(error) => recorder.counter = CounterState::Refused(error.into()),
             }
         }
         let work = begun.len();
@@ -412,27 +361,27 @@ impl Core {
     }
 
     /// Recorders that have written all they will.
-    pub(super) fn end_recorders(&mut self, files: &mut FileOps) -> usize {
-        let mut ended = Vec::new();
-        let mut at = 0;
-        while at < self.recorders.len() {
-            if self.recorders[at].is_over() {
-                ended.push(self.recorders.remove(at));
-            } else {
-                at += 1;
+    pub(super) fn end_recorders(&mut self) -> usize {
+        let mut work = 0;
+        while let Some(session) = self.next_over() {
+            let mut recorders = self.recorders.iter();
+            if let Some(at) = recorders.position(|one| one.recording_id == session.recording_id) {
+                let recorder = self.recorders.remove(at);
+                self.end_recording(&recorder, *session);
             }
-        }
-        let work = ended.len();
-        for mut recorder in ended {
-            recorder.writer.close(files);
-            self.end_recording(recorder);
+            work += 1;
         }
         work
     }
 
+    fn next_over(&mut self) -> Option<Box<RecordingSession>> {
+        let refused = self.recorders.iter_mut().find_map(Recorder::take_refused);
+        refused.or_else(|| self.recorder.take_back())
+    }
+
     /// The catalog says where it stopped, then its client hears of it (07 §4.3).
-    fn end_recording(&mut self, mut recorder: Recorder) {
-        let position = recorder.writer.recorded().position();
+    fn end_recording(&mut self, recorder: &Recorder, session: RecordingSession) {
+        let position = session.writer.recorded().position();
         let stop = Stop {
             position,
             timestamp_ms: self.now.epoch_ms(),
@@ -445,9 +394,9 @@ impl Core {
                 self.warn(&format!("recording {id}: {error}"));
             }
         }
-        let has_begun = matches!(recorder.counter, CounterState::Added(_));
+        let has_begun = matches!(recorder.counter, CounterState::Added);
         let asked = recorder.asked;
-        if let Some(refusal) = recorder.refusal() {
+        if let Some(refusal) = recorder.refusal(&session.writer) {
             self.count_error(&refusal.words);
             self.refuse(asked, &refusal);
         }
@@ -465,9 +414,9 @@ impl Core {
         if recorder.auto_stop {
             self.stop_subscription(recorder.subscription_id);
         } else if let Some(subscription) = self.subscriptions.get_mut(recorder.subscription_id) {
-            subscription.leave_unrecorded(recorder.image);
+            subscription.leave_unrecorded(session.image);
         }
-        if let Some(slot) = recorder.slot.take() {
+        if let Some(slot) = session.slot {
             self.leaving.push((known, slot));
         }
     }

@@ -1,10 +1,10 @@
-//! Replays: what is checked before one starts, and their turns (07 §7).
+//! Replays: what is checked before one starts (07 §7.1).
 
-use taranis_runtime::{cycle::Cycle, io::FileOps};
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
     core::Core,
+    replays::{Preparing, Replay},
     requests::{Asked, Refusal},
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     error::ErrorCode,
     frame_check::FrameCheck,
     publication::PendingPublication,
-    replayer::{Bound, ReplaySession, ReplaySettings, Replaying},
+    replayer::{Bound, ReplaySettings},
 };
 
 /// Follow a live recording.
@@ -104,6 +104,7 @@ impl Core {
         )
         .map_err(|error| Refusal::generic(format!("failed to process replayChannel - {error}")))?;
         let publication = PendingPublication::ask(&self.aeron, channel.to_string(), ask.stream_id)?;
+        let check = self.check_of(&recording, begin);
         let settings = ReplaySettings {
             directory: self.context.dir.clone(),
             channel: channel.to_string(),
@@ -111,12 +112,20 @@ impl Core {
             position: begin,
             end,
             read_length,
-            connect_timeout_ns: self.settings.connect_timeout.0,
+            connect_deadline_ns: self
+                .now
+                .mono_ns
+                .saturating_add(self.settings.connect_timeout.0),
             bound,
-            check: self.check_of(&recording, begin),
+            live: self.recorder_of(id).map(|active| active.words.clone()),
+            checksum: self.context.replay_checksum,
         };
-        let session = ReplaySession::new(asked, recording, settings, publication, self.now.mono_ns);
-        self.replays.push(session);
+        let preparing = Preparing {
+            check,
+            publication,
+            settings,
+        };
+        self.replays.push(Replay::new(asked, recording, preparing));
         Ok(())
     }
 
@@ -139,80 +148,6 @@ impl Core {
         let recorded = self.recorded_position(recording.id);
         let is_certain = begin == recording.start_position || recorded == Some(begin);
         (!is_certain).then(|| FrameCheck::new(&self.context.dir, recording, begin))
-    }
-
-    pub(super) fn stop_replays(
-        &mut self,
-        asked: Asked,
-        is_it: impl Fn(&ReplaySession) -> bool,
-    ) -> Result<(), Refusal> {
-        for replay in self.replays.iter_mut().filter(|replay| is_it(replay)) {
-            replay.abort();
-        }
-        self.ok(asked, 0);
-        Ok(())
-    }
-
-    pub(super) fn abort_replays_of(&mut self, recording_id: i64) {
-        let replays = self.replays.iter_mut();
-        replays
-            .filter(|replay| replay.recording_id == recording_id)
-            .for_each(ReplaySession::abort);
-    }
-
-    pub(super) fn turn_replays(&mut self, cycle: &mut Cycle<'_>) -> usize {
-        let mut work = 0;
-        let mut at = 0;
-        while at < self.replays.len() {
-            let readable = self.readable_of(self.replays[at].recording_id);
-            let now_ns = self.now.mono_ns;
-            let ordinal = self.next_replay;
-            let replay = &mut self.replays[at];
-            if let Some((bytes, since_ns)) = replay.take_read() {
-                self.counters.reads.add(bytes as i64, now_ns - since_ns);
-            }
-            match replay.turn(ordinal, readable, (cycle.files, cycle.chores), now_ns) {
-                Replaying::Worked(done) => work += done,
-                Replaying::Started => {
-                    self.next_replay += 1;
-                    let (asked, id) = (replay.asked, replay.id);
-                    self.ok(asked, id);
-                    work += 1;
-                }
-                ended => {
-                    self.end_replay(at, ended, cycle.files);
-                    work += 1;
-                    continue;
-                }
-            }
-            at += 1;
-        }
-        work
-    }
-
-    /// How far a recording may be read now, and whether that is for good.
-    fn readable_of(&self, recording_id: i64) -> (i64, bool) {
-        if let Some(position) = self.recorded_position(recording_id) {
-            return (position, false);
-        }
-        let recording = self.catalog.get(recording_id);
-        let stop = recording.and_then(|recording| recording.stop);
-        (stop.map_or(0, |stop| stop.position), true)
-    }
-
-    pub(super) fn end_replay(&mut self, at: usize, how: Replaying, files: &mut FileOps) {
-        let mut replay = self.replays.remove(at);
-        replay.close(how == Replaying::Ended, files);
-        if let Replaying::Failed { code, why } = how {
-            let words = format!(
-                "{why}, recordingId={}, replaySessionId={}, segmentFile={}",
-                replay.recording_id,
-                replay.id,
-                replay.segment_name()
-            );
-            self.warn(&format!("replay failed: {words}"));
-            self.refuse(replay.asked, &Refusal::new(code, words));
-        }
     }
 }
 

@@ -430,12 +430,13 @@ fn seen<'a>(
         subscription: subscription.and_then(RecordingSubscription::added),
         is_gone: subscription.is_none_or(RecordingSubscription::is_stopped),
         image: recorder.map(|recorder| Copied {
-            session_id: recorder.image.info().session_id(),
-            position: recorder.writer.recorded().position(),
-            is_over: recorder.image.is_closed() || recorder.image.info().is_end_of_stream(),
+            session_id: recorder.image.session_id(),
+            is_over: recorder.image.is_closed() || recorder.image.is_end_of_stream(),
             is_closed: recorder.image.is_closed(),
-            term_length: recorder.image.info().shape().term_length(),
-            transports: recorder.image.info().active_transport_count(),
+            // After the look at the end: the recorder may get there meanwhile.
+            position: recorder.words.position(),
+            term_length: recorder.image.shape().term_length(),
+            transports: recorder.image.active_transport_count(),
         }),
         is_written: true,
     }

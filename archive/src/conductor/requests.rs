@@ -152,7 +152,7 @@ impl Core {
                     settings.control_term_buffer_length.0,
                     settings.control_mtu_length.0,
                 );
-                channel::response(&uri, term, mtu, true)
+                channel::response(&uri, term, mtu, self.settings.control_term_buffer_sparse)
             })
             .map_err(|error| error.to_string())
             .and_then(|uri| {
@@ -168,6 +168,7 @@ impl Core {
                     correlation_id: request.correlation_id,
                     version: request.version,
                     timeout_ns: self.settings.connect_timeout.0,
+                    ping_interval_ns: self.settings.session_liveness_check_interval.0,
                 };
                 let counter = self.session_counter(id, request.client_info, image);
                 let mut session =
@@ -313,7 +314,7 @@ impl Core {
                 self.stop_replays(asked, |replay| replay.id == one.replay_session_id)
             }
             ControlRequest::StopAllReplaysRequest(one) => self.stop_replays(asked, |replay| {
-                one.recording_id == -1 || replay.recording_id == one.recording_id
+                one.recording_id == -1 || replay.recording.id == one.recording_id
             }),
             ControlRequest::ListRecordingsRequest(one) => {
                 let count = one.record_count;

@@ -195,13 +195,13 @@ impl Core {
         }
         let replays = self.replays.iter();
         let lowest = replays
-            .filter(|replay| replay.recording_id == recording.id)
-            .min_by_key(|replay| replay.position());
+            .filter(|replay| replay.reads(recording.id))
+            .min_by_key(|replay| replay.words.position());
         match lowest {
-            Some(replay) if replay.position() < new_start => generic(format!(
+            Some(replay) if replay.words.position() < new_start => generic(format!(
                 "invalid detach: replay in progress -  state={} newStartPosition={new_start} upperBound={} {}",
                 replay.state_name(),
-                recording.segment_base(replay.position()),
+                recording.segment_base(replay.words.position()),
                 replay.stream()
             )),
             _ => Ok(()),

@@ -23,6 +23,7 @@ use taranis_transport::{
     uri::{ChannelUri, UdpNames, keys},
 };
 
+use super::{ArchiveThreadingMode, tokens};
 use crate::{
     catalog::{
         self, Catalog, CatalogError,
@@ -30,7 +31,9 @@ use crate::{
     },
     context::{Context, TornTail},
     mark::{ArchiveMark, ArchiveMarkError},
-    recorder::{Evidence, Progress, progress},
+    recorder::{Evidence, Progress, RecordingSession, progress},
+    replayer::ReplaySession,
+    worker::Link,
 };
 
 settings! {
@@ -40,6 +43,8 @@ settings! {
         pub control_channel: String = "", env "AERON_ARCHIVE_CONTROL_CHANNEL",
             allowed "a UDP channel with an endpoint, as aeron:udp?endpoint=localhost:8010"
             if |channel: &String| channel.is_empty() || is_udp_with_endpoint(channel);
+        /// Whether requests from anywhere are taken; without, only those on the same machine are.
+        pub control_channel_enabled: bool = "true", env "AERON_ARCHIVE_CONTROL_CHANNEL_ENABLED", allowed "true or false";
         /// Stream of control requests from anywhere.
         pub control_stream_id: i32 = "10", env "AERON_ARCHIVE_CONTROL_STREAM_ID", allowed "a 32-bit number";
         /// Channel of control requests on the same machine.
@@ -71,6 +76,11 @@ settings! {
         /// How long a client may take to connect, and to take its answers.
         pub connect_timeout: Nanos = "5s", env "AERON_ARCHIVE_CONNECT_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
+        /// Between two pings, which tell whether a client still takes its answers.
+        pub session_liveness_check_interval: Nanos = "1s", env "AERON_ARCHIVE_SESSION_LIVENESS_CHECK_INTERVAL",
+            allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
+        /// Whether the logs of answers are sparse files, where the client's channel does not say.
+        pub control_term_buffer_sparse: bool = "true", env "AERON_ARCHIVE_CONTROL_TERM_BUFFER_SPARSE", allowed "true or false";
         /// Term length of answers, where the client's channel does not say.
         pub control_term_buffer_length: Bytes = "64k", env "AERON_ARCHIVE_CONTROL_TERM_BUFFER_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two() && (65_536..=1 << 30).contains(&v.0);
@@ -95,6 +105,12 @@ settings! {
             allowed "1m to 1g" if |v: &Bytes| (1 << 20..=1 << 30).contains(&v.0);
         /// Duty cycles that take longer are counted.
         pub conductor_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
+        /// Whether recorder and replayer have their turns inside the conductor's, or threads of their own.
+        pub threading_mode: ArchiveThreadingMode = "SHARED", env "AERON_ARCHIVE_THREADING_MODE", allowed "SHARED or DEDICATED";
+        /// Duty cycles of a dedicated recorder that take longer are counted.
+        pub recorder_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_RECORDER_CYCLE_THRESHOLD", allowed "a duration";
+        /// Duty cycles of a dedicated replayer that take longer are counted.
+        pub replayer_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_REPLAYER_CYCLE_THRESHOLD", allowed "a duration";
     }
 }
 
@@ -108,6 +124,9 @@ pub struct ArchiveSetup {
     pub(super) mark: ArchiveMark,
     pub(super) guards: Guards,
     pub(super) names: Names,
+    pub(super) recorder: Link<RecordingSession>,
+    pub(super) replayer: Link<ReplaySession>,
+    pub(super) token_key: Option<tokens::Key>,
 }
 
 /// An archive that can't be set up. Nothing was changed.
@@ -161,6 +180,8 @@ impl ArchiveSetup {
                 path: directory.clone(),
                 error,
             })?;
+        // Before the mark file, whose refusal of an old format would not say what to do.
+        catalog::setup::must_not_be_old(disk, directory)?;
         let described = (&settings, &*client.aeron_dir);
         let mark =
             ArchiveMark::activate((&mut *disk, names.as_ref()), directory, described, owners)?;
@@ -174,6 +195,9 @@ impl ArchiveSetup {
                 mark,
                 guards: Guards::default(),
                 names: Names::new(Arc::clone(names)),
+                recorder: Link::shared(),
+                replayer: Link::shared(),
+                token_key: tokens::system_key(disk),
             }),
             Err(error) => {
                 mark.signal_terminated();

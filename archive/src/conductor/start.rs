@@ -226,8 +226,11 @@ impl Starting {
             settings.local_control_channel.clone(),
             settings.local_control_stream_id,
         );
-        let wanted = [remote, local]
+        let wanted = settings
+            .control_channel_enabled
+            .then_some(remote)
             .into_iter()
+            .chain([local])
             .filter(|(channel, _)| !channel.is_empty());
         let pending = wanted.map(|stream| (stream, None)).collect();
         let pending_events = settings.recording_events_enabled.then(|| {

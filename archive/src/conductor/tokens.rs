@@ -1,8 +1,12 @@
 //! Replay tokens: a replay over a response channel is asked for on the image that it answers, which is not its session's (06 §5.7).
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, path::Path};
 
-use taranis_runtime::cycle::Rng;
+use chacha20::{
+    ChaCha20Rng,
+    rand_core::{Rng as _, SeedableRng},
+};
+use taranis_runtime::{cycle::Rng, io::Disk};
 use taranis_transport::uri::ChannelUri;
 
 use super::{
@@ -15,11 +19,22 @@ use crate::codecs::ControlRequest;
 /// Tokens that hold at one time.
 const TOKENS_MAX: usize = 4096;
 
+/// What all tokens of an archive follow from.
+pub(super) type Key = [u8; 32];
+
+/// A key from the kernel. A simulated machine has no such file.
+pub(super) fn system_key(disk: &dyn Disk) -> Option<Key> {
+    let mut key = Key::default();
+    let read = disk.read_at(Path::new("/dev/urandom"), 0, &mut key).ok()?;
+    (read == key.len()).then_some(key)
+}
+
 /// Those that were given out, the oldest first.
 #[derive(Debug)]
 pub(super) struct Tokens {
     given: VecDeque<Token>,
-    rng: Rng,
+    /// A cipher: no number of tokens tells the next.
+    rng: ChaCha20Rng,
 }
 
 #[derive(Debug)]
@@ -31,11 +46,18 @@ struct Token {
 }
 
 impl Tokens {
-    pub(super) fn new(rng: Rng) -> Self {
+    /// Without a key they follow from the agent's seed, so that a simulated run repeats.
+    pub(super) fn new(key: Option<Key>, mut seeded: Rng) -> Self {
+        let key = key.unwrap_or_else(|| std::array::from_fn(|_| seeded.u8(..)));
         Self {
             given: VecDeque::new(),
-            rng,
+            rng: ChaCha20Rng::from_seed(key),
         }
+    }
+
+    /// Never -1, which stands for none.
+    fn draw(&mut self) -> i64 {
+        (self.rng.next_u64() >> 1).cast_signed()
     }
 
     fn expire(&mut self, now_ns: i64) {
@@ -68,7 +90,7 @@ impl Core {
                 "max replay tokens reached {TOKENS_MAX}"
             )));
         }
-        let value = self.tokens.rng.i64(0..);
+        let value = self.tokens.draw();
         let deadline_ns = self
             .now
             .mono_ns
@@ -90,5 +112,22 @@ impl Core {
         let token =
             given.find(|token| token.value == value && token.recording_id == recording_id)?;
         Some(token.session_id).filter(|id| self.sessions.contains_key(*id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::io::{MemoryDisk, OsDisk};
+
+    use super::*;
+
+    #[test]
+    fn tokens_follow_from_the_seed_only_without_a_kernel() {
+        let first =
+            |disk: &dyn Disk, seed| Tokens::new(system_key(disk), Rng::with_seed(seed)).draw();
+        assert_ne!(first(&OsDisk, 1), first(&OsDisk, 1));
+        let simulated = MemoryDisk::default();
+        assert_eq!(first(&simulated, 1), first(&simulated, 1));
+        assert_ne!(first(&simulated, 1), first(&simulated, 2));
     }
 }

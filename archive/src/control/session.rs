@@ -23,8 +23,6 @@ use crate::{
 
 /// How often the answer to a connect request is repeated until the client speaks.
 const RESEND_NS: i64 = 200_000_000;
-/// How often a live session is pinged.
-const PING_NS: i64 = 1_000_000_000;
 /// Answers that may wait for a client; one that lets more pile up is gone.
 const QUEUE_MAX: usize = 4096;
 
@@ -47,6 +45,7 @@ pub(crate) struct Connecting {
     pub(crate) version: i32,
     /// How long it may take to connect, and to take its answers.
     pub(crate) timeout_ns: i64,
+    pub(crate) ping_interval_ns: i64,
 }
 
 /// A control session.
@@ -65,6 +64,7 @@ pub(crate) struct ControlSession {
     timeout_ns: i64,
     resend_ns: i64,
     ping_ns: i64,
+    ping_interval_ns: i64,
     queue: VecDeque<Vec<u8>>,
     version_is_wrong: Option<String>,
     counter: Gauge,
@@ -103,6 +103,7 @@ impl ControlSession {
             correlation_id: connect_correlation_id,
             version,
             timeout_ns,
+            ping_interval_ns,
         } = connecting;
         let is_wrong = version >> 16 != PROTOCOL_VERSION >> 16;
         let words = format!(
@@ -120,7 +121,8 @@ impl ControlSession {
             deadline_ns: Some(now_ns + timeout_ns),
             timeout_ns,
             resend_ns: now_ns,
-            ping_ns: now_ns + PING_NS,
+            ping_ns: now_ns.saturating_add(ping_interval_ns),
+            ping_interval_ns,
             queue: VecDeque::new(),
             version_is_wrong: is_wrong.then_some(words),
             counter,
@@ -390,7 +392,7 @@ impl ControlSession {
         if now_ns < self.ping_ns || !self.queue.is_empty() {
             return;
         }
-        self.ping_ns = now_ns + PING_NS;
+        self.ping_ns = now_ns.saturating_add(self.ping_interval_ns);
         let ping = Ping {
             control_session_id: self.id,
         }

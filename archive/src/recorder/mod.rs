@@ -13,6 +13,7 @@
 //! |---|---|
 //! | [`recorded`] | the proof that bytes are recorded |
 //! | [`mod@write`] | [`Writer`]: the writes of one recording |
+//! | `session` | an image with its writer, as the recorder has them |
 //! | [`block`] | what is taken from the stream |
 //! | `open`, `names`, `flight` | the segment file; the names of new ones; the writes under way |
 //! | `pages`, `copies` | pages that are not whole yet; copies with checksums |
@@ -28,10 +29,12 @@ mod pages;
 pub mod progress;
 pub mod rec_pos;
 pub mod recorded;
+mod session;
 pub mod write;
 
 pub use block::Piece;
 pub use progress::{Evidence, Progress, ProgressSlot};
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;
+pub(crate) use session::{RecordingSession, RecordingWords};
 pub use write::{UNSYNCED_SEGMENTS, WriteFailed, Writer, WriterSettings};

@@ -1,7 +1,10 @@
 //! The replayer: from segment files to a publication (07 §7).
 
 mod bound;
+mod checksums;
 mod session;
+mod words;
 
 pub(crate) use bound::Bound;
-pub(crate) use session::{ReplaySession, ReplaySettings, Replaying};
+pub(crate) use session::{ReplayEnd, ReplaySession, ReplaySettings, place_of};
+pub(crate) use words::ReplayWords;

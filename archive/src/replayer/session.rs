@@ -3,21 +3,28 @@
 use std::path::PathBuf;
 
 use taranis_runtime::{
+    cycle::Cycle,
     io::{Chores, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::{Region, Span},
 };
 use taranis_transport::{
-    client::{Loader, Refused},
+    client::{ExclusivePublication, Loader, Refused},
     log::{
         frame::FRAME_ALIGNMENT,
         load::{FirstHeader, Next, NoFrame},
     },
 };
 
-use super::Bound;
+use super::{Bound, ReplayWords, checksums::Checksums};
 use crate::{
-    catalog::Recording, control::Asked, error::ErrorCode, frame::HEADER, frame_check::FrameCheck,
-    io_failure::failure_of, publication::PendingPublication, segment::SegmentName,
+    catalog::Recording,
+    checksum::Checksum,
+    error::ErrorCode,
+    frame::HEADER,
+    io_failure::failure_of,
+    recorder::RecordingWords,
+    segment::SegmentName,
+    worker::{Session, Transfers},
 };
 
 const ALIGNMENT: usize = FRAME_ALIGNMENT as usize;
@@ -35,20 +42,20 @@ pub(crate) struct ReplaySettings {
     pub(crate) end: i64,
     /// Bytes of one read.
     pub(crate) read_length: usize,
-    /// How long a subscriber is waited for.
-    pub(crate) connect_timeout_ns: i64,
+    /// Until when a subscriber is waited for.
+    pub(crate) connect_deadline_ns: i64,
     /// Never past that counter.
     pub(crate) bound: Option<Bound>,
-    /// Whether a frame begins where it begins, where that is not certain.
-    pub(crate) check: Option<FrameCheck>,
+    /// Of a recording that is active: following it takes no turn of the conductor.
+    pub(crate) live: Option<RecordingWords>,
+    pub(crate) checksum: Option<Checksum>,
 }
 
-/// A replay.
+/// The replayer's half of a replay.
 #[derive(Debug)]
 pub(crate) struct ReplaySession {
     pub(crate) id: i64,
-    pub(crate) recording_id: i64,
-    pub(crate) asked: Asked,
+    words: ReplayWords,
     recording: Recording,
     settings: ReplaySettings,
     position: i64,
@@ -59,15 +66,12 @@ pub(crate) struct ReplaySession {
     /// The first header of what is being read: kept out of the log until the rest is there.
     header: Region,
     segment: Segment,
-    state: State,
-    deadline_ns: i64,
+    publication: Loader,
+    checksums: Option<Checksums>,
     /// When the last read was begun, and its bytes from its end until they are counted.
     read_since_ns: i64,
     uncounted: Option<usize>,
-    is_announced: bool,
-    is_aborted: bool,
-    /// How it ended while a completion was taken: for the next turn to say.
-    outcome: Option<Replaying>,
+    end: Option<ReplayEnd>,
 }
 
 #[derive(Debug)]
@@ -103,198 +107,145 @@ impl Reads {
     }
 }
 
-#[derive(Debug)]
-enum State {
-    Adding(PendingPublication),
-    Running(Box<Loader>),
-    Done,
-}
-
-/// What a turn of a replay came to.
+/// How a replay ended.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Replaying {
-    /// It goes on; that much was done.
-    Worked(usize),
-    /// Its publication is there: the request is to be answered with this id.
-    Started,
+pub(crate) enum ReplayEnd {
     /// All was published.
-    Ended,
+    Complete,
     /// It was stopped, or nobody listens any more.
     Abandoned,
     /// It failed.
     Failed { code: ErrorCode, why: String },
 }
 
+impl ReplayEnd {
+    pub(crate) fn failed(why: String) -> Self {
+        Self::Failed {
+            code: ErrorCode::Generic,
+            why,
+        }
+    }
+}
+
+impl Session for ReplaySession {
+    const ROLE: &'static str = "archive-replayer";
+
+    fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        self.end = match self.segment {
+            Segment::Opening { base, ticket } if ticket == completion.ticket => {
+                self.opened(base, completion.outcome, files).err()
+            }
+            Segment::Reading { base, file, reads } if reads.include(completion.ticket) => {
+                self.was_read((base, file), reads, &completion).err()
+            }
+            _ => return Some(completion),
+        };
+        None
+    }
+
+    fn turn(&mut self, cycle: &mut Cycle<'_>, reads: &mut Transfers) -> usize {
+        if let Some(bytes) = self.uncounted.take() {
+            reads.add(bytes as i64, cycle.now.mono_ns - self.read_since_ns);
+        }
+        self.go_on(cycle).unwrap_or_else(|end| {
+            if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
+                cycle.files.release(file);
+            }
+            self.end = Some(end);
+            0
+        })
+    }
+
+    fn stop(&mut self) {
+        self.end = Some(ReplayEnd::Abandoned);
+    }
+
+    fn is_over(&self) -> bool {
+        self.end.is_some()
+    }
+}
+
 impl ReplaySession {
     pub(crate) fn new(
-        asked: Asked,
+        id: i64,
         recording: Recording,
         settings: ReplaySettings,
-        publication: PendingPublication,
-        now_ns: i64,
+        publication: ExclusivePublication,
+        words: ReplayWords,
     ) -> Self {
+        let checks = |checksum| Checksums::new(checksum, settings.read_length);
         Self {
-            id: -1,
-            recording_id: recording.id,
-            asked,
+            id,
+            words,
             position: settings.position,
             next_end: settings.position + HEADER as i64,
             readable_to: settings.position,
             header: Region::heap(HEADER),
             segment: Segment::Closed,
-            state: State::Adding(publication),
-            deadline_ns: now_ns + settings.connect_timeout_ns,
-            read_since_ns: now_ns,
+            publication: Loader::new(publication),
+            checksums: settings.checksum.map(checks),
+            read_since_ns: 0,
             uncounted: None,
-            is_announced: false,
-            is_aborted: false,
-            outcome: None,
+            end: None,
             recording,
             settings,
         }
     }
 
-    /// It ends in its next turn.
-    pub(crate) fn abort(&mut self) {
-        self.is_aborted = true;
-    }
-
-    /// How far it has published.
-    pub(crate) fn position(&self) -> i64 {
-        self.position
-    }
-
-    /// The file that it has come to.
-    pub(crate) fn segment_name(&self) -> SegmentName {
-        SegmentName {
-            recording_id: self.recording_id,
-            base: self.recording.segment_base(self.position),
+    /// Closes its publication. Subscribers see an end of stream only where all of it was published.
+    pub(crate) fn close(self) -> ReplayEnd {
+        let end = self.end.unwrap_or(ReplayEnd::Abandoned);
+        if end != ReplayEnd::Complete {
+            self.publication.revoke();
         }
+        end
     }
 
-    /// Aeron's name of its state.
-    pub(crate) fn state_name(&self) -> &'static str {
-        match (self.is_aborted, self.is_announced) {
-            (true, _) => "INACTIVE",
-            (false, true) => "REPLAY",
-            (false, false) => "INIT",
+    fn go_on(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
+        // Before the look at the abort: who sees the stop of a truncation sees that, too.
+        let (readable_to, is_final) = self.readable();
+        if self.words.is_aborted() {
+            return Err(ReplayEnd::Abandoned);
         }
-    }
-
-    /// Where it is published, in Aeron's words.
-    pub(crate) fn stream(&self) -> String {
-        let ReplaySettings {
-            channel, stream_id, ..
-        } = &self.settings;
-        format!(
-            "sessionId={} streamId={stream_id} channel={channel}",
-            self.id as i32
-        )
-    }
-
-    /// Of a read that has ended since the last turn: its bytes, and when it was begun.
-    pub(crate) fn take_read(&mut self) -> Option<(usize, i64)> {
-        Some((self.uncounted.take()?, self.read_since_ns))
-    }
-
-    /// A position with its place in file and term, in Aeron's words.
-    fn place_of(&self, frame_offset: usize) -> String {
-        let base = self.recording.segment_base(self.position);
-        let term_offset = self.recording.geometry.shape().place(self.position).offset;
-        format!(
-            "{} (segmentFilePosition={base}, segmentOffset={}, termOffset={term_offset}, frameOffset={frame_offset})",
-            self.position + frame_offset as i64,
-            self.position - base - i64::from(term_offset)
-        )
-    }
-
-    /// One turn. `recorded` is how far the recording may be read now; `is_final` when it never gets further.
-    pub(crate) fn turn(
-        &mut self,
-        ordinal: i64,
-        recorded: (i64, bool),
-        (files, chores): (&mut FileOps, &mut Chores),
-        now_ns: i64,
-    ) -> Replaying {
-        if self.is_aborted {
-            return Replaying::Abandoned;
+        self.end.take().map_or(Ok(()), Err)?;
+        if !self.publication.is_connected() {
+            return self.await_subscriber(cycle.now.mono_ns);
         }
-        if let Some(outcome) = self.outcome.take() {
-            return outcome;
-        }
-        if let Some(check) = &mut self.settings.check {
-            return match check.turn(files, chores) {
-                None => Replaying::Worked(0),
-                Some(verdict) => self.checked(verdict),
-            };
-        }
-        let is_connected = match &mut self.state {
-            State::Adding(pending) => match pending.poll() {
-                Ok(Some(publication)) => {
-                    let low = i64::from(publication.session_id()) & 0xFFFF_FFFF;
-                    self.id = ordinal << 32 | low;
-                    self.state = State::Running(Box::new(Loader::new(publication)));
-                    return Replaying::Started;
-                }
-                Ok(None) => return Replaying::Worked(0),
-                Err(error) => {
-                    return failed(format!("failed to create replay publication: {error}"));
-                }
-            },
-            State::Running(publication) => publication.is_connected(),
-            State::Done => return Replaying::Abandoned,
-        };
-        if !is_connected {
-            return self.await_subscriber(now_ns);
-        }
-        self.is_announced = true;
-        let (readable_to, is_final) = self.bounded(recorded);
+        self.words.set_connected();
         self.readable_to = readable_to;
         match self.segment {
-            Segment::Opening { .. } | Segment::Reading { .. } => Replaying::Worked(0),
-            Segment::Closed | Segment::Open { .. } if self.position >= self.settings.end => {
-                Replaying::Ended
+            Segment::Opening { .. } | Segment::Reading { .. } => Ok(0),
+            _ if self.position >= self.settings.end => Err(ReplayEnd::Complete),
+            _ if self.next_end <= readable_to => {
+                self.read_since_ns = cycle.now.mono_ns;
+                self.read(cycle.files, cycle.chores)
             }
-            Segment::Closed | Segment::Open { .. } if self.next_end <= readable_to => {
-                self.read_since_ns = now_ns;
-                self.read(files, chores)
-            }
-            Segment::Closed | Segment::Open { .. } if is_final => self.at_end(),
-            Segment::Closed | Segment::Open { .. } => Replaying::Worked(0),
+            _ if is_final => Err(self.at_end()),
+            _ => Ok(0),
         }
     }
 
     /// No further frame will ever be whole. That may be so before a bound, but not before the end of a recording.
-    fn at_end(&self) -> Replaying {
+    fn at_end(&self) -> ReplayEnd {
         if self.position < self.readable_to && self.settings.bound.is_none() {
             return self.unexpected_end(0);
         }
-        Replaying::Ended
+        ReplayEnd::Complete
     }
 
-    fn unexpected_end(&self, offset: usize) -> Replaying {
-        let position = self.place_of(offset);
-        failed(format!(
+    fn unexpected_end(&self, offset: usize) -> ReplayEnd {
+        let position = place_of(&self.recording, self.position, offset);
+        ReplayEnd::failed(format!(
             "unexpected end of recording at position={position}"
         ))
     }
 
-    /// The replay goes on only from the begin of a frame (07 §7.3).
-    fn checked(&mut self, verdict: Result<bool, String>) -> Replaying {
-        self.settings.check = None;
-        let position = self.place_of(0);
-        match verdict {
-            Ok(true) => Replaying::Worked(1),
-            Ok(false) => Replaying::Failed {
-                code: ErrorCode::InvalidPosition,
-                why: format!("replayPosition={position} does not point to a valid frame"),
-            },
-            Err(why) => failed(why),
+    /// How far recording and bound let it read, and whether for good.
+    fn readable(&mut self) -> (i64, bool) {
+        let (mut recorded, is_final) = self.words.readable();
+        if let Some(live) = &self.settings.live {
+            recorded = recorded.max(live.position());
         }
-    }
-
-    /// How far the bound lets the recording be read, and whether for good.
-    fn bounded(&mut self, (recorded, is_final): (i64, bool)) -> (i64, bool) {
         match &mut self.settings.bound {
             None => (recorded, is_final),
             Some(bound) => {
@@ -305,29 +256,30 @@ impl ReplaySession {
         }
     }
 
-    fn await_subscriber(&mut self, now_ns: i64) -> Replaying {
-        if self.is_announced {
-            return Replaying::Abandoned;
+    fn await_subscriber(&self, now_ns: i64) -> Result<usize, ReplayEnd> {
+        if self.words.has_connected() {
+            return Err(ReplayEnd::Abandoned);
         }
-        if now_ns > self.deadline_ns {
-            return failed(format!(
+        if now_ns > self.settings.connect_deadline_ns {
+            return Err(ReplayEnd::failed(format!(
                 "no connection established for replayChannel={}, replayStreamId={}",
                 self.settings.channel, self.settings.stream_id
-            ));
+            )));
         }
-        Replaying::Worked(0)
+        Ok(0)
     }
 
     /// Stages the next read, if there is room for what it brings.
-    fn read(&mut self, files: &mut FileOps, chores: &mut Chores) -> Replaying {
+    fn read(&mut self, files: &mut FileOps, chores: &mut Chores) -> Result<usize, ReplayEnd> {
         let length = self.length_of_read();
         if length == 0 {
-            return Replaying::Worked(0);
+            return Ok(0);
         }
         let base = self.recording.segment_base(self.position);
         match self.segment {
             Segment::Closed => {
-                let name = self.segment_name();
+                let recording_id = self.recording.id;
+                let name = SegmentName { recording_id, base };
                 let chore = name.open_in(&self.settings.directory, FileAccess::Buffered);
                 if let Ok(ticket) = chores.ask(chore) {
                     self.segment = Segment::Opening { base, ticket };
@@ -338,9 +290,9 @@ impl ReplaySession {
                 self.segment = Segment::Closed;
             }
             Segment::Open { file, .. } => return self.read_on(length, (base, file), files),
-            Segment::Opening { .. } | Segment::Reading { .. } => return Replaying::Worked(0),
+            Segment::Opening { .. } | Segment::Reading { .. } => return Ok(0),
         }
-        Replaying::Worked(1)
+        Ok(1)
     }
 
     fn read_on(
@@ -348,18 +300,18 @@ impl ReplaySession {
         length: usize,
         (base, file): (i64, File),
         files: &mut FileOps,
-    ) -> Replaying {
+    ) -> Result<usize, ReplayEnd> {
         let at = self.offset(base);
-        let State::Running(publication) = &mut self.state else {
-            return Replaying::Worked(0);
-        };
         if files.room() < 2 {
-            return Replaying::Worked(0);
+            return Ok(0);
         }
-        let rest = match publication.room(length) {
+        let rest = match self.publication.room(length) {
             Ok(rest) => rest,
-            Err(refused) => return self.refused(refused).unwrap_or(Replaying::Worked(0)),
+            Err(refused) => return bear(refused).map(|()| 0),
         };
+        if let Some(checksums) = &mut self.checksums {
+            checksums.expect_in(&rest);
+        }
         let header = self.header.span(0, HEADER).expect("it is as long as one");
         let mut read = |span: Span, at| files.read(file, span, at).ok();
         let reads = Reads {
@@ -370,15 +322,12 @@ impl ReplaySession {
             filled: 0,
         };
         self.segment = Segment::Reading { base, file, reads };
-        Replaying::Worked(1)
+        Ok(1)
     }
 
     /// What of one term may be read now: whole frames, also where the last reaches beyond the end of the replay.
     fn length_of_read(&self) -> usize {
-        let State::Running(publication) = &self.state else {
-            return 0;
-        };
-        if publication.available_window().unwrap_or(0) <= 0 {
+        if self.publication.available_window().unwrap_or(0) <= 0 {
             return 0;
         }
         let mtu = i64::from(self.recording.mtu_length);
@@ -399,151 +348,131 @@ impl ReplaySession {
         (self.position - base).cast_unsigned()
     }
 
-    /// Takes a completion of this replay's; gives it back otherwise.
-    pub(crate) fn ended(
+    fn opened(
         &mut self,
-        completion: Completion,
+        base: i64,
+        outcome: Outcome,
         files: &mut FileOps,
-    ) -> Option<Completion> {
-        if let Some(check) = &mut self.settings.check {
-            return check.ended(completion, files);
-        }
-        self.outcome = match self.segment {
-            Segment::Opening { base, ticket } if ticket == completion.ticket => {
-                match completion.outcome {
-                    Outcome::File(token) => match files.adopt(token) {
-                        Ok(file) => {
-                            self.segment = Segment::Open { base, file };
-                            None
-                        }
-                        Err(full) => Some(failed(full.to_string())),
-                    },
-                    _ => Some(failed("recording segment not found".to_owned())),
-                }
-            }
-            Segment::Reading {
-                base,
-                file,
-                mut reads,
-            } if reads.include(completion.ticket) => {
-                reads.ended(completion.ticket);
-                let failed = match completion.outcome {
-                    Outcome::Moved(length) => {
-                        reads.filled += length;
-                        None
-                    }
-                    other => {
-                        let failure = failure_of(&other);
-                        Some(failed(format!("reading segment base={base}: {failure}")))
-                    }
-                };
-                let have_ended = reads.have_ended();
-                self.uncounted = have_ended.then_some(reads.filled);
-                self.segment = if have_ended {
-                    Segment::Open { base, file }
-                } else {
-                    Segment::Reading { base, file, reads }
-                };
-                match self.outcome.take().or(failed) {
-                    None if have_ended => self.publish(reads.filled),
-                    outcome => outcome,
-                }
-            }
-            Segment::Closed
-            | Segment::Open { .. }
-            | Segment::Opening { .. }
-            | Segment::Reading { .. } => return Some(completion),
+    ) -> Result<(), ReplayEnd> {
+        let Outcome::File(token) = outcome else {
+            return Err(ReplayEnd::failed("recording segment not found".to_owned()));
         };
-        None
+        let file = files
+            .adopt(token)
+            .map_err(|full| ReplayEnd::failed(full.to_string()))?;
+        self.segment = Segment::Open { base, file };
+        Ok(())
+    }
+
+    fn was_read(
+        &mut self,
+        (base, file): (i64, File),
+        mut reads: Reads,
+        completion: &Completion,
+    ) -> Result<(), ReplayEnd> {
+        // The other piece may have failed.
+        self.end.take().map_or(Ok(()), Err)?;
+        let Outcome::Moved(length) = completion.outcome else {
+            let failure = failure_of(&completion.outcome);
+            return Err(ReplayEnd::failed(format!(
+                "reading segment base={base}: {failure}"
+            )));
+        };
+        reads.ended(completion.ticket);
+        reads.filled += length;
+        if !reads.have_ended() {
+            self.segment = Segment::Reading { base, file, reads };
+            return Ok(());
+        }
+        self.segment = Segment::Open { base, file };
+        self.uncounted = Some(reads.filled);
+        self.publish(reads.filled)
     }
 
     /// Publishes the whole frames of what was read; what is not taken is read again.
-    fn publish(&mut self, length: usize) -> Option<Replaying> {
-        if self.is_aborted {
-            return None;
+    fn publish(&mut self, length: usize) -> Result<(), ReplayEnd> {
+        if self.words.is_aborted() {
+            return Err(ReplayEnd::Abandoned);
         }
         let longest = self.left_in_term().min(self.recording.mtu_length.into());
-        let State::Running(publication) = &mut self.state else {
-            return None;
-        };
         let mut first = FirstHeader::default();
         self.header
             .read(0, &mut first)
             .expect("it is as long as one");
         let left = self.settings.end.saturating_sub(self.position);
-        let loaded = match publication.publish(&first, length, left) {
-            Ok(loaded) => loaded,
-            Err(NoFrame(offset)) => return Some(self.unexpected_end(offset)),
-        };
+        self.check(&first, length, left)?;
+        let loaded = self.publication.publish(&first, length, left);
+        let loaded = loaded.map_err(|NoFrame(offset)| self.unexpected_end(offset))?;
         if loaded.length > 0 {
             self.moved(loaded.length);
         }
         match loaded.next {
             // The file is shorter than it is to be.
-            Next::Unread if loaded.length == 0 => Some(self.unexpected_end(0)),
-            Next::Unread => None,
+            Next::Unread if loaded.length == 0 => Err(self.unexpected_end(0)),
+            Next::Unread => Ok(()),
             Next::Cut(length) => {
                 let end = self.position + length as i64;
                 // All of a frame was asked for if its length was known.
                 let is_cut_again = end == self.next_end;
                 if loaded.length == 0 && (length as i64 > longest || is_cut_again) {
-                    return Some(self.unexpected_end(0));
+                    return Err(self.unexpected_end(0));
                 }
                 self.next_end = end;
-                None
+                Ok(())
             }
             Next::Padding(length) => self.pad(length),
         }
     }
 
-    fn pad(&mut self, length: usize) -> Option<Replaying> {
-        self.next_end = self.position + length as i64;
-        let State::Running(publication) = &mut self.state else {
-            return None;
-        };
-        if self.next_end > self.readable_to {
-            return None;
+    fn check(&mut self, first: &FirstHeader, filled: usize, wanted: i64) -> Result<(), ReplayEnd> {
+        if let Some(checksums) = &mut self.checksums
+            && let Some(wrong) = checksums.mismatch(first, filled, wanted)
+        {
+            return Err(ReplayEnd::failed(format!(
+                "CRC checksum mismatch at position={}: recorded checksum={}, computed checksum={}",
+                place_of(&self.recording, self.position, wrong.offset),
+                wrong.recorded,
+                wrong.computed
+            )));
         }
-        if let Err(refused) = publication.append_padding(length - HEADER) {
-            return self.refused(refused);
+        Ok(())
+    }
+
+    fn pad(&mut self, length: usize) -> Result<(), ReplayEnd> {
+        self.next_end = self.position + length as i64;
+        if self.next_end > self.readable_to {
+            return Ok(());
+        }
+        if let Err(refused) = self.publication.append_padding(length - HEADER) {
+            return bear(refused);
         }
         self.moved(length);
-        None
+        Ok(())
     }
 
     fn moved(&mut self, length: usize) {
         self.position += length as i64;
         self.next_end = self.position + HEADER as i64;
-    }
-
-    fn refused(&mut self, refused: Refused) -> Option<Replaying> {
-        match refused {
-            Refused::Closed | Refused::NotConnected => Some(Replaying::Abandoned),
-            _ if refused.is_temporary() => None,
-            other => Some(failed(other.to_string())),
-        }
-    }
-
-    /// Closes its file and its publication. Subscribers see an end of stream only where all of it was published.
-    pub(crate) fn close(&mut self, is_complete: bool, files: &mut FileOps) {
-        if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
-            files.release(file);
-        }
-        self.segment = Segment::Closed;
-        if let Some(check) = &mut self.settings.check {
-            check.close(files);
-        }
-        if let State::Running(publication) = std::mem::replace(&mut self.state, State::Done)
-            && !is_complete
-        {
-            publication.revoke();
-        }
+        self.words.set_position(self.position);
     }
 }
 
-fn failed(why: String) -> Replaying {
-    Replaying::Failed {
-        code: ErrorCode::Generic,
-        why,
+/// A replay outlasts the refusals that pass.
+fn bear(refused: Refused) -> Result<(), ReplayEnd> {
+    match refused {
+        Refused::Closed | Refused::NotConnected => Err(ReplayEnd::Abandoned),
+        _ if refused.is_temporary() => Ok(()),
+        other => Err(ReplayEnd::failed(other.to_string())),
     }
+}
+
+/// A frame that many bytes behind a position, with its place in file and term, in Aeron's words.
+pub(crate) fn place_of(recording: &Recording, position: i64, frame_offset: usize) -> String {
+    let base = recording.segment_base(position);
+    let term_offset = recording.geometry.shape().place(position).offset;
+    format!(
+        "{} (segmentFilePosition={base}, segmentOffset={}, termOffset={term_offset}, frameOffset={frame_offset})",
+        position + frame_offset as i64,
+        position - base - i64::from(term_offset)
+    )
 }

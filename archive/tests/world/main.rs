@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod cutting;
+mod dedicated;
 mod extending;
 mod following;
 mod full_disk;

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use taranis_archive::client::{ArchiveError, Replay};
+use taranis_archive::{
+    checksum::Checksum,
+    client::{ArchiveError, Replay},
+};
 use taranis_runtime::sim::{Delay, Settings};
 use taranis_transport::client::{Counter, ImageHandlers, Subscription};
 
@@ -248,4 +251,34 @@ fn a_replay_goes_where_the_one_before_is_being_closed() {
     assert_eq!(world.read_to_end(&mut subscription).position, end);
     world.until_endpoint_closes("10.0.0.1:23271");
     world.ask(|session| session.replay(&replay)).unwrap();
+}
+
+#[test]
+fn no_frame_with_a_wrong_checksum_is_published() {
+    let mut world = World::with(Settings::seeded(1), |storage| {
+        storage.record_checksum = Some(Checksum::Crc32c);
+        storage.replay_checksum = Some(Checksum::Crc32c);
+    });
+    let (id, end) = world.record_all([MESSAGE; 3].into_iter().chain([0]).chain([3001; 50]));
+    world.overwrite("0-0.rec", 2 * FRAME as u64 - 1, &[1]);
+    let mut subscription = world.listen();
+    for (from, to) in [(0, FRAME), (2 * FRAME, end)] {
+        world
+            .ask(|session| session.replay(&replay_of(id, from, to - from)))
+            .unwrap();
+        assert_eq!(world.read_to_end(&mut subscription).position, to);
+        world.until("the image goes", |_| {
+            subscription.images().is_empty().then_some(())
+        });
+    }
+    for from in [0, FRAME] {
+        let asked = world.session.replay(&replay_of(id, from, -1)).unwrap();
+        world.answer(asked).unwrap();
+        let words = world.refusal(|_| Ok(asked));
+        assert!(
+            words.starts_with("CRC checksum mismatch at position=1024 ("),
+            "{words}"
+        );
+        assert_eq!(subscription.poll(64, |_| {}), 0);
+    }
 }

@@ -1,8 +1,9 @@
 //! The tool on what an archive has left, and the archive on what the tool has left (07 §10).
 
-use std::{io, path::Path};
+use std::{io, ops::ControlFlow, path::Path};
 
 use taranis_archive::{
+    catalog::layout::RawEntry,
     checksum::Checksum,
     tool::{ArchiveTool, Finding, ToolError, Verification},
 };
@@ -108,7 +109,7 @@ impl World {
             .collect()
     }
 
-    fn overwrite(&mut self, name: &str, at: u64, bytes: &[u8]) {
+    pub(crate) fn overwrite(&mut self, name: &str, at: u64, bytes: &[u8]) {
         let path = self.archive_file(name);
         self.with_files(|disk, _| disk.write_at(&path, at, bytes))
             .unwrap();
@@ -228,4 +229,62 @@ fn a_power_cut_at_any_point_of_compacting_costs_no_recording_and_brings_no_id_ba
         }
         assert_eq!(again.entries, [0, 2]);
     }
+}
+
+#[test]
+fn a_dump_goes_through_all_files_and_ends_when_it_is_told() {
+    let mut world = World::with_three(1);
+    world.stop_archive_after(0);
+    for (limit, count) in [(3, 3), (99, 70)] {
+        let mut seen = Vec::new();
+        world.tool(|tool| {
+            tool.dump(1, |frame| {
+                seen.push((frame.position, frame.flags, frame.payload.len()));
+                if seen.len() == limit {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
+            })
+        });
+        assert_eq!(
+            seen,
+            Vec::from_iter((0..count).map(|at| (at * 1024, 0xC0, 992)))
+        );
+    }
+}
+
+/// 06 §3.1, 07 §10.2
+#[test]
+fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
+    let mut world = World::with_three(1);
+    world.stop_archive_after(0);
+    world.tool(|tool| tool.mark_invalid(1));
+    let path = world.archive_file("archive.catalog");
+    let (new, mut old, mut at) = (world.read(&path), vec![0, 0, 2, 0, 0, 4], 32);
+    while let Some(entry) = RawEntry::decode(&new, at as u64, 64).unwrap() {
+        old.resize(old.len().next_multiple_of(1024), 0);
+        old.extend(entry.frame);
+        at += entry.frame.len();
+    }
+    old.resize(8192, 0);
+    world.overwrite("archive.catalog", 0, &old);
+    // In the simulator it is memory, which no tool writes by way of the disk.
+    world.remove_file(Path::new("archive-mark.dat"));
+    let me = Owner {
+        pid: 99,
+        start_ms: world.host_view().1.epoch_ms(),
+    };
+    let attempts = (0..9).position(|changes| {
+        assert_eq!(world.read(&path)[..8192], old);
+        let owners = Some((me, Predecessors::default()));
+        world.with_files(|disk, names| {
+            let disk = &mut Failing(disk, changes);
+            ArchiveTool::migrate(disk, names, Path::new("/archive"), owners).is_ok()
+        })
+    });
+    assert_eq!(attempts, Some(3));
+    assert_eq!(world.read(&path), new[..at]);
+    world.lose_power();
+    assert_eq!(world.record_all([992]).0, 3);
 }

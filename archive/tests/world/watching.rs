@@ -5,7 +5,7 @@ use std::path::Path;
 use taranis_archive::{
     client::ArchiveError,
     codecs::{RecordingEvent, SourceLocation},
-    conductor::ArchiveSettings,
+    conductor::{ArchiveSettings, ArchiveThreadingMode},
 };
 use taranis_runtime::{config::Bytes, sim::Settings};
 use taranis_transport::counters::type_id;
@@ -84,7 +84,7 @@ fn events_tell_of_start_progress_and_stop() {
 
 #[test]
 fn counters_follow_sessions_bytes_and_stalls() {
-    let mut world = World::new(1);
+    let mut world = world_with(|settings| settings.threading_mode = ArchiveThreadingMode::Shared);
     let other = world.connect(CONTROL);
     let (mut publication, id, _) = world.record();
     let end = world.publish(&mut publication, [992; 20]);

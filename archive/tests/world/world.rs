@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use taranis_archive::{
     client::{ArchiveContext, ArchiveError, Connect, Incoming, Replay, Session},
     codecs::{RecordingSignal, SourceLocation},
-    conductor::{ArchiveConductor, ArchiveSettings, ArchiveSetup},
+    conductor::{ArchiveSettings, ArchiveSetup, ArchiveThreadingMode},
     context::Context as Storage,
     recorder::RecPos,
 };
 use taranis_runtime::{
     agent::Agent,
     clock::Now,
-    config::{Bytes, Nanos},
+    config::{Bytes, Nanos, Settings as _, system_environment},
     invoker::Invoker,
     io::Disk,
     mem::{
@@ -98,6 +98,9 @@ impl World {
             control_channel: String::new(),
             ..ArchiveSettings::default()
         };
+        if let Some(mode) = system_environment("AERON_ARCHIVE_THREADING_MODE") {
+            settings.set("threading_mode", &mode).unwrap();
+        }
         set(&mut settings);
         simulation.create_directory(host, &storage.dir).unwrap();
         start_driver(&mut simulation, host);
@@ -124,8 +127,10 @@ impl World {
         }
     }
 
-    /// Kills the archive's process after some steps of its life, and waits for its end.
+    /// Kills the archive's process after some steps of each of its threads, and waits for its end.
     pub(crate) fn kill_archive_after(&mut self, steps: u64) {
+        let is_shared = self.settings.threading_mode == ArchiveThreadingMode::Shared;
+        let steps = if is_shared { steps } else { 3 * steps };
         self.simulation.act(Act::KillAfter(self.archive, steps));
         self.until_archive_is_gone();
     }
@@ -543,14 +548,12 @@ fn start_archive(
         let (names, now) = (place.name_source(), place.now());
         let owners = (me, previous);
         let setup = ArchiveSetup::open(both, context, &mut *place.disk(), &names, now, owners);
-        let setup = setup.unwrap();
-        vec![Invoker::new(
-            vec![Box::new(ArchiveConductor::new(setup))],
-            place.backend(),
-            place.rng(),
-            place.halt(),
-            place.fault_handler(),
-        )]
+        let thread = |(_, agent)| {
+            let (backend, rng, halt) = (place.backend(), place.rng(), place.halt());
+            Invoker::new(vec![agent], backend, rng, halt, place.fault_handler())
+        };
+        let agents = setup.unwrap().into_agents();
+        agents.into_iter().map(thread).collect()
     })
 }
 

@@ -1,9 +1,6 @@
 //! The factory: agents from settings and an environment. Nothing in here touches file, clock or process by itself.
 
-use taranis_archive::{
-    client::ArchiveContext,
-    conductor::{ArchiveConductor, ArchiveSetup},
-};
+use taranis_archive::{client::ArchiveContext, conductor::ArchiveSetup};
 use taranis_runtime::{
     agent::Agent,
     halt::Halt,
@@ -35,6 +32,8 @@ use crate::{
 /// Agents by role, the lowest first.
 pub(crate) type Agents = Vec<(&'static str, Box<dyn Agent>)>;
 
+/// Those that a dedicated archive has beside its conductor's.
+pub(super) const ARCHIVE_WORKERS: [&str; 2] = ["archive-recorder", "archive-replayer"];
 /// The consensus module's.
 pub(super) const MODULE_ROLE: &str = "consensus";
 /// Those of a service's client and of its container, by service.
@@ -109,8 +108,7 @@ pub(crate) fn archive(
         (environment.me, before),
     )?;
     let relay = setup.relay_mark();
-    let conductor = ArchiveConductor::new(setup.guarded_by(guards));
-    Ok((vec![("archive-conductor", Box::new(conductor))], relay))
+    Ok((setup.guarded_by(guards).into_agents(), relay))
 }
 
 /// A consensus module's, with its client's before it. `before` held the cluster directory's lock before.

@@ -34,6 +34,7 @@ impl Parts {
     /// Roles are those of layouts: `conductor`, `sender`, `receiver`, `chores`, `signals`, `archive-conductor`, `consensus-client`,
     /// `consensus`, `service-client` and `service`, and of further services `service-1-client`, `service-1` and so on. One that
     /// ends in `*` stands for all with that beginning. A client and whom it is for belong together: `consensus*`.
+    /// A dedicated archive has `archive-recorder` and `archive-replayer`, too.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, Parts};

@@ -13,7 +13,7 @@ use taranis_runtime::{
 
 use super::{
     aeron_forms::{IdleArgs, tuned},
-    agents::Agents,
+    agents::{ARCHIVE_WORKERS, Agents},
     error::NodeError,
     event_log,
     metrics::is_endpoint,
@@ -212,6 +212,12 @@ settings! {
         /// What the archive's thread does without work, where it has one.
         pub archive_idle_strategy: IdleStrategy = "backoff", env "AERON_ARCHIVE_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
+        /// What a dedicated archive's recorder does without work. Empty: as `archive_idle_strategy`.
+        pub recorder_idle_strategy: Option<IdleStrategy> = "", env "AERON_ARCHIVE_RECORDER_IDLE_STRATEGY",
+            allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
+        /// What a dedicated archive's replayer does without work. Empty: as `archive_idle_strategy`.
+        pub replayer_idle_strategy: Option<IdleStrategy> = "", env "AERON_ARCHIVE_REPLAYER_IDLE_STRATEGY",
+            allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
         /// What the consensus module's thread does without work, where it has one.
         pub consensus_idle_strategy: IdleStrategy = "backoff", env "AERON_CLUSTER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
@@ -232,6 +238,12 @@ settings! {
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
         /// Core of the archive's thread, and of one it shares with consensus module and service; -1: any.
         pub archive_core: i32 = "-1", env "TARANIS_ARCHIVE_CORE",
+            allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
+        /// Core of a dedicated archive's recorder; -1: any.
+        pub recorder_core: i32 = "-1", env "TARANIS_ARCHIVE_RECORDER_CORE",
+            allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
+        /// Core of a dedicated archive's replayer; -1: any.
+        pub replayer_core: i32 = "-1", env "TARANIS_ARCHIVE_REPLAYER_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
         /// Core of the consensus module's own thread; -1: any.
         pub consensus_core: i32 = "-1", env "TARANIS_CONSENSUS_CORE",
@@ -294,6 +306,7 @@ impl Process {
         if roles.contains(&event_log::ROLE) {
             layout.threads.push(apart(event_log::ROLE));
         }
+        layout.threads.extend(self.archive_workers());
         spread_services(&mut layout, &roles);
         let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
         let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
@@ -309,15 +322,30 @@ impl Process {
     /// Whether this process may run where its threads are to: before it touches a directory.
     pub(super) fn check_cores(&self) -> Result<(), NodeError> {
         let cores = pin::allowed_cores();
-        let layout = self
+        let mut layout = self
             .layout_on(cores)
             .map_err(|error| NodeError::Settings(vec![error]))?;
+        layout.threads.extend(self.archive_workers());
         let misfits = layout.check_cores(cores);
         if misfits.is_empty() {
             Ok(())
         } else {
             Err(NodeError::Layout(misfits))
         }
+    }
+
+    /// The threads of recorder and replayer, in every mode. They start only for an archive that has such agents.
+    fn archive_workers(&self) -> [ThreadSpec; 2] {
+        let [recorder, replayer] = ARCHIVE_WORKERS;
+        let thread = |role, idle: Option<IdleStrategy>, core: i32| ThreadSpec {
+            idle: idle.unwrap_or(self.archive_idle_strategy),
+            core: usize::try_from(core).ok().map(Core),
+            ..apart(role)
+        };
+        [
+            thread(recorder, self.recorder_idle_strategy, self.recorder_core),
+            thread(replayer, self.replayer_idle_strategy, self.replayer_core),
+        ]
     }
 
     /// Gives a thread its core and idling, by the roles it has (01 §13.4).

@@ -25,7 +25,7 @@ use taranis_runtime::{
 use taranis_transport::{cnc::Heart, driver::directory};
 
 use super::{
-    agents::Agents,
+    agents::{ARCHIVE_WORKERS, Agents},
     error::NodeError,
     metrics,
     parts::{BY_CLIENT, BY_PROGRAM, Parts},
@@ -260,7 +260,12 @@ impl Running {
 impl Running {
     /// A thread's turns, and the layer they belong to: that of the lowest agent.
     pub(super) fn invoker(&self, agents: Agents) -> Result<(usize, Invoker), NodeError> {
-        let lowest = agents.iter().map(|(role, _)| height(role)).min();
+        // On threads of their own these end last: their conductor may share the driver's.
+        let roles = agents.iter().map(|(role, _)| *role);
+        let lowest = roles
+            .filter(|role| !ARCHIVE_WORKERS.contains(role))
+            .map(height)
+            .min();
         let layer = ABOVE_DRIVER.len() - lowest.unwrap_or(0);
         let chores = Some(self.chores.clone());
         let backend = self.backends.maker(Names::of_files(), chores)?;

@@ -161,7 +161,10 @@ impl NodeSettings {
         }
         match purpose {
             Purpose::Driver => {}
-            Purpose::Archive if self.archive.server.control_channel.is_empty() => {
+            Purpose::Archive
+                if self.archive.server.control_channel_enabled
+                    && self.archive.server.control_channel.is_empty() =>
+            {
                 let needed =
                     "archive.control_channel is not set; allowed is a UDP channel with an endpoint";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));

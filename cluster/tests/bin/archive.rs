@@ -126,6 +126,10 @@ fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
     assert_eq!(json("describe 0", 0)["recordings"][0]["stream_id"], 7);
     assert!(tool("describe 5", 1).contains("unknown recording id: 5"));
     assert!(tool("list", 0).contains(CHANNEL));
+    assert_eq!(json("dump --limit 1", 0)["payload"], "6b657074");
+    assert!(tool("dump 0", 0).contains("frame at 0: 4 bytes, flags 0xc0\n  0000  6b 65 70 74 "));
+    tool("dump --limit 0", 2);
+    assert_eq!(json("migrate --yes", 0)["changed"], false);
     tool("errors --check", 0);
     tool("verify --dry-run", 0);
     assert!(tool("mark-invalid 0", 1).contains(&process.pid().to_string()));
@@ -149,4 +153,45 @@ fn its_commands_look_at_any_time_and_change_only_what_no_archive_uses() {
     tool("compact --yes", 0);
     assert!(!disk.join("0-0.rec").exists());
     assert_eq!(tool("list --all --json", 0), "[]\n");
+}
+
+#[test]
+fn a_dedicated_archive_has_two_more_threads_and_ends_in_order() {
+    let disk = FreshDir::on_disk("bin-archive-dedicated");
+    let common = arguments(&disk);
+    let modes = "--set process.threading_mode=ONE_CORE --set archive.threading_mode=DEDICATED";
+    let all = Vec::from_iter(modes.split(' ').chain(common.iter().map(String::as_str)));
+    let mut process = DriverProcess::start_command("bin-archive-dedicated", "archive", &all);
+    record(&process);
+    // The kernel keeps 15 bytes of a name.
+    for name in ["archive-recorde", "archive-replaye"] {
+        until(name, || process.threads().into_iter().find(|it| it == name));
+    }
+    process.signal("TERM");
+    let (status, _, err) = process.ended();
+    assert_eq!((status.code(), err.as_str()), (Some(0), ""));
+}
+
+#[test]
+fn an_old_format_is_refused_with_the_way_to_convert_it() {
+    let disk = FreshDir::on_disk("bin-archive-old");
+    let common = arguments(&disk);
+    let driver = disk.join("no-driver");
+    let mut run = vec!["archive", "--no-driver", "--dir", driver.to_str().unwrap()];
+    run.extend(common.iter().map(String::as_str));
+    for (major, way, status) in [
+        (1, "ArchiveTool DIR migrate", 1),
+        (2, "taranis archive migrate", 0),
+    ] {
+        let mut file = [0; 8192];
+        file[2] = major;
+        for name in ["archive.catalog", "archive-mark.dat"] {
+            std::fs::write(disk.join(name), file).unwrap();
+        }
+        let refusal = text(&output(&run).stderr);
+        assert!(refusal.contains(way), "{refusal}");
+        let done = output(&["archive", "migrate", disk.path().to_str().unwrap(), "--yes"]);
+        assert_eq!(done.status.code(), Some(status));
+    }
+    record(&start("bin-archive-old", &disk));
 }

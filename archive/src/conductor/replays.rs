@@ -1,0 +1,221 @@
+//! The conductor's half of replays: until they have a publication, and when they are over (07 §7.2, §7.3).
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
+use taranis_transport::client::ExclusivePublication;
+
+use super::{
+    core::Core,
+    requests::{Asked, Refusal},
+};
+use crate::{
+    catalog::Recording,
+    error::ErrorCode,
+    frame_check::FrameCheck,
+    publication::PendingPublication,
+    replayer::{ReplayEnd, ReplaySession, ReplaySettings, ReplayWords, place_of},
+    segment::SegmentName,
+};
+
+/// A replay, from its request until the replayer has given it back.
+#[derive(Debug)]
+pub(super) struct Replay {
+    /// -1 until it has its publication.
+    pub(super) id: i64,
+    pub(super) recording: Recording,
+    pub(super) words: ReplayWords,
+    asked: Asked,
+    stream: (String, i32),
+    preparing: Option<Preparing>,
+    /// Who asked it to stop.
+    stoppers: Vec<Asked>,
+}
+
+/// What a replay needs before it goes to the replayer.
+#[derive(Debug)]
+pub(super) struct Preparing {
+    /// Whether a frame begins where it begins, where that is not certain.
+    pub(super) check: Option<FrameCheck>,
+    pub(super) publication: PendingPublication,
+    pub(super) settings: ReplaySettings,
+}
+
+impl Replay {
+    pub(super) fn new(asked: Asked, recording: Recording, preparing: Preparing) -> Self {
+        let settings = &preparing.settings;
+        Self {
+            id: -1,
+            recording,
+            words: ReplayWords::new(settings.position),
+            asked,
+            stream: (settings.channel.clone(), settings.stream_id),
+            preparing: Some(preparing),
+            stoppers: Vec::new(),
+        }
+    }
+
+    /// Whether it needs the files of that recording.
+    pub(super) fn reads(&self, recording_id: i64) -> bool {
+        self.recording.id == recording_id && !self.words.is_aborted()
+    }
+
+    /// Aeron's name of its state.
+    pub(super) fn state_name(&self) -> &'static str {
+        if self.words.has_connected() {
+            "REPLAY"
+        } else {
+            "INIT"
+        }
+    }
+
+    /// Where it is published, in Aeron's words.
+    pub(super) fn stream(&self) -> String {
+        let ((channel, stream_id), session_id) = (&self.stream, self.id as i32);
+        format!("sessionId={session_id} streamId={stream_id} channel={channel}")
+    }
+
+    /// Takes a completion, if it is this one's. Gives it back otherwise.
+    pub(super) fn ended(
+        &mut self,
+        completion: Completion,
+        files: &mut FileOps,
+    ) -> Option<Completion> {
+        match self.check() {
+            Some(check) => check.ended(completion, files),
+            None => Some(completion),
+        }
+    }
+
+    fn check(&mut self) -> Option<&mut FrameCheck> {
+        self.preparing.as_mut()?.check.as_mut()
+    }
+
+    /// Its publication, in the turn in which it can begin.
+    fn prepare(
+        &mut self,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<Option<ExclusivePublication>, ReplayEnd> {
+        let Some(preparing) = &mut self.preparing else {
+            return Ok(None);
+        };
+        if self.words.is_aborted() {
+            return Err(ReplayEnd::Abandoned);
+        }
+        if let Some(check) = &mut preparing.check {
+            let Some(verdict) = check.turn(cycle.files, cycle.chores) else {
+                return Ok(None);
+            };
+            if !verdict.map_err(ReplayEnd::failed)? {
+                let position = place_of(&self.recording, self.words.position(), 0);
+                return Err(ReplayEnd::Failed {
+                    code: ErrorCode::InvalidPosition,
+                    why: format!("replayPosition={position} does not point to a valid frame"),
+                });
+            }
+        }
+        let polled = preparing.publication.poll();
+        polled.map_err(|error| {
+            ReplayEnd::failed(format!("failed to create replay publication: {error}"))
+        })
+    }
+}
+
+impl Core {
+    /// Answered when they are over: the next request finds their places free and their publications closed.
+    pub(super) fn stop_replays(
+        &mut self,
+        asked: Asked,
+        is_it: impl Fn(&Replay) -> bool,
+    ) -> Result<(), Refusal> {
+        for replay in self.replays.iter_mut().filter(|replay| is_it(replay)) {
+            replay.words.abort();
+            replay.stoppers.push(asked);
+        }
+        self.answer_stopper(asked);
+        Ok(())
+    }
+
+    fn answer_stopper(&mut self, asked: Asked) {
+        if !self.replays.iter().any(|one| one.stoppers.contains(&asked)) {
+            self.ok(asked, 0);
+        }
+    }
+
+    pub(super) fn abort_replays_of(&self, recording_id: i64) {
+        for replay in self.replays.iter().filter(|one| one.reads(recording_id)) {
+            replay.words.abort();
+        }
+    }
+
+    pub(super) fn turn_replays(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let (mut work, mut at) = (0, 0);
+        while let Some(replay) = self.replays.get(at) {
+            let readable = self.readable_of(replay.recording.id);
+            work += usize::from(replay.words.set_readable(readable));
+            let prepared = self.replays[at].prepare(cycle).transpose();
+            work += usize::from(prepared.is_some());
+            match prepared {
+                None => {}
+                Some(Ok(publication)) => self.begin_replay(at, publication),
+                Some(Err(end)) => {
+                    self.end_replay(at, end, cycle.files);
+                    continue;
+                }
+            }
+            at += 1;
+        }
+        work += self.replayer.turn(cycle);
+        while let Some(session) = self.replayer.take_back() {
+            if let Some(at) = self.replays.iter().position(|one| one.id == session.id) {
+                self.end_replay(at, session.close(), cycle.files);
+            }
+        }
+        work
+    }
+
+    /// How far a recording may be read now, and whether that is for good.
+    fn readable_of(&self, recording_id: i64) -> (i64, bool) {
+        if let Some(position) = self.recorded_position(recording_id) {
+            return (position, false);
+        }
+        let recording = self.catalog.get(recording_id);
+        let stop = recording.and_then(|recording| recording.stop);
+        (stop.map_or(0, |stop| stop.position), true)
+    }
+
+    fn begin_replay(&mut self, at: usize, publication: ExclusivePublication) {
+        let replay = &mut self.replays[at];
+        let Some(Preparing { settings, .. }) = replay.preparing.take() else {
+            return;
+        };
+        replay.id = self.next_replay << 32 | i64::from(publication.session_id().cast_unsigned());
+        self.next_replay += 1;
+        let (asked, id) = (replay.asked, replay.id);
+        let (recording, words) = (replay.recording.clone(), replay.words.clone());
+        let session = ReplaySession::new(id, recording, settings, publication, words);
+        self.replayer.hand_over(Box::new(session));
+        self.ok(asked, id);
+    }
+
+    fn end_replay(&mut self, at: usize, how: ReplayEnd, files: &mut FileOps) {
+        let mut replay = self.replays.remove(at);
+        if let Some(check) = replay.check() {
+            check.close(files);
+        }
+        if let ReplayEnd::Failed { code, why } = how {
+            let (id, recording_id) = (replay.id, replay.recording.id);
+            let base = replay.recording.segment_base(replay.words.position());
+            let file = SegmentName { recording_id, base };
+            let words = format!(
+                "{why}, recordingId={recording_id}, replaySessionId={id}, segmentFile={file}"
+            );
+            self.warn(&format!("replay failed: {words}"));
+            self.refuse(replay.asked, &Refusal::new(code, words));
+        }
+        for asked in replay.stoppers {
+            self.answer_stopper(asked);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The recorder's half of a recording: from an image to its files (07 §4.2).
+//!
+//! | word | only writer | ordering | readers |
+//! |---|---|---|---|
+//! | recorded | the recorder, before the rec-pos counter and the image's position | Release | conductor, replayer |
+//! | stop | the conductor | Release | the recorder |
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+    mem::Word64,
+};
+use taranis_transport::client::{Counter, Image};
+
+use super::{Piece, ProgressSlot, Writer};
+use crate::worker::{Session, Transfers};
+
+/// Where the halves of a recording meet.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordingWords {
+    recorded: Word64,
+    stop: Word64,
+}
+
+/// One image being written.
+#[derive(Debug)]
+pub(crate) struct RecordingSession {
+    pub(crate) recording_id: i64,
+    pub(crate) writer: Writer,
+    pub(crate) image: Image,
+    pub(crate) slot: Option<ProgressSlot>,
+    /// Of one that has begun.
+    pub(crate) counter: Option<Counter>,
+    pub(crate) words: RecordingWords,
+    /// Since when the next bytes are being written.
+    writing_since_ns: i64,
+    is_stopping: bool,
+    is_over: bool,
+}
+
+impl RecordingWords {
+    /// How far it is recorded, and left for recovery.
+    pub(crate) fn position(&self) -> i64 {
+        self.recorded.load_acquire()
+    }
+
+    /// Nothing more is taken; what was taken is written.
+    pub(crate) fn stop(&self) {
+        self.stop.store_release(1);
+    }
+}
+
+impl RecordingSession {
+    pub(crate) fn new(
+        recording_id: i64,
+        writer: Writer,
+        image: Image,
+        slot: Option<ProgressSlot>,
+    ) -> Self {
+        Self {
+            recording_id,
+            words: RecordingWords {
+                recorded: Word64::alone(writer.recorded().position()),
+                stop: Word64::alone(0),
+            },
+            writer,
+            image,
+            slot,
+            counter: None,
+            writing_since_ns: 0,
+            is_stopping: false,
+            is_over: false,
+        }
+    }
+
+    fn write(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let mut work = 0;
+        self.writer.begin_turn();
+        while !self.is_stopping
+            && let Some(limit) = self.writer.limit()
+            && let Some(block) = self.image.block(self.writer.next_position(), limit)
+        {
+            self.writer.take(&Piece::of(&block), cycle.files);
+            work += 1;
+        }
+        work + self.writer.work(cycle.files, cycle.chores)
+    }
+
+    /// Who has seen the counter and then asks the conductor hears of no less.
+    fn acknowledge(&mut self) {
+        let recorded = self.writer.recorded();
+        if let Some(slot) = &self.slot {
+            slot.advance(recorded);
+        }
+        self.words.recorded.store_release(recorded.position());
+        if let Some(counter) = &self.counter {
+            counter.set(recorded.position());
+        }
+        self.image.commit(recorded.position());
+    }
+
+    /// Whether nothing more will come.
+    fn is_at_end(&self) -> bool {
+        let info = self.image.info();
+        let has_all = self.writer.next_position() >= info.end_of_stream_position();
+        self.writer.failed().is_some()
+            || self.image.is_closed()
+            || (info.is_end_of_stream() && has_all)
+    }
+}
+
+impl Session for RecordingSession {
+    const ROLE: &'static str = "archive-recorder";
+
+    fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        self.writer.ended(completion, files)
+    }
+
+    fn turn(&mut self, cycle: &mut Cycle<'_>, writes: &mut Transfers) -> usize {
+        let (now_ns, acknowledged) = (cycle.now.mono_ns, self.words.position());
+        if self.writer.next_position() == acknowledged {
+            self.writing_since_ns = now_ns;
+        }
+        self.is_stopping |= self.words.stop.load_acquire() != 0;
+        let mut work = self.write(cycle);
+        let written = self.writer.recorded().position() - acknowledged;
+        if written > 0 {
+            writes.add(written, now_ns - self.writing_since_ns);
+            self.writing_since_ns = now_ns;
+            self.acknowledge();
+            work += 1;
+        }
+        self.is_stopping |= self.is_at_end();
+        if self.is_stopping && self.writer.is_settled() {
+            self.writer.close(cycle.files);
+            self.is_over = true;
+        }
+        work
+    }
+
+    fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_over
+    }
+}

@@ -1,0 +1,75 @@
+//! Where the halves of a replay meet.
+//!
+//! | word | only writer | ordering | readers |
+//! |---|---|---|---|
+//! | position, connected | the replayer | Release | the conductor |
+//! | readable | the conductor | Release | the replayer |
+//! | aborted | the conductor, before it has the recording's files changed | SeqCst | the replayer, after each read |
+
+use taranis_runtime::mem::Word64;
+
+/// Clones are the same words.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplayWords {
+    position: Word64,
+    connected: Word64,
+    /// A position; inverted where the recording has stopped there.
+    readable: Word64,
+    aborted: Word64,
+}
+
+impl ReplayWords {
+    pub(crate) fn new(position: i64) -> Self {
+        Self {
+            position: Word64::alone(position),
+            connected: Word64::alone(0),
+            readable: Word64::alone(position),
+            aborted: Word64::alone(0),
+        }
+    }
+
+    /// How far it has published.
+    pub(crate) fn position(&self) -> i64 {
+        self.position.load_acquire()
+    }
+
+    pub(super) fn set_position(&self, position: i64) {
+        self.position.store_release(position);
+    }
+
+    /// Whether it has had a subscriber.
+    pub(crate) fn has_connected(&self) -> bool {
+        self.connected.load_acquire() != 0
+    }
+
+    pub(super) fn set_connected(&self) {
+        if !self.has_connected() {
+            self.connected.store_release(1);
+        }
+    }
+
+    /// How far the recording may be read, and whether it has stopped there.
+    pub(super) fn readable(&self) -> (i64, bool) {
+        let word = self.readable.load_acquire();
+        (word.max(!word), word < 0)
+    }
+
+    /// Returns whether that is news.
+    pub(crate) fn set_readable(&self, (position, is_final): (i64, bool)) -> bool {
+        let word = if is_final { !position } else { position };
+        let is_news = self.readable.load_relaxed() != word;
+        if is_news {
+            self.readable.store_release(word);
+        }
+        is_news
+    }
+
+    /// Nothing that is read from now on is published.
+    pub(crate) fn abort(&self) {
+        self.aborted.store_volatile(1);
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.aborted.load_volatile() != 0
+    }
+}

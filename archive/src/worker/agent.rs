@@ -1,0 +1,95 @@
+//! A worker as an agent of its own.
+
+use crossbeam_channel::{Receiver, Sender, TryRecvError};
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    cycle::Cycle,
+};
+
+use super::{
+    Session, Worker,
+    link::{Command, QUEUE_LENGTH, send_all},
+};
+
+/// How long a closing agent leaves it to the conductor to end its sessions: a consensus module that closes before the
+/// conductor still needs its log recorded.
+const PATIENCE_NS: i64 = 10_000_000_000;
+
+pub(super) struct WorkerAgent<S> {
+    worker: Worker<S>,
+    commands: Receiver<Command<S>>,
+    /// Dropped at the end, which tells the conductor.
+    back: Option<Sender<Box<S>>>,
+    /// From when on it ends its sessions itself.
+    deadline_ns: i64,
+}
+
+impl<S: Session> WorkerAgent<S> {
+    pub(super) fn new(commands: Receiver<Command<S>>, back: Sender<Box<S>>) -> Self {
+        Self {
+            worker: Worker::new(),
+            commands,
+            back: Some(back),
+            deadline_ns: i64::MAX,
+        }
+    }
+
+    fn take_commands(&mut self, cycle: &Cycle<'_>) -> usize {
+        for taken in 0..QUEUE_LENGTH {
+            let command = match self.commands.try_recv() {
+                Ok(command) => command,
+                Err(TryRecvError::Empty) => return taken,
+                Err(TryRecvError::Disconnected) => {
+                    self.deadline_ns = i64::MIN;
+                    return taken;
+                }
+            };
+            if let Command::Show(meters) = &command {
+                // This thread has streams of that client, so clients of other processes are to wake it.
+                cycle.household.welcome(meters.client_id);
+            }
+            self.worker.obey(command);
+        }
+        QUEUE_LENGTH
+    }
+}
+
+impl<S: Session> Agent for WorkerAgent<S> {
+    fn name(&self) -> &str {
+        S::ROLE
+    }
+
+    /// The page cache waits for a disk now and then.
+    fn may_be_held_up(&self) -> bool {
+        true
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let mut work = self.take_commands(cycle);
+        for completion in cycle.mail.take_completions() {
+            self.worker.ended(completion, cycle.files);
+            work += 1;
+        }
+        if cycle.now.mono_ns >= self.deadline_ns {
+            self.worker.sessions.iter_mut().for_each(|one| one.stop());
+        }
+        work += self.worker.turn(cycle);
+        if let Some(back) = &self.back {
+            work += send_all(&mut self.worker.over, back);
+        }
+        cycle.wake.tick(cycle.now);
+        Ok(Turn::Worked(work))
+    }
+
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        if self.worker.len() == 0 {
+            return Ok(Turn::Finished);
+        }
+        self.deadline_ns = self.deadline_ns.min(cycle.now.mono_ns + PATIENCE_NS);
+        self.do_work(cycle)
+    }
+
+    fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
+        self.back = None;
+    }
+}

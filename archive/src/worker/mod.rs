@@ -1,0 +1,89 @@
+//! Recorder and replayer: they move the bytes of the sessions that the conductor hands them (07 §1).
+//!
+//! ```text
+//!   conductor ── Link::hand_over ──► Worker: turns until the session is over ── Link::take_back ──► conductor
+//!       └───────────── meanwhile words with one writer each: how far it is, whether to stop ─────────────┘
+//! ```
+//!
+//! A [`Worker`] has its turns inside the conductor's, or is an agent of its own behind two bounded queues. The conductor has a
+//! [`Link`] either way. Only the conductor touches the catalog and speaks to clients.
+
+mod agent;
+mod link;
+mod meters;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use link::{Link, Lost};
+pub(crate) use meters::{Cycles, Meters, Transfers};
+
+use std::collections::VecDeque;
+
+use taranis_runtime::{
+    cycle::Cycle,
+    io::{Completion, FileOps},
+};
+
+/// The half of a recording or a replay that moves its bytes.
+pub(crate) trait Session: Send + 'static {
+    /// Of the agent that has sessions of this kind.
+    const ROLE: &'static str;
+
+    /// Takes a completion, if it is this session's. Gives it back otherwise.
+    fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion>;
+
+    /// One turn; returns the work done.
+    fn turn(&mut self, cycle: &mut Cycle<'_>, transfers: &mut Transfers) -> usize;
+
+    /// Has it end without word from the conductor.
+    fn stop(&mut self);
+
+    /// After a turn: whether it needs no more. Its files, which belong to the worker's thread, are released by then.
+    fn is_over(&self) -> bool;
+}
+
+/// The sessions of one kind.
+struct Worker<S> {
+    sessions: Vec<Box<S>>,
+    /// On their way back.
+    over: VecDeque<Box<S>>,
+    transfers: Transfers,
+    meters: Option<Box<Meters>>,
+}
+
+impl<S: Session> Worker<S> {
+    fn new() -> Self {
+        Self {
+            sessions: Vec::new(),
+            over: VecDeque::new(),
+            transfers: Transfers::default(),
+            meters: None,
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.sessions.len() + self.over.len()
+    }
+
+    fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
+        let mut sessions = self.sessions.iter_mut();
+        sessions.try_fold(completion, |left, session| session.ended(left, files))
+    }
+
+    fn turn(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let (mut work, mut at) = (0, 0);
+        while let Some(session) = self.sessions.get_mut(at) {
+            work += session.turn(cycle, &mut self.transfers);
+            if session.is_over() {
+                self.over.push_back(self.sessions.remove(at));
+                work += 1;
+            } else {
+                at += 1;
+            }
+        }
+        if let Some(meters) = &mut self.meters {
+            meters.show(&self.transfers, cycle.now.mono_ns);
+        }
+        work
+    }
+}

@@ -1,0 +1,106 @@
+//! Recorder and replayer as agents of their own (07 §1).
+
+use taranis_archive::{
+    codecs::{RecordingSignal, SourceLocation},
+    conductor::ArchiveThreadingMode,
+};
+use taranis_runtime::sim::Settings;
+
+use crate::world::{CHANNEL, MS, STREAM, World, whole};
+
+fn dedicated(seed: u64) -> World {
+    World::with_archive(
+        Settings::seeded(seed),
+        |_| {},
+        |settings| {
+            settings.threading_mode = ArchiveThreadingMode::Dedicated;
+            settings.max_concurrent_replays = 1;
+        },
+    )
+}
+
+#[test]
+fn each_agent_counts_its_cycles_and_its_bytes() {
+    let mut world = dedicated(1);
+    let (id, end) = world.record_all([992; 20]);
+    let _reader = world.subscribe(CHANNEL, 77);
+    world
+        .ask(|session| session.replay(&whole(id, CHANNEL)))
+        .unwrap();
+    world.stall_archive(150 * MS);
+    world.run_for(200 * MS);
+    assert_eq!([106, 109].map(|id| world.counted(id)), [[end]; 2]);
+    assert_eq!(world.counted(104), [1; 3]);
+    for role in ["conductor", "recorder", "replayer"] {
+        for what in [
+            "max cycle time in ns:",
+            "work cycle time exceeded count: threshold=100ms",
+        ] {
+            let label = format!("archive-{role} {what} DEDICATED - archiveId=");
+            let mut counters = world.aeron.counters().iter();
+            assert!(
+                counters.any(|one| one.label().starts_with(&label)),
+                "{label}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_replay_is_gone_when_its_stop_is_answered() {
+    let mut world = dedicated(2);
+    let (id, _) = world.record_all([992; 100]);
+    for _ in 0..10 {
+        let replay = world.ask(|session| session.replay(&whole(id, CHANNEL)));
+        world
+            .ask(|session| session.stop_replay(replay.unwrap()))
+            .unwrap();
+        assert_eq!(world.counted(112), [0]);
+    }
+}
+
+#[test]
+fn more_recordings_begin_and_end_at_once_than_the_queues_hold() {
+    let mut world = dedicated(3);
+    let publish = |_| world.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
+    let pending = [(); 40].map(publish);
+    let mut publications = pending.map(|one| world.wait(one.unwrap()));
+    let source = SourceLocation::Local;
+    let started = world.ask(|session| session.start_recording(CHANNEL, STREAM, source, false));
+    for publication in &mut publications {
+        world.publish(publication, [992]);
+    }
+    (0..40).for_each(|id| world.until_recorded(id, 1024));
+    world
+        .ask(|session| session.stop_recording(started.unwrap()))
+        .unwrap();
+    for _ in &publications {
+        assert_eq!(world.signal(RecordingSignal::Stop), 1024);
+    }
+}
+
+#[test]
+fn what_a_follower_has_read_outlives_a_stop_or_a_kill() {
+    for seed in 0..6 {
+        let mut world = dedicated(seed);
+        let (mut publication, id, _) = world.record();
+        let mut reader = world.subscribe(CHANNEL, 77);
+        world
+            .ask(|session| session.replay(&whole(id, CHANNEL)))
+            .unwrap();
+        let mut read = 0;
+        world.until("the follower is in the second file", |_| {
+            let _ = publication.offer(&[1; 992]);
+            reader.poll(64, |message| read = message.header.position);
+            (read > 70_000).then_some(())
+        });
+        if seed % 2 == 0 {
+            world.kill_archive_after(seed);
+        } else {
+            world.stop_archive_after(0);
+            assert!(world.signal(RecordingSignal::Stop) >= read);
+        }
+        world.start_archive();
+        assert!(world.ask(|session| session.stop_position(id)).unwrap() >= read);
+    }
+}
