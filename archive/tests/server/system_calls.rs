@@ -163,7 +163,9 @@ fn read(log: &str) -> Traced {
         opened: 0,
         opened_direct: 0,
     };
-    for line in log.lines().filter(|line| names_a_segment(line)) {
+    // A call that another thread's came between has two lines, of which the first has its arguments.
+    let calls = log.lines().filter(|line| !line.contains(" resumed>"));
+    for line in calls.filter(|line| names_a_segment(line)) {
         // `<pid> <call>(…`
         let call = line.split_once(' ').map_or(line, |(_, call)| call.trim());
         let name = call.split('(').next().unwrap_or(call);
