@@ -6,14 +6,15 @@ use std::{
 };
 
 use taranis_archive::{
+    checksum::Checksum,
     client::{Archive, ArchiveContext},
-    conductor::{ArchiveConductor, ArchiveSettings, ArchiveSetup, SetupError},
+    conductor::{ArchiveSettings, ArchiveSetup, SetupError},
     context::Context as Storage,
 };
 use taranis_runtime::{
     agent::Agent,
     clock::Now,
-    config::{Bytes, Nanos},
+    config::{Bytes, Nanos, Settings as _, system_environment},
     cycle::Rng,
     halt::Halt,
     idle::IdleStrategy,
@@ -96,6 +97,14 @@ impl OurNode {
         self.stop_archive();
         let setup = set_up(&self.driver_dir, self.settings.clone()).unwrap();
         self.archive = Some(run_setup(setup.guarded_by(guards), plain()));
+    }
+
+    /// Has an archive that records and replays with a checksum take the place of the one that runs.
+    pub(crate) fn use_checksum(&mut self, checksum: Checksum) {
+        self.stop_archive();
+        self.settings.0.record_checksum = Some(checksum);
+        self.settings.0.replay_checksum = Some(checksum);
+        self.start_archive();
     }
 
     pub(crate) fn stop_archive(&mut self) {
@@ -189,7 +198,7 @@ pub(crate) fn run_driver(directory: &Path, settings: DriverSettings) -> Runners 
         Box::new(driver.receiver),
         Box::new(driver.conductor),
     ];
-    run("driver", agents, plain())
+    run([("driver", agents, plain())])
 }
 
 pub(crate) fn run_archive(
@@ -200,15 +209,20 @@ pub(crate) fn run_archive(
     run_setup(set_up(driver_dir, settings).unwrap(), backend)
 }
 
+/// Each agent on a thread of its own. The backend is for the first, which records.
 fn run_setup(setup: ArchiveSetup, backend: BackendMaker) -> Runners {
-    let agents: Vec<Box<dyn Agent>> = vec![Box::new(ArchiveConductor::new(setup))];
-    run("archive", agents, backend)
+    let backends = [backend, plain(), plain()];
+    let agents = setup.into_agents().into_iter().zip(backends);
+    run(agents.map(|((role, agent), backend)| (role, vec![agent], backend)))
 }
 
 fn set_up(
     driver_dir: &Path,
-    settings: (Storage, ArchiveSettings),
+    mut settings: (Storage, ArchiveSettings),
 ) -> Result<ArchiveSetup, SetupError> {
+    if let Some(mode) = system_environment("AERON_ARCHIVE_THREADING_MODE") {
+        settings.1.set("threading_mode", &mode).unwrap();
+    }
     let names: Arc<dyn NameSource> = Arc::new(FileNames);
     let context = Context::new(driver_dir);
     let now = Now::read();
@@ -226,17 +240,21 @@ pub(crate) fn plain() -> BackendMaker {
     Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None)))
 }
 
-fn run(name: &str, agents: Vec<Box<dyn Agent>>, backend: BackendMaker) -> Runners {
+fn run(
+    threads: impl IntoIterator<Item = (&'static str, Vec<Box<dyn Agent>>, BackendMaker)>,
+) -> Runners {
     let halt = Halt::new();
-    let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
-    let invoker = Invoker::new(agents, backend, Rng::new(), halt.clone(), on_fault);
-    let mut runners = Runners::new(halt);
-    let plan = ThreadPlan {
-        name: name.to_owned(),
-        core: None,
-        idle: IdleStrategy::BACKOFF,
-    };
-    runners.start(plan, invoker).unwrap();
+    let mut runners = Runners::new(halt.clone());
+    for (name, agents, backend) in threads {
+        let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
+        let invoker = Invoker::new(agents, backend, Rng::new(), halt.clone(), on_fault);
+        let plan = ThreadPlan {
+            name: name.to_owned(),
+            core: None,
+            idle: IdleStrategy::BACKOFF,
+        };
+        runners.start(plan, invoker).unwrap();
+    }
     runners
 }
 

@@ -59,12 +59,16 @@ impl AuthorisationService for Rights {
     }
 }
 
-fn guarded(test: &str) -> OurNode {
-    let mut node = OurNode::start(test);
-    node.guard(Guards {
+pub(crate) fn guards() -> Guards {
+    Guards {
         authenticator: Some(Box::<Doorman>::default()),
         authorisation: Some(Box::new(Rights)),
-    });
+    }
+}
+
+fn guarded(test: &str) -> OurNode {
+    let mut node = OurNode::start(test);
+    node.guard(guards());
     node
 }
 

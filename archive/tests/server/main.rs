@@ -10,6 +10,7 @@
 mod full_disk;
 mod harness;
 mod java;
+mod java_behaviours;
 mod java_replication;
 mod kept;
 mod killed;

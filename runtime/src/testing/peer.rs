@@ -132,13 +132,16 @@ impl Java {
         }
     }
 
-    /// Compiles it into a directory, for a program that is started often. `None` as for [`Self::start`].
+    /// Compiles it into a directory, for a program that is started often, or uses classes in files beside it.
+    /// `None` as for [`Self::start`].
     ///
     /// # Panics
     /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
     pub fn compile(mut self, classes: &Path) -> Option<Self> {
         let (java, jar) = self.find()?;
         let compiled = Command::new(java.with_file_name("javac"))
+            .args(["-J-XX:TieredStopAtLevel=1", "-sourcepath"])
+            .arg(self.program.with_file_name("."))
             .arg("-cp")
             .arg(jar)
             .arg("-d")

@@ -1,0 +1,202 @@
+// The behaviours of 07 §15, with Aeron's clients on three nodes of ours. A static method without modifiers or parameters is one.
+//
+// Arguments: driver's directory, control channel and archive's directory of the main node; the driver's directory of a node that is
+// controlled by IPC alone; driver's directory and control channel of one that is guarded and loses datagrams; free ports.
+// Prints OK or FAILED for each, then DONE. STOP and START ask for that of the main archive, and wait for a line.
+
+import io.aeron.Aeron;
+import io.aeron.archive.client.AeronArchive;
+import io.aeron.archive.client.ArchiveException;
+import java.io.File;
+import java.lang.reflect.*;
+import java.util.*;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
+import org.agrona.concurrent.SleepingIdleStrategy;
+
+public class Behaviours
+{
+    static final String IPC = "aeron:ipc", ANY_PORT = "aeron:udp?endpoint=127.0.0.1:0";
+    static final int FRAME = 1024, TERM = 64 * FRAME, SEGMENT = 2 * TERM;
+    static final long PATIENCE_NS = 30_000_000_000L;
+
+    static Aeron aeron, second, lossy;
+    static String control, guarded;
+    static File directory;
+    /// Each behaviour has a session of its own, and hears the signals of all that it has connected.
+    static AeronArchive archive;
+    static final Deque<String> signals = new ArrayDeque<>();
+    static long signalledId, signalledPosition;
+
+    private static final Deque<AutoCloseable> owned = new ArrayDeque<>();
+    private static final Scanner input = new Scanner(System.in);
+    private static Iterator<String> ports;
+    private static int streamId = 100;
+
+    public static void main(final String[] args) throws Exception
+    {
+        aeron = client(args[0]);
+        control = args[1];
+        directory = new File(args[2]);
+        second = client(args[3]);
+        lossy = client(args[4]);
+        guarded = args[5];
+        ports = Arrays.asList(args).listIterator(6);
+        for (final Class<?> group : List.of(Recordings.class, Replays.class, Segments.class, Replications.class, Followers.class))
+        {
+            final Method[] methods = group.getDeclaredMethods();
+            Arrays.sort(methods, Comparator.comparing(Method::getName));
+            for (final Method method : methods)
+            {
+                if (method.getModifiers() == Modifier.STATIC && method.getParameterCount() == 0)
+                {
+                    run(method);
+                }
+            }
+        }
+        System.out.println("DONE");
+    }
+
+    private static void run(final Method behaviour) throws Exception
+    {
+        final long begun = System.nanoTime();
+        signals.clear();
+        archive = connect(aeron, IPC, IPC);
+        try
+        {
+            behaviour.invoke(null);
+            System.out.println("OK " + behaviour.getName() + " " + (System.nanoTime() - begun) / 1_000_000 + " ms");
+        }
+        catch (final InvocationTargetException failed)
+        {
+            final List<?> where = Arrays.stream(failed.getCause().getStackTrace()).filter(at -> !at.getClassName().contains(".")).toList();
+            System.out.println("FAILED " + failed.getCause() + " " + where);
+        }
+        while (!owned.isEmpty())
+        {
+            owned.pop().close();
+        }
+    }
+
+    private static Aeron client(final String directory)
+    {
+        return Aeron.connect(new Aeron.Context().aeronDirectoryName(directory).idleSleepDurationNs(1_000_000)
+            .subscriberErrorHandler(org.agrona.LangUtil::rethrowUnchecked));
+    }
+
+    static AeronArchive.Context context(final Aeron client, final String requests, final String responses)
+    {
+        return new AeronArchive.Context().aeron(client).controlRequestChannel(requests).controlResponseChannel(responses)
+            .messageTimeoutNs(PATIENCE_NS).idleStrategy(new SleepingIdleStrategy(100_000))
+            .recordingSignalConsumer((session, correlation, id, subscription, position, signal) ->
+                signals.add(signal + " " + id + " " + position));
+    }
+
+    static AeronArchive connect(final Aeron client, final String requests, final String responses)
+    {
+        return own(AeronArchive.connect(context(client, requests, responses)));
+    }
+
+    /// Has it closed at the end of the behaviour.
+    static <T extends AutoCloseable> T own(final T resource)
+    {
+        owned.push(resource);
+        return resource;
+    }
+
+    static int newStream()
+    {
+        return ++streamId;
+    }
+
+    static String newEndpoint()
+    {
+        return "127.0.0.1:" + ports.next();
+    }
+
+    static String newResponseChannel()
+    {
+        return "aeron:udp?control-mode=response|control=" + newEndpoint();
+    }
+
+    static String newCast()
+    {
+        return "aeron:udp?control-mode=dynamic|fc=min|control=" + newEndpoint();
+    }
+
+    static void order(final String what)
+    {
+        System.out.println(what);
+        input.nextLine();
+    }
+
+    static void startArchive()
+    {
+        order("START");
+        archive = AeronArchive.connect(context(aeron, IPC, IPC));
+        // Closed last: sources need it when they are.
+        owned.addLast(archive);
+    }
+
+    /// Waits for just these signals, in this order. Returns the position of the last.
+    static long hear(final AeronArchive from, final String names)
+    {
+        for (final String name : names.split(" "))
+        {
+            await(name, () -> (signals.isEmpty() ? from.pollForRecordingSignals() : 0) >= 0 && !signals.isEmpty());
+            final String[] words = signals.remove().split(" ");
+            equal(name, words[0]);
+            signalledId = Long.parseLong(words[1]);
+            signalledPosition = Long.parseLong(words[2]);
+        }
+        return signalledPosition;
+    }
+
+    /// All of a descriptor that a copy has, too; the original channel last.
+    static String describe(final AeronArchive from, final long id)
+    {
+        final StringBuilder text = new StringBuilder();
+        from.listRecording(id, (a, b, c, d, e, start, stop, termId, segment, term, mtu, session, stream, stripped, original, source) ->
+            text.append(List.of(start, stop, termId, segment, term, mtu, stream, stripped, source)).append(original));
+        return text.toString();
+    }
+
+    static void refused(final int code, final String words, final Runnable request)
+    {
+        try
+        {
+            request.run();
+        }
+        catch (final ArchiveException refused)
+        {
+            contains(words, refused.getMessage());
+            equal(code, refused.errorCode());
+            return;
+        }
+        throw new AssertionError("not refused: " + words);
+    }
+
+    static void contains(final String part, final String text)
+    {
+        equal(part, text.contains(part) ? part : text);
+    }
+
+    static void equal(final Object expected, final Object actual)
+    {
+        if (!String.valueOf(expected).equals(String.valueOf(actual)))
+        {
+            throw new AssertionError("expected " + expected + ", got " + actual);
+        }
+    }
+
+    static void await(final String what, final BooleanSupplier condition)
+    {
+        for (final long begun = System.nanoTime(); !condition.getAsBoolean(); LockSupport.parkNanos(200_000))
+        {
+            if (System.nanoTime() - begun > PATIENCE_NS)
+            {
+                throw new AssertionError("waited in vain: " + what);
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+import io.aeron.*;
+import io.aeron.archive.client.*;
+import java.util.*;
+import java.util.function.BooleanSupplier;
+
+/// From a stream's past into its present: `ReplayMerge` and `PersistentSubscription`.
+class Followers extends Behaviours
+{
+    private static final String UNTETHERED = "tether=false";
+    private static final String IMPATIENT = "untethered-window-limit-timeout=50ms|untethered-linger-timeout=10ms|untethered-resting-timeout=10ms";
+
+    static void twoReplaysMergeWithTheirStreamsSideBySide()
+    {
+        final BooleanSupplier one = merging(), other = merging();
+        await("merged", () -> one.getAsBoolean() & other.getAsBoolean());
+    }
+
+    static void anyChannelCarriesReplayAndLiveStream()
+    {
+        final Source local = Source.on(IPC, 0).publish(40, 3000).recorded();
+        final String responses = newResponseChannel();
+        for (final String replay : List.of(IPC, ANY_PORT, "aeron:udp?endpoint=" + newEndpoint()))
+        {
+            new Follower(of(local, 0).replayChannel(replay), 0).joins(local).close();
+        }
+        new Follower(of(local, 0).replayChannel(responses).aeronArchiveContext(context(aeron, control, responses)), 0).joins(local);
+        final Source cast = Source.on(newCast(), 0).fill(TERM);
+        new Follower(of(cast, 0).liveChannel("aeron-spy:" + cast.base), 0).joins(cast).close();
+        new Follower(of(cast, 0).liveChannel(destinationOf(cast)), 0).joins(cast);
+    }
+
+    static void nothingIsMissedWhereDatagramsAreLost()
+    {
+        final Source source = Source.on(newCast(), 0).publish(40, 3000).recorded();
+        final Follower follower = new Follower(of(source, 0).aeron(lossy).liveChannel(destinationOf(source))
+            .replayChannel(ANY_PORT).aeronArchiveContext(context(lossy, control, ANY_PORT)), 0);
+        follower.until(() -> source.offer(3000) && source.end > 4 * TERM).joins(source);
+    }
+
+    static void itBeginsWhereItIsTold()
+    {
+        final Source source = Source.on(IPC, TERM);
+        new Follower(of(source, TERM), TERM).joins(source).close();
+        final long middle = source.end;
+        new Follower(of(source, PersistentSubscription.FROM_START), TERM).joins(source).close();
+        new Follower(of(source.recorded(), middle), middle).joins(source).close();
+        new Follower(of(source.recorded(), PersistentSubscription.FROM_LIVE), source.end).joins(source).close();
+        new Follower(of(source.stopRecording(), middle), middle).joins(source);
+    }
+
+    static void itSaysWhyItCannotBegin()
+    {
+        final Source live = Source.on(IPC, TERM).fill(SEGMENT), stopped = Source.stopped(0, FRAME);
+        for (final PersistentSubscription.Context context : List.of(of(live, 0), of(live, TERM + 32), of(live, 3 * TERM), of(stopped, TERM)))
+        {
+            new Follower(context, 0).fails("INVALID_START_POSITION");
+        }
+        new Follower(of(live, TERM).recordingId(4711), 0).fails("RECORDING_NOT_FOUND");
+        new Follower(of(live, TERM).liveStreamId(1), 0).fails("STREAM_ID_MISMATCH");
+    }
+
+    static void whoFallsBehindReplaysAsLongAsThereIsARecording()
+    {
+        final Source source = Source.on("aeron:ipc?" + IMPATIENT, 0);
+        final Follower follower = new Follower(of(source, 0).liveChannel(source.base + "|" + UNTETHERED), 0).joins(source);
+        follower.joins(source.publish(50, 3000).recorded());
+        archive.purgeRecording(source.publish(50, 3000).stopRecording().id);
+        follower.fails("RECORDING_NOT_FOUND");
+    }
+
+    static void aSpyThatFallsBehindReplays()
+    {
+        final Source source = Source.on(newCast() + "|" + IMPATIENT, 0);
+        final Follower follower = new Follower(of(source, 0).liveChannel("aeron-spy:" + source.base + "|" + UNTETHERED), 0).joins(source);
+        follower.joins(source.publish(50, 3000).recorded());
+    }
+
+    static void itGoesOnWithAnExtension()
+    {
+        final Source source = Source.stopped(0, TERM);
+        final Follower follower = new Follower(of(source, 0), 0);
+        follower.until(() -> follower.position == TERM).joins(source.resume(TERM));
+        source.stop();
+        follower.until(() -> !follower.subscription.isLive()).joins(source.resume(source.end).publish(3, 3000).recorded());
+    }
+
+    static void itOutlivesItsArchive()
+    {
+        final Source live = Source.on(IPC, 0), past = Source.stopped(0, 4 * TERM);
+        final Follower joined = new Follower(of(live, 0), 0).joins(live), replaying = new Follower(of(past, 0), 0);
+        replaying.until(() -> replaying.position > 0);
+        order("STOP");
+        final Follower early = new Follower(of(past, 0), 0);
+        early.subscription.poll(early, 1);
+        joined.joins(live);
+        startArchive();
+        past.resume(past.end);
+        replaying.joins(past).close();
+        early.joins(past);
+    }
+
+    static String destinationOf(final Source cast)
+    {
+        return ANY_PORT + "|control=" + ChannelUri.parse(cast.base).get("control");
+    }
+
+    /// One turn of a merge and of its publisher; true once all has come, and the last of it live.
+    private static BooleanSupplier merging()
+    {
+        final Source source = Source.on(newCast(), 0).fill(SEGMENT);
+        final String session = "aeron:udp?session-id=" + source.publication.sessionId();
+        final Subscription both = own(second.addSubscription(session + "|control-mode=manual", source.stream));
+        final ReplayMerge merge = own(new ReplayMerge(both, connect(second, control, ANY_PORT), session, ANY_PORT, destinationOf(source),
+            source.id, 0, System::currentTimeMillis, PATIENCE_NS / 1_000_000));
+        final Reader reader = new Reader(0);
+        return () ->
+        {
+            if (source.end < (merge.isMerged() ? 4 : 3) * TERM)
+            {
+                source.offer(FRAME - 32);
+            }
+            merge.poll(reader, 64);
+            return reader.position == 4 * TERM;
+        };
+    }
+
+    private static PersistentSubscription.Context of(final Source source, final long start)
+    {
+        return new PersistentSubscription.Context().aeron(aeron).aeronArchiveContext(context(aeron, IPC, IPC))
+            .recordingId(source.id).startPosition(start).liveChannel(IPC).liveStreamId(source.stream)
+            .replayChannel(IPC).replayStreamId(newStream());
+    }
+
+    private static class Follower extends Reader
+    {
+        final PersistentSubscription subscription;
+
+        Follower(final PersistentSubscription.Context context, final long position)
+        {
+            super(position);
+            subscription = own(PersistentSubscription.create(context));
+        }
+
+        Follower until(final BooleanSupplier condition)
+        {
+            await("a persistent subscription", () ->
+            {
+                subscription.poll(this, 16);
+                equal(null, subscription.failureReason());
+                return condition.getAsBoolean();
+            });
+            return this;
+        }
+
+        /// Reads all there is, and then a message of the live stream.
+        Follower joins(final Source source)
+        {
+            until(() -> subscription.isLive() && position == source.end);
+            return until(() -> source.offer(3000)).until(() -> position == source.end);
+        }
+
+        void fails(final String reason)
+        {
+            await(reason, () -> subscription.poll(this, 16) >= 0 && subscription.hasFailed());
+            final Exception failure = subscription.failureReason();
+            equal(reason, failure instanceof PersistentSubscriptionException known ? known.reason() : failure);
+        }
+
+        void close()
+        {
+            subscription.close();
+        }
+    }
+}

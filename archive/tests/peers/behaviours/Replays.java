@@ -1,0 +1,131 @@
+import io.aeron.*;
+import io.aeron.archive.ArchiveCounters;
+import io.aeron.archive.client.*;
+import java.io.*;
+
+/// How replays begin and end.
+class Replays extends Behaviours
+{
+    static void anEmptyRecordingCanOnlyBeFollowed()
+    {
+        final Source live = Source.on(IPC, 0);
+        for (final long id : new long[]{ live.id, Source.stopped(0, 0).id })
+        {
+            refused(15, "length must be non-zero", () -> archive.startReplay(id, -1, AeronArchive.REPLAY_ALL_AND_STOP, IPC, 1));
+        }
+        final Reader follower = Reader.of(archive, live.id, 0, -1);
+        follower.reaches(live.fill(3 * TERM).end);
+        Reader.of(archive, live.id, 0, AeronArchive.REPLAY_ALL_AND_STOP).endsAt(live.end);
+        follower.endsAt(live.fill(4 * TERM).stop().end);
+    }
+
+    static void aBoundIsFollowed()
+    {
+        final Source source = Source.stopped(0, SEGMENT);
+        final Counter bound = own(aeron.addCounter(10_001, "bound"));
+        final Reader reader = Reader.of(aeron, 0, stream -> archive.startBoundedReplay(source.id, 0, SEGMENT, bound.id(), IPC, stream));
+        for (final long limit : new long[]{ FRAME, TERM + FRAME, SEGMENT })
+        {
+            bound.set(limit);
+            reader.reaches(limit);
+        }
+        reader.endsAt(SEGMENT);
+    }
+
+    static void replaysAreStoppedOneByOneOrAll()
+    {
+        final long id = Source.stopped(0, 3 * TERM).id;
+        final long[] replay = new long[1];
+        final Reader one = Reader.of(aeron, 0, stream -> replay[0] = archive.startReplay(id, 0, -1, IPC, stream));
+        final Reader two = Reader.of(archive, id, 0, -1), three = Reader.of(archive, id, TERM, -1);
+        archive.stopReplay(replay[0]);
+        one.isRevoked();
+        archive.stopReplay(replay[0]);
+        refused(2, "cannot purge recording with active replay " + id, () -> archive.purgeRecording(id));
+        archive.stopAllReplays(id);
+        equal(2, archive.purgeRecording(id));
+        two.isRevoked();
+        three.isRevoked();
+    }
+
+    static void aTruncationEndsReplays()
+    {
+        final long id = Source.stopped(0, 3 * TERM).id;
+        final Reader reader = Reader.of(archive, id, 0, -1);
+        archive.truncateRecording(id, 0);
+        reader.isRevoked();
+        equal(0, archive.getStopPosition(id));
+        await("no replay is counted", () -> counted(112) == 0);
+    }
+
+    static void readsAreNoShorterThanTheMtu()
+    {
+        final long id = Source.stopped(0, TERM).id;
+        refused(0, "fileIoMaxLength=1407 < mtuLength=1408", () -> archive.startReplay(id, IPC, 1, new ReplayParams().fileIoMaxLength(1407)));
+        Reader.of(aeron, 0, stream -> archive.startReplay(id, IPC, stream, new ReplayParams().fileIoMaxLength(1408))).endsAt(TERM);
+    }
+
+    static void aChangedByteIsNotReplayed() throws IOException
+    {
+        final long id = Source.stopped(0, TERM).id;
+        try (RandomAccessFile file = new RandomAccessFile(new File(directory, id + "-0.rec"), "rw"))
+        {
+            file.seek(FRAME + 100);
+            file.write(1);
+        }
+        own(archive.replay(id, 0, -1, IPC, newStream()));
+        refused(0, "CRC checksum mismatch at position=1024 ", () -> hear(archive, "nothing"));
+    }
+
+    static void responseChannelsCarryReplaysHoweverTheyAreAskedFor()
+    {
+        final long id = Source.stopped(0, SEGMENT).id;
+        final String channel = newResponseChannel();
+        final AeronArchive.AsyncConnect connecting = AeronArchive.asyncConnect(context(aeron, control, channel));
+        final AeronArchive[] remote = new AeronArchive[1];
+        await("connected", () -> (remote[0] = connecting.poll()) != null);
+        equal(archive.archiveId(), own(remote[0]).archiveId());
+        final Counter bound = own(aeron.addCounter(10_001, "bound"));
+        bound.set(TERM);
+        for (final int counterId : new int[]{ -1, bound.id() })
+        {
+            final long end = counterId < 0 ? SEGMENT : TERM;
+            final ReplayParams params = new ReplayParams().boundingLimitCounterId(counterId);
+            read(own(remote[0].replay(id, channel, newStream(), params)), end);
+            final Subscription mine = own(aeron.addSubscription(channel, newStream()));
+            params.subscriptionRegistrationId(mine.registrationId());
+            remote[0].startReplay(id, channel, mine.streamId(), params);
+            read(mine, end);
+        }
+    }
+
+    static void aTokenEndsWithItsSession()
+    {
+        final long id = Source.stopped(0, FRAME).id, errors = counted(101);
+        final AeronArchive other = connect(aeron, IPC, IPC);
+        final ControlResponsePoller answers = other.controlResponsePoller();
+        await("asked", () -> other.archiveProxy().requestReplayToken(7, other.controlSessionId(), id));
+        await("the token", () -> answers.poll() > 0 && answers.isPollComplete() && answers.correlationId() == 7);
+        final ReplayParams params = new ReplayParams().replayToken(answers.relevantId());
+        other.close();
+        await("one session is left", () -> counted(102) == 1);
+        final String channel = newResponseChannel();
+        await("asked", () -> archive.archiveProxy().replay(id, channel, 1, params, 8, other.controlSessionId()));
+        await("an error", () -> counted(101) > errors);
+        final ByteArrayOutputStream log = new ByteArrayOutputStream();
+        io.aeron.archive.ArchiveTool.printErrors(new PrintStream(log), directory);
+        contains("token", log.toString());
+    }
+
+    private static void read(final Subscription replay, final long end)
+    {
+        final Reader reader = new Reader(0);
+        await("the replay", () -> replay.poll(reader, 64) >= 0 && reader.position >= end);
+        equal(end, reader.position);
+    }
+
+    private static long counted(final int type)
+    {
+        return aeron.countersReader().getCounterValue(ArchiveCounters.find(aeron.countersReader(), type, archive.archiveId()));
+    }
+}

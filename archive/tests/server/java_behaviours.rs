@@ -1,0 +1,74 @@
+//! What Aeron's system tests ask of an archive (07 §15), asked of ours by Aeron's clients for Java.
+
+use taranis_archive::{
+    checksum::Checksum,
+    conductor::{ArchiveSettings, ArchiveThreadingMode},
+};
+use taranis_runtime::{
+    config::Nanos,
+    testing::{FreshDir, free_ports, peer::Java},
+};
+use taranis_transport::driver::DriverSettings;
+
+use crate::{
+    harness::{OurNode, PATIENCE},
+    logins::guards,
+};
+
+const BEHAVIOURS: usize = 37;
+
+/// Streams end soon, and clients may be slow.
+fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings)) -> OurNode {
+    OurNode::start_with(test, |driver, archive| {
+        driver.timer_interval = Nanos(20_000_000);
+        driver.spies_simulate_connection = true;
+        archive.connect_timeout = Nanos(PATIENCE.as_nanos() as i64);
+        change(driver, archive);
+    })
+}
+
+#[test]
+fn java_clients_find_the_behaviours_of_aerons_system_tests() {
+    let classes = FreshDir::in_shm("behaviours-classes");
+    let program = Java::new("tests/peers/behaviours/Behaviours.java");
+    let Some(java) = program.compile(classes.path()) else {
+        return;
+    };
+    let mut main = node("behaviours-main", |_, archive| {
+        archive.threading_mode = ArchiveThreadingMode::Dedicated;
+    });
+    main.use_checksum(Checksum::Crc32);
+    let second = node("behaviours-second", |_, archive| {
+        archive.control_channel_enabled = false
+    });
+    let mut lossy = node("behaviours-lossy", |driver, _| {
+        driver.incoming_interceptors = Some("loss".to_owned());
+        driver.loss_args = Some("rate=0.05|seed=1|recv-msg-mask=0x2".to_owned());
+    });
+    lossy.guard(guards());
+    let java = java
+        .option("--add-opens=java.base/java.util.zip=ALL-UNNAMED")
+        .argument(main.driver_dir.to_str().unwrap())
+        .argument(&main.control_channel)
+        .argument(main.archive_dir().to_str().unwrap())
+        .argument(second.driver_dir.to_str().unwrap())
+        .argument(lossy.driver_dir.to_str().unwrap())
+        .argument(&lossy.control_channel);
+    let ports = free_ports(16).into_iter().map(|port| port.to_string());
+    let mut peer = ports.fold(java, Java::argument).start().unwrap();
+    let mut held = 0;
+    loop {
+        match peer.line(PATIENCE * 2).unwrap().as_str() {
+            "DONE" => break,
+            "STOP" => main.stop_archive(),
+            "START" => main.start_archive(),
+            result => {
+                println!("{result}");
+                held += usize::from(result.starts_with("OK "));
+                continue;
+            }
+        }
+        peer.send("done").unwrap();
+    }
+    assert_eq!(held, BEHAVIOURS);
+}
