@@ -94,7 +94,9 @@ struct Retrieval {
 }
 
 impl Backup {
-    pub(super) fn new(parts: Parts, now: Now) -> Self {
+    pub(super) fn new(mut parts: Parts, now: Now) -> Self {
+        parts.sources.seeks_seed =
+            parts.log.snapshot().is_none() && !parts.contexts.begins_at_snapshot();
         let longest_ns = parts.contexts.backup.cool_down_interval.0;
         Self {
             aeron: parts.aeron,
@@ -201,6 +203,10 @@ impl Backup {
             return Err(error);
         }
         self.is_other_log |= matches!(error, BackupError::OtherLog { .. });
+        self.sources.seeks_seed &= !matches!(
+            error,
+            BackupError::Purged { .. } | BackupError::Answer { .. }
+        );
         self.faults.push(error);
         self.sources.pass_over();
         self.pacer.failed(self.now.mono_ns);
@@ -245,6 +251,9 @@ impl Backup {
             }
             Step::Begin if self.live.as_ref().is_some_and(Live::follows) => Step::Name(-1, now_ns),
             Step::Name(..) if self.copied.is_none() && self.names_log() && self.log.is_idle() => {
+                if mem::take(&mut self.sources.seeks_seed) {
+                    return Ok(Step::Query);
+                }
                 let interval_ms = self.contexts.backup.interval.0 / NS_PER_MS;
                 let next_ms = self.now.epoch_ms().saturating_add(interval_ms);
                 self.counters.set_deadline(next_ms);
@@ -304,6 +313,10 @@ impl Backup {
                 term,
                 copied,
             });
+        }
+        if self.sources.seeks_seed && !offer.as_ref().is_some_and(Offer::is_seed) {
+            self.sources.seeks_seed = false;
+            return Ok(Step::Query);
         }
         let is_left = |live: &Live| !wanted.accepts(live.source.member.id, leader);
         if self.live.as_ref().is_some_and(is_left) {

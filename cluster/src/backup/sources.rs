@@ -26,6 +26,8 @@ pub(super) struct Sources {
     /// Which is next.
     at: usize,
     question: Option<Question>,
+    /// The oldest snapshot is asked for, not the newest: a log that was begun anew from one is nothing without it (09 §19.4 S 5).
+    pub(super) seeks_seed: bool,
 }
 
 /// A question to one of them.
@@ -57,6 +59,7 @@ impl Sources {
             endpoints,
             at: 0,
             question: None,
+            seeks_seed: false,
         }
     }
 
@@ -102,7 +105,7 @@ impl Sources {
                 correlation_id,
                 response_stream_id: self.answers.stream_id(),
                 version: PROTOCOL_VERSION,
-                log_position: Some(i64::MAX),
+                log_position: Some(if self.seeks_seed { 0 } else { i64::MAX }),
                 response_channel: &self.response_channel,
                 encoded_credentials: context.credentials.as_bytes(),
             };

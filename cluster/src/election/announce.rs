@@ -5,7 +5,7 @@ use super::message::{CommitPosition, Message, NewLeadershipTerm};
 use super::state::Leading;
 use super::turn::{Turn, passed};
 use crate::quorum::{Question, Quorum, quorum};
-use crate::rules::Rules;
+use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_ladder::Next;
 
 /// Followers of ours are told of what is committed at most this often: they answer nobody, so under load one message says it of many
@@ -55,7 +55,7 @@ impl Turn<'_> {
         let interval_ns = self.facts.settings.leader_heartbeat_interval_ns;
         if passed(&mut leading.announced_ns, self.now(), interval_ns) {
             for member in self.common.others() {
-                let log_term = self.common.ladder.last_term();
+                let log_term = self.common.log_term();
                 let commit = self.commit_for(leading, member, count);
                 if let Some(message) = self.new_leadership_term(leading, log_term, commit, false) {
                     self.send_to(member, Message::NewLeadershipTerm(message));
@@ -142,7 +142,13 @@ impl Turn<'_> {
         log_term: i64,
         (commit, is_established): (i64, bool),
     ) {
-        let message = if self.needs_snapshot(member, log_term) {
+        let lacks_seed = self.common.seed_term.is_some_and(|seed| log_term < seed);
+        let runs_java = self.common.members[member].protocol_version == PROTOCOL_JAVA;
+        if lacks_seed && (runs_java || !self.rules().ours()) {
+            // It knows no offer of a snapshot, and would take one for a term to follow.
+            return self.report_hole(log_term);
+        }
+        let message = if lacks_seed || self.needs_snapshot(member, log_term) {
             self.snapshot_offer(leading, commit)
         } else {
             self.new_leadership_term(leading, log_term, commit, is_established)
@@ -167,6 +173,12 @@ impl Turn<'_> {
             }
         };
         needed < common.log_start
+    }
+
+    fn report_hole(&mut self, term: i64) {
+        if self.common.hole_reported.replace(term) != Some(term) {
+            self.out.push(Effect::Report(Report::Hole { term }));
+        }
     }
 
     fn snapshot_offer(&self, leading: &Leading, commit: i64) -> Option<NewLeadershipTerm> {
@@ -197,11 +209,7 @@ impl Turn<'_> {
                         .unwrap_or(if is_established { -1 } else { append }),
                 ),
                 Next::Hole if self.rules().ours() => {
-                    if self.common.hole_reported != Some(log_term) {
-                        self.common.hole_reported = Some(log_term);
-                        self.out
-                            .push(Effect::Report(Report::Hole { term: log_term }));
-                    }
+                    self.report_hole(log_term);
                     return None;
                 }
                 Next::Hole | Next::End => (leading.term, leading.base, -1),

@@ -111,6 +111,8 @@ pub struct Common {
     /// The highest position known to be committed in this run.
     pub(crate) commit: i64,
     pub(crate) snapshot: i64,
+    /// Term of the snapshot that the log was begun anew from (§19.4 S 5).
+    pub(crate) seed_term: Option<i64>,
     /// The leader's commit position, as told in this election.
     pub(crate) notified: i64,
     pub(crate) impaired: Option<Impaired>,
@@ -198,6 +200,7 @@ impl Common {
             // Of what is gone nothing is known to be committed.
             commit: recovered.snapshot.min(recovered.append.position()),
             snapshot: recovered.snapshot,
+            seed_term: None,
             notified: 0,
             impaired,
             java_seen: false,
@@ -279,9 +282,14 @@ impl Common {
         self.ladder.proven_base(from).unwrap_or(0)
     }
 
+    /// A seed counts as a term without bytes: who has it ranks above who has nothing.
+    pub(crate) fn log_term(&self) -> i64 {
+        self.ladder.last_term().max(self.seed_term.unwrap_or(-1))
+    }
+
     pub(crate) fn rank(&self, append: Recorded) -> Rank {
         Rank {
-            term: self.ladder.last_term(),
+            term: self.log_term(),
             position: append.position(),
         }
     }

@@ -103,6 +103,14 @@ pub enum Fatal {
         /// The event's base.
         base: i64,
     },
+    /// This node has begun its log anew, and its leader has not.
+    #[error(
+        "this node's log was seeded from a snapshot, and that of member {leader}, which leads, was not: seed all members, or start this one on empty directories"
+    )]
+    LeaderNotSeeded {
+        /// Its id.
+        leader: i32,
+    },
 }
 
 /// One thing to do. Those with a ticket are answered by [`super::Input::Done`].

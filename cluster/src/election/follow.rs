@@ -233,6 +233,10 @@ fn consider(
     if is_writing || !turn.may_follow(leader, message.leadership_term_id) || !turn.may_try() {
         return state;
     }
+    if (turn.common.seed_term).is_some_and(|seed| has_log_before(message, seed)) {
+        let leader = message.leader_member_id;
+        return turn.stop(code, Fatal::LeaderNotSeeded { leader });
+    }
     if let Some(cut) = turn.cut_doubtful(message) {
         return turn.enter(code, init::truncating(cut), Reason::Truncating);
     }
@@ -279,6 +283,12 @@ fn consider(
         }
         Decision::Invalid => turn.enter_init(code, Reason::InvalidMessage),
     }
+}
+
+/// Whether the leader's log has bytes of a seed's term: they would be applied on top of the state that has come of them (S 5).
+const fn has_log_before(message: &NewLeadershipTerm, seed_term: i64) -> bool {
+    message.log_leadership_term_id == seed_term
+        && (message.leadership_term_id == seed_term || message.next_term_base_log_position > 0)
 }
 
 fn copy_term(

@@ -80,6 +80,8 @@ impl WhatIsHere<'_> {
     fn entries(&self, set: &SnapshotSet) -> Vec<Snapshot> {
         let at = set.at;
         let term = self.ladder.entry(at.leadership_term_id);
+        // A seed is there before any term.
+        let base = term.map_or(if at.log_position == 0 { 0 } else { -1 }, |term| term.base);
         let (module, services) = match set.parts.split_last() {
             Some((module, services)) => (Some(module), services),
             None => (None, [].as_slice()),
@@ -89,7 +91,7 @@ impl WhatIsHere<'_> {
             .map(|part| Snapshot {
                 recording_id: part.recording_id,
                 leadership_term_id: at.leadership_term_id,
-                term_base_log_position: term.map_or(-1, |term| term.base),
+                term_base_log_position: base,
                 log_position: at.log_position,
                 timestamp: at.timestamp,
                 service_id: part.service_id,

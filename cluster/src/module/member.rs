@@ -112,7 +112,8 @@ impl Member {
     pub(super) fn new(mut parts: Parts) -> Self {
         let now_ns = parts.node.now.mono_ns;
         let members = parts.settings.members.len();
-        let (common, state) = Common::start(&parts.settings, parts.recovered, now_ns);
+        let (mut common, state) = Common::start(&parts.settings, parts.recovered, now_ns);
+        common.seed_term = parts.files.log.seed_term();
         parts.counters.on_election();
         let recorded = parts.node.recording.recorded();
         let control = Control::new(parts.archive, parts.node.applied, now_ns);

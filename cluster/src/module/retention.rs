@@ -27,6 +27,8 @@ pub(crate) struct Retention {
     pacer: Pacer,
     /// Since when a member that is behind is waited for.
     held_ns: Option<i64>,
+    /// Where the log was last seen to begin.
+    log_start: i64,
 }
 
 /// A log that begins later than it did.
@@ -55,6 +57,7 @@ impl Retention {
             step: Step::Rest,
             pacer: PACER,
             held_ns: None,
+            log_start: 0,
         }
     }
 
@@ -100,17 +103,19 @@ impl Retention {
         (log, recording_id): (&mut RecordingLog, Option<i64>),
         now_ns: i64,
     ) -> Result<Option<Purged>, ModuleError> {
+        // A seed stays as long as the log's beginning, which is nothing without it.
+        let from = i64::from(self.log_start == 0);
         match &mut self.step {
             Step::Rest => {}
             Step::Due(position) => {
-                let old = log.recordings_before(*position);
+                let old = log.recordings_within(&(from..*position));
                 self.step = Step::Snapshots(*position, Purging::new(old));
             }
             Step::Snapshots(position, purging) => {
                 if purging.poll(archive, now_ns)? {
                     let position = *position;
-                    if !log.recordings_before(position).is_empty() {
-                        log.forget_before(position);
+                    if !log.recordings_within(&(from..position)).is_empty() {
+                        log.forget_within(&(from..position));
                     }
                     self.step = Step::Look(position, Request::default());
                 }
@@ -121,6 +126,7 @@ impl Retention {
                     return Ok(None);
                 };
                 if let Some(log) = archive.describe(request, id)? {
+                    self.log_start = log.map_or(0, |log| log.start_position);
                     let base = log.and_then(|log| {
                         let base = log.segment_base(*position)?;
                         (base > log.start_position).then_some(base)
@@ -136,6 +142,7 @@ impl Retention {
                     Ok(None) => {}
                     Ok(Some(files)) => {
                         self.step = Step::Rest;
+                        self.log_start = log_start;
                         return Ok(Some(Purged { log_start, files }));
                     }
                     // Somebody reads it: a member that is behind, a backup, or a service.

@@ -1,19 +1,26 @@
 //! A recording log that forgets: old snapshots, or all that was before another member's (09 §19.4 S). Either is a new file, so that a crash leaves the old one or the new.
 
+use std::ops::Range;
+
 use super::{
     RecordingLog, SnapshotSet, Stamp, Writing, entry_of, laid_out,
-    layout::{Entry, Kind},
+    layout::{Content, Entry, Kind},
 };
-use crate::term_ladder::Planned;
+use crate::term_ladder::{Ladder, Planned};
 
 impl RecordingLog {
     /// Recordings of snapshots that were taken before a position, valid or not, and of nothing else that is named here.
     pub(crate) fn recordings_before(&self, log_position: i64) -> Vec<i64> {
+        self.recordings_within(&(i64::MIN..log_position))
+    }
+
+    /// The same of a stretch of the log.
+    pub(crate) fn recordings_within(&self, stretch: &Range<i64>) -> Vec<i64> {
         let entries = self.content.entries.iter();
         // Ids of standby snapshots are those of other archives.
         let entries = entries.filter(|entry| !matches!(entry.kind, Kind::StandbySnapshot { .. }));
         let (old, kept): (Vec<&Entry>, Vec<&Entry>) =
-            entries.partition(|entry| is_before(entry, log_position));
+            entries.partition(|entry| is_within(entry, stretch));
         let is_kept = |id: i64| kept.iter().any(|entry| entry.recording_id == id);
         let mut ids: Vec<i64> = old.iter().map(|entry| entry.recording_id).collect();
         ids.sort_unstable();
@@ -24,8 +31,13 @@ impl RecordingLog {
 
     /// Drops the entries of these snapshots, and of standby ones that are as old.
     pub(crate) fn forget_before(&mut self, log_position: i64) {
+        self.forget_within(&(i64::MIN..log_position));
+    }
+
+    /// The same of a stretch of the log.
+    pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
         let entries = self.content.entries.iter();
-        let kept = entries.filter(|entry| !is_before(entry, log_position));
+        let kept = entries.filter(|entry| !is_within(entry, stretch));
         self.content = laid_out(kept.cloned());
         let steps = vec![self.whole_file()];
         self.writer.stage(steps, None);
@@ -39,6 +51,17 @@ impl RecordingLog {
         self.planned = Planned::of_snapshot(term, set.at.log_position, last_term);
         let terms = self.planned.entries().iter();
         self.content = laid_out(terms.map(|term| entry_of(term, stamp, (0, 0))));
+        self.write_anew_with(set);
+    }
+
+    /// The same of a snapshot that a log begins with: the file is as an operator's seeding leaves it.
+    pub(crate) fn take_seed(&mut self, set: &SnapshotSet) {
+        self.planned = Ladder::default().planned();
+        self.content = Content::default();
+        self.write_anew_with(set);
+    }
+
+    fn write_anew_with(&mut self, set: &SnapshotSet) {
         // Its entries join the others in memory, and go into the file with them.
         drop(self.steps_of_snapshot(set));
         let steps = vec![self.whole_file()];
@@ -47,6 +70,6 @@ impl RecordingLog {
     }
 }
 
-fn is_before(entry: &Entry, log_position: i64) -> bool {
-    entry.kind != Kind::Term && entry.log_position < log_position
+fn is_within(entry: &Entry, stretch: &Range<i64>) -> bool {
+    entry.kind != Kind::Term && stretch.contains(&entry.log_position)
 }

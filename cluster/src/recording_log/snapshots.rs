@@ -55,8 +55,14 @@ impl RecordingLog {
 
     /// Whether the log was begun anew from a snapshot (08 §7.1): no other is at its first byte.
     pub(crate) fn is_seeded(&self) -> bool {
+        self.seed_term().is_some()
+    }
+
+    /// The term of that snapshot.
+    pub(crate) fn seed_term(&self) -> Option<i64> {
         let mut entries = self.content.entries.iter();
-        entries.any(|entry| entry.kind == Kind::Snapshot && entry.log_position == 0)
+        let seed = entries.find(|entry| entry.kind == Kind::Snapshot && entry.log_position == 0);
+        seed.map(|seed| seed.leadership_term_id)
     }
 
     /// Whether that snapshot, or none, and a log that begins at `log_start` have all of the state.

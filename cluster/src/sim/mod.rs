@@ -31,6 +31,8 @@ mod options;
 mod plan;
 mod rules;
 #[cfg(test)]
+mod scenes;
+#[cfg(test)]
 mod several_services;
 #[cfg(test)]
 mod slow_names;

@@ -205,6 +205,12 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     bidder.await_more(&nodes, SOME);
     nodes.start_node(follower);
     bidder.hold_and_compare(&nodes);
+    // The new log alone would lead it to another state.
+    nodes.kill(follower);
+    nodes.wipe(follower);
+    nodes.start_node(follower);
+    bidder.hold_and_compare(&nodes);
+    has(&nodes.log(follower), "its snapshot is copied");
 }
 
 /// The archives of the two other members stand in for those of standby nodes.

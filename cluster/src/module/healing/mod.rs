@@ -213,9 +213,12 @@ impl Member {
                         recording_id: recording.id,
                         end: Some(recording.end),
                     });
+                    if offer.is_seed() && parts.len() == offer.parts.len() {
+                        return Ok(self.name(&offer, parts, None));
+                    }
                     self.begin_copy(healing, offer, parts)?
                 } else {
-                    self.name(&offer, parts, recording.id)
+                    self.name(&offer, parts, Some(recording.id))
                 }
             }
             Step::Write(before) if self.files.log.has_written_snapshots() => {
@@ -275,7 +278,7 @@ impl Member {
     }
 
     /// All is there: one write has it count.
-    fn name(&mut self, offer: &Offer, parts: Vec<Part>, log: i64) -> Step {
+    fn name(&mut self, offer: &Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
         let files = &mut self.files.log;
         let mut before = files.recordings_before(i64::MAX);
         before.extend(self.node.recording.id());
@@ -283,11 +286,14 @@ impl Member {
             at: offer.at,
             parts,
         };
-        let stamp = Stamp {
-            recording_id: log,
+        let stamp = log.map(|recording_id| Stamp {
+            recording_id,
             timestamp: offer.at.timestamp,
-        };
-        files.take_over(&set, offer.term_base_log_position, stamp);
+        });
+        match stamp {
+            Some(stamp) => files.take_over(&set, offer.term_base_log_position, stamp),
+            None => files.take_seed(&set),
+        }
         Step::Write(before)
     }
 }

@@ -78,6 +78,13 @@ impl AboutSnapshots {
     }
 }
 
+impl Offer {
+    /// Whether a log was begun anew from it, and none leads to it.
+    pub(crate) const fn is_seed(&self) -> bool {
+        self.at.log_position == 0
+    }
+}
+
 impl Proof {
     fn message(&self) -> ChallengeResponse<'_> {
         ChallengeResponse {
@@ -168,7 +175,7 @@ impl Member {
             member,
             leader,
             log_position,
-            "the leader has purged what this node lacks: its snapshot is copied, and takes the place of this node's log"
+            "the leader's log does not have what this node lacks: its snapshot is copied, and takes the place of this node's log"
         );
         Ok(Some(offer))
     }
@@ -181,8 +188,11 @@ impl Member {
                 AboutSnapshots::Asked(question) => {
                     match (self.member_at(&question), &question.wish) {
                         (Some(id), Wish::Backup { up_to }) => {
+                            // Whoever has the beginning of a seeded log is to have its seed.
+                            let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
+                            let up_to = if is_seed { 0 } else { *up_to };
                             let log = self.what_is_here();
-                            let answer = log.answer(question.correlation_id, *up_to);
+                            let answer = log.answer(question.correlation_id, up_to);
                             self.peers.tell_bytes(To::Member(id), &answer)?;
                         }
                         _ => self.sessions.on_question(question, self.time()),

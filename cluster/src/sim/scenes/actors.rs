@@ -1,0 +1,154 @@
+//! A service that counts, and a client that has it do so.
+#![expect(
+    clippy::disallowed_types,
+    reason = "numbers between a test and its agents, all on one thread"
+)]
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, Ordering::Relaxed},
+};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    cycle::Cycle,
+};
+use taranis_transport::client::Aeron;
+
+use crate::{
+    client::{ClusterSession, Connect, Egress},
+    service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
+};
+
+/// Of a client's message, and of a piece of a snapshot.
+pub(super) const LENGTH: usize = 4_096;
+
+/// A number that a test shares with an agent.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shared(Arc<AtomicI64>);
+
+impl Shared {
+    pub(super) fn get(&self) -> i64 {
+        self.0.load(Relaxed)
+    }
+
+    pub(super) fn set(&self, value: i64) {
+        self.0.store(value, Relaxed);
+    }
+
+    pub(super) fn add(&self, more: i64) {
+        self.0.fetch_add(more, Relaxed);
+    }
+}
+
+/// Counts and answers messages. No two members write the same bytes as a snapshot, and a mixture does not load.
+pub(super) struct Counting {
+    pub(super) count: Shared,
+    pub(super) member: u8,
+    pub(super) pieces: usize,
+}
+
+impl ClusteredService for Counting {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        _message: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.count.add(1);
+        while let Err(not_sent) = session.unwrap().offer(cluster, b"counted")
+            && not_sent.is_worth_a_retry()
+        {
+            cluster.idle()?;
+        }
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, _cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        let mut piece = vec![self.member; LENGTH];
+        piece[..8].copy_from_slice(&self.count.get().to_le_bytes());
+        let pieces = std::iter::repeat_n(piece, self.pieces);
+        Ok(Snapshot::InPieces(Box::new(pieces)))
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        let mut pieces = Vec::new();
+        while let Some(piece) = snapshot.read(cluster)? {
+            pieces.push(piece.to_vec());
+        }
+        assert_eq!(pieces.len(), self.pieces);
+        assert!(pieces.iter().all(|piece| *piece == pieces[0]), "a mixture");
+        self.count
+            .set(i64::from_le_bytes(pieces[0][..8].try_into()?));
+        Ok(())
+    }
+}
+
+/// What a client is to do, and how it fares.
+#[derive(Clone, Default)]
+pub(super) struct Calls {
+    /// Answers that it is still to get.
+    pub(super) left: Shared,
+    /// Longest wait for one.
+    pub(super) longest_ns: Shared,
+}
+
+/// Sends one message at a time, and again to each new leader.
+pub(super) struct Caller {
+    aeron: Aeron,
+    connect: Connect,
+    session: Option<ClusterSession>,
+    calls: Calls,
+    since_ns: Option<i64>,
+    is_sent: bool,
+}
+
+impl Caller {
+    pub(super) fn new(aeron: Aeron, connect: Connect, calls: Calls) -> Self {
+        Self {
+            aeron,
+            connect,
+            session: None,
+            calls,
+            since_ns: None,
+            is_sent: false,
+        }
+    }
+}
+
+impl Agent for Caller {
+    fn name(&self) -> &str {
+        "caller"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let (now, Calls { left, longest_ns }) = (cycle.now, &self.calls);
+        if left.get() == 0 {
+            return Ok(Turn::Worked(0));
+        }
+        cycle.wake.at(now.mono_ns + 200_000);
+        let Some(session) = &mut self.session else {
+            self.session = self.connect.poll(&self.aeron, now).unwrap();
+            return Ok(Turn::Worked(0));
+        };
+        let since_ns = *self.since_ns.get_or_insert(now.mono_ns);
+        if !self.is_sent && session.offer(&[0; LENGTH], now).is_ok() {
+            self.is_sent = true;
+            return Ok(Turn::Worked(1));
+        }
+        let polled = session.poll(now, |egress| {
+            self.is_sent &= matches!(egress, Egress::Session { .. });
+            if matches!(egress, Egress::Message { .. }) {
+                left.add(-1);
+                longest_ns.set(longest_ns.get().max(now.mono_ns - since_ns));
+                self.since_ns = None;
+            }
+        });
+        Ok(Turn::Worked(polled.unwrap()))
+    }
+}

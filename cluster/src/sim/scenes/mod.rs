@@ -1,0 +1,5 @@
+//! Single scenes of a cluster's life, in virtual time: three members, a client and a backup on a [`Stage`](stage::Stage).
+
+mod actors;
+mod seeds;
+mod stage;

@@ -1,0 +1,226 @@
+//! The machines of a scene, and what an operator does with them.
+
+use std::path::{Path, PathBuf};
+
+use taranis_runtime::{
+    config::{Bytes, Nanos},
+    sim::Simulation,
+};
+
+use super::actors::{Caller, Calls, Counting, Shared};
+use crate::{
+    client::Connect,
+    node::{Members, NodeSettings, Parts, ThreadingMode},
+    recording_log::layout::{self, Entry},
+    sim::{
+        configs::{self, CLIENT, DATA_DIR, machine_of},
+        machine::{Machine, add_member},
+        observer::Observer,
+        slow_names::{SECOND_NS, TYPES},
+    },
+};
+
+pub(super) const ALL: [usize; 3] = [0, 1, 2];
+/// The machine behind the members'.
+pub(super) const BACKUP: usize = 3;
+const LOOK_NS: u64 = 2_000_000;
+
+pub(super) struct Stage {
+    pub(super) simulation: Simulation,
+    pub(super) machines: Vec<Machine>,
+    pub(super) observer: Observer,
+    pub(super) members: Members,
+    pub(super) mode: ThreadingMode,
+    pub(super) log_channel: &'static str,
+    /// Of a service's snapshot.
+    pub(super) pieces: usize,
+    /// What a program does to its parts before it adds any.
+    pub(super) prepare: fn(&mut Parts),
+    pub(super) calls: Calls,
+    client: Machine,
+    counts: [Shared; 3],
+}
+
+impl Stage {
+    /// Nothing runs yet, and no datagram gets lost.
+    pub(super) fn new(seed: u64) -> Self {
+        let mut world = configs::world(seed);
+        world.link.loss_ppm = 0;
+        let mut simulation = Simulation::new(world);
+        let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
+        Self {
+            machines: (0..=BACKUP).map(machine).collect(),
+            client: Machine::new(&mut simulation, "client", CLIENT),
+            simulation,
+            observer: Observer::new(ALL.len(), TYPES),
+            members: configs::members(ALL.len()),
+            mode: ThreadingMode::OneCore,
+            // With terms that short a follower that is not waited for loses the stream.
+            log_channel: "aeron:udp?term-length=64k|fc=min,t:100ms",
+            pieces: 1,
+            prepare: |_| {},
+            calls: Calls::default(),
+            counts: Default::default(),
+        }
+    }
+
+    /// Small segments, two snapshots, short time-outs.
+    fn settings(&self, at: usize) -> NodeSettings {
+        let mut settings = configs::node(&self.members, at, self.mode);
+        settings.archive.storage.segment_file_length = Bytes(64 << 10);
+        let cluster = &mut settings.cluster.context;
+        cluster.log_channel = self.log_channel.to_owned();
+        cluster.leader_heartbeat_timeout = Nanos(300_000_000);
+        cluster.leader_heartbeat_interval = Nanos(50_000_000);
+        cluster.election_timeout = Nanos(100_000_000);
+        cluster.election_status_interval = Nanos(20_000_000);
+        cluster.snapshots_kept = 2;
+        cluster.purge_delay = Nanos(0);
+        cluster.purge_patience = Nanos(0);
+        settings
+    }
+
+    pub(super) fn start(&mut self, member: usize) {
+        let settings = self.settings(member);
+        self.counts[member].set(0);
+        let service = Counting {
+            count: self.counts[member].clone(),
+            member: machine_of(member),
+            pieces: self.pieces,
+        };
+        let machine = &mut self.machines[member];
+        let started = machine.start(&mut self.simulation, &settings, |parts| {
+            (self.prepare)(parts);
+            add_member(parts, &settings, Box::new(service))
+        });
+        started.unwrap();
+        let names = self.simulation.names(machine.host);
+        self.observer.on_start(member, &names);
+    }
+
+    /// Who leads them.
+    pub(super) fn start_all(&mut self) -> usize {
+        ALL.into_iter().for_each(|member| self.start(member));
+        self.settle()
+    }
+
+    pub(super) fn start_backup(&mut self) {
+        let mut settings = self.settings(BACKUP);
+        settings.backup.endpoint = format!("10.0.0.{}:0", machine_of(BACKUP));
+        settings.backup.progress_timeout = Nanos(500_000_000);
+        settings.backup.cool_down_interval = Nanos(100_000_000);
+        settings.fill_for_backup();
+        let started = self.machines[BACKUP].start(&mut self.simulation, &settings, |parts| {
+            (self.prepare)(parts);
+            parts.add_driver(&settings)?;
+            parts.add_archive(&settings)?;
+            parts.add_backup(&settings)
+        });
+        started.unwrap();
+    }
+
+    pub(super) fn kill(&mut self, member: usize) {
+        self.machines[member].kill_after(&mut self.simulation, 0);
+        self.until("it is dead", |stage| !stage.is_alive(member));
+        self.observer.on_kill(member);
+    }
+
+    pub(super) fn wipe(&mut self, member: usize) {
+        self.machines[member].wipe(&mut self.simulation);
+    }
+
+    pub(super) fn replace_disk(&mut self, member: usize) {
+        self.kill(member);
+        self.wipe(member);
+        self.start(member);
+    }
+
+    pub(super) fn is_alive(&self, member: usize) -> bool {
+        self.machines[member].is_alive(&self.simulation)
+    }
+
+    /// Members that begin anew are started meanwhile.
+    #[track_caller]
+    pub(super) fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
+        let until_ns = self.simulation.now_ns() + 8 * SECOND_NS;
+        while !holds(self) {
+            self.simulation.run_for(LOOK_NS);
+            for member in ALL {
+                if !self.is_alive(member) && self.machines[member].begins_anew() {
+                    self.start(member);
+                }
+            }
+            let is_late = self.simulation.now_ns() > until_ns;
+            assert!(!is_late, "{what}: {:?}", self.simulation.take_faults());
+        }
+    }
+
+    /// Who leads, once all have come as far; they must have counted the same then.
+    #[track_caller]
+    pub(super) fn settle(&mut self) -> usize {
+        self.until("all have settled", |stage| {
+            let places = ALL.map(|member| {
+                let shown = stage.observer.shown(member).filter(|it| it.is_settled());
+                shown.map(|it| (it.commit_position, it.term))
+            });
+            places[0] > Some((1, 0)) && places == [places[0]; 3]
+        });
+        self.simulation.run_for(10 * LOOK_NS);
+        let counts = self.counts.each_ref().map(Shared::get);
+        assert_eq!(counts, [self.count(); 3], "services differ");
+        self.observer.leader().unwrap()
+    }
+
+    pub(super) fn count(&self) -> i64 {
+        self.counts[0].get()
+    }
+
+    /// So many messages are answered.
+    #[track_caller]
+    pub(super) fn call(&mut self, count: i64) {
+        if self.client.process.is_none() {
+            let now = self.simulation.now_of(self.client.host);
+            let connect = Connect::new(configs::client(&self.members), now).unwrap();
+            let settings = configs::driver();
+            let started = self.client.start(&mut self.simulation, &settings, |parts| {
+                parts.add_driver(&settings)?;
+                let (aeron, conductor) = parts.connect(&settings, "caller")?;
+                let caller = Caller::new(aeron, connect, self.calls.clone());
+                parts.add("client", Box::new(conductor));
+                parts.add("bidder", Box::new(caller));
+                Ok(())
+            });
+            started.unwrap();
+        }
+        self.calls.left.set(count);
+        self.until("all is answered", |stage| stage.calls.left.get() == 0);
+    }
+
+    /// These members take one.
+    #[track_caller]
+    pub(super) fn snapshot(&mut self, members: &[usize]) {
+        let before = self.snapshots(members[0]).pop();
+        self.until("it is ordered", |stage| {
+            stage.observer.order_snapshot().is_some()
+        });
+        self.until("it is taken", |stage| {
+            members.iter().all(|at| stage.snapshots(*at).pop() > before)
+        });
+    }
+
+    /// Positions of those that a machine has.
+    pub(super) fn snapshots(&self, at: usize) -> Vec<i64> {
+        let entries = self.entries(at).into_iter();
+        let modules = entries.filter(|it| it.is_valid_snapshot() && it.service_id < 0);
+        modules.map(|entry| entry.log_position).collect()
+    }
+
+    pub(super) fn entries(&self, at: usize) -> Vec<Entry> {
+        let host = self.machines[at].host;
+        layout::entries(&self.simulation.read_file(host, &recording_log()).unwrap()).unwrap()
+    }
+}
+
+pub(super) fn recording_log() -> PathBuf {
+    Path::new(DATA_DIR).join("cluster").join(layout::FILE_NAME)
+}
