@@ -71,6 +71,7 @@ pub mod diverged;
 pub mod election;
 pub mod evidence;
 mod file_writer;
+mod login;
 pub mod mark;
 pub mod members;
 pub mod module;

@@ -14,7 +14,12 @@ use super::{
     running::Backup,
     start::{Contexts, Starting},
 };
-use crate::{mark::ClusterMark, module::ModuleContext, recording_log::RecordingLog};
+use crate::{
+    login::{ArchiveLogin, Credentials},
+    mark::ClusterMark,
+    module::ModuleContext,
+    recording_log::RecordingLog,
+};
 
 /// Between two looks at what a start waits for.
 const SOON_NS: i64 = 1_000_000;
@@ -57,7 +62,8 @@ impl ClusterBackup {
         let contexts = Contexts {
             backup,
             module,
-            archive,
+            archive: ArchiveLogin::new(archive),
+            credentials: None,
         };
         Ok(Self {
             name: contexts.name(),
@@ -65,6 +71,24 @@ impl ClusterBackup {
             mark,
             said: Said::default(),
         })
+    }
+
+    /// What members are shown, and how their challenges are answered, if not the credentials of its context.
+    #[must_use]
+    pub fn with_credentials(mut self, credentials: Option<Credentials>) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.contexts.credentials = credentials;
+        }
+        self
+    }
+
+    /// The same for its archive and the members'.
+    #[must_use]
+    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.contexts.archive.credentials = credentials;
+        }
+        self
     }
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {

@@ -108,14 +108,14 @@ impl Live {
         let origin = hands.contexts.origin(&source.member)?;
         let context = ArchiveContext {
             control_channel: origin.control_channel,
-            control_stream_id: origin.control_stream_id,
+            control_stream_id: origin.login.context.control_stream_id,
             control_response_channel: hands.contexts.any_port(),
             message_timeout: hands.contexts.backup.progress_timeout,
-            credentials: origin.credentials,
+            credentials: origin.login.context.credentials.clone(),
             client_name: hands.contexts.name(),
             ..ArchiveContext::default()
         };
-        let connect = Connect::new(context, hands.aeron, hands.now)?;
+        let connect = origin.login.with(context).connect(hands.aeron, hands.now)?;
         Ok(Self {
             source,
             wanted,

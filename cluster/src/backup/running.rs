@@ -224,10 +224,7 @@ impl Backup {
         Ok(match step {
             Step::Pause if !self.pacer.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
-            Step::Query => match self
-                .sources
-                .ask(&self.aeron, &self.contexts.backup, now_ns)?
-            {
+            Step::Query => match self.sources.ask(&self.aeron, &self.contexts, now_ns)? {
                 Some(told) => {
                     let endpoint = self.sources.endpoint();
                     let told = read(told).map_err(|why| BackupError::Answer { endpoint, why })?;

@@ -1,13 +1,20 @@
 //! The members that may be asked what there is to copy: one after the other, until one answers (09 §18).
 
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
-use taranis_transport::client::{Aeron, ExclusivePublication, Pending, Subscription};
+use taranis_transport::{
+    client::{Aeron, ExclusivePublication, Pending, Subscription},
+    security::CredentialsSupplier,
+};
 
-use super::{context::BackupContext, error::BackupError};
+use super::{error::BackupError, start::Contexts};
 use crate::{
     codecs::{
-        ConsensusMessage, EgressMessage, EventCode, backup::BackupQuery, egress::SessionEvent,
+        ConsensusMessage, EgressMessage, EventCode,
+        backup::BackupQuery,
+        egress::{Challenge, SessionEvent},
+        ingress::ChallengeResponse,
     },
+    login::Credentials,
     module::Told,
 };
 
@@ -35,7 +42,11 @@ pub(super) struct Sources {
 struct Question {
     since_ns: i64,
     link: Link,
-    correlation_id: Option<i64>,
+    /// Of the query, or of the answer to the last challenge.
+    correlation_id: i64,
+    /// That message, until it is sent.
+    unsent: Option<Vec<u8>>,
+    supplier: Option<Box<dyn CredentialsSupplier>>,
 }
 
 #[derive(Debug)]
@@ -78,18 +89,11 @@ impl Sources {
     pub(super) fn ask(
         &mut self,
         aeron: &Aeron,
-        context: &BackupContext,
+        contexts: &Contexts,
         now_ns: i64,
     ) -> Result<Option<Told>, BackupError> {
         let Some(question) = &mut self.question else {
-            let channel = format!("aeron:udp?endpoint={}", self.endpoint());
-            let stream_id = self.answers.stream_id();
-            let pending = aeron.async_add_exclusive_publication(&channel, stream_id)?;
-            self.question = Some(Question {
-                since_ns: now_ns,
-                link: Link::Adding(pending),
-                correlation_id: None,
-            });
+            self.question = Some(self.begin(aeron, contexts, now_ns)?);
             return Ok(None);
         };
         if let Link::Adding(pending) = &mut question.link
@@ -97,63 +101,90 @@ impl Sources {
         {
             question.link = Link::There(Box::new(publication));
         }
-        if let Link::There(publication) = &mut question.link
-            && question.correlation_id.is_none()
-        {
-            let correlation_id = aeron.next_correlation_id();
-            let query = BackupQuery {
-                correlation_id,
-                response_stream_id: self.answers.stream_id(),
-                version: PROTOCOL_VERSION,
-                log_position: Some(if self.seeks_seed { 0 } else { i64::MAX }),
-                response_channel: &self.response_channel,
-                encoded_credentials: context.credentials.as_bytes(),
-            };
-            let is_sent = publication.offer(&query.to_vec()).is_ok();
-            question.correlation_id = is_sent.then_some(correlation_id);
+        if let Link::There(publication) = &mut question.link {
+            (question.unsent).take_if(|message| publication.offer(message).is_ok());
         }
-        let (asked, since_ns) = (question.correlation_id, question.since_ns);
-        let told = self.hear(asked)?;
+        let waited_ns = now_ns.saturating_sub(question.since_ns);
+        let told = question.hear(&mut self.answers, aeron);
+        let told = told.map_err(|why| BackupError::Refused {
+            endpoint: self.endpoint(),
+            why,
+        })?;
         if told.is_some() {
             self.question = None;
-        } else if now_ns > since_ns.saturating_add(context.response_timeout.0) {
+        } else if waited_ns > contexts.backup.response_timeout.0 {
             self.pass_over();
         }
         Ok(told)
     }
 
-    /// The answer to that question, if it has come.
-    fn hear(&mut self, asked: Option<i64>) -> Result<Option<Told>, BackupError> {
-        let (mut told, mut refusal) = (None, None);
-        self.answers.poll(FRAGMENT_LIMIT, |message| {
+    fn begin(
+        &self,
+        aeron: &Aeron,
+        contexts: &Contexts,
+        now_ns: i64,
+    ) -> Result<Question, BackupError> {
+        let channel = format!("aeron:udp?endpoint={}", self.endpoint());
+        let stream_id = self.answers.stream_id();
+        let mut supplier = contexts.credentials.as_ref().map(Credentials::supplier);
+        let supplied = supplier.as_mut().map(|it| it.encoded_credentials());
+        let set = contexts.backup.credentials.as_bytes();
+        let query = BackupQuery {
+            correlation_id: aeron.next_correlation_id(),
+            response_stream_id: stream_id,
+            version: PROTOCOL_VERSION,
+            log_position: Some(if self.seeks_seed { 0 } else { i64::MAX }),
+            response_channel: &self.response_channel,
+            encoded_credentials: supplied.as_deref().unwrap_or(set),
+        };
+        Ok(Question {
+            since_ns: now_ns,
+            link: Link::Adding(aeron.async_add_exclusive_publication(&channel, stream_id)?),
+            correlation_id: query.correlation_id,
+            unsent: Some(query.to_vec()),
+            supplier,
+        })
+    }
+}
+
+impl Question {
+    /// The answer, if it has come; or why none will.
+    fn hear(&mut self, answers: &mut Subscription, aeron: &Aeron) -> Result<Option<Told>, String> {
+        let (asked, mut told, mut refusal) = (self.correlation_id, None, None);
+        answers.poll(FRAGMENT_LIMIT, |message| {
             if let Ok(ConsensusMessage::BackupResponse(response)) =
                 ConsensusMessage::decode(message.payload)
             {
-                if Some(response.correlation_id) == asked {
+                if response.correlation_id == asked {
                     told = Some(Told::of(&response));
                 }
                 return;
             }
             match EgressMessage::decode(message.payload) {
-                Ok(EgressMessage::SessionEvent(event)) if Some(event.correlation_id) == asked => {
+                Ok(EgressMessage::SessionEvent(event)) if event.correlation_id == asked => {
                     refusal = refusal_of(&event);
                 }
-                Ok(EgressMessage::Challenge(challenge))
-                    if Some(challenge.correlation_id) == asked =>
-                {
-                    refusal = Some("it asks for more than credentials".to_owned());
+                Ok(EgressMessage::Challenge(challenge)) if challenge.correlation_id == asked => {
+                    refusal = self.meet(&challenge, aeron).err();
                 }
                 // Of questions that were given up, and for others.
                 Ok(_) | Err(_) => {}
             }
         });
-        match refusal {
-            Some(why) => Err(BackupError::Refused {
-                endpoint: self.endpoint(),
-                why,
-            }),
-            None => Ok(told),
-        }
+        refusal.map_or(Ok(told), Err)
+    }
+
+    fn meet(&mut self, challenge: &Challenge<'_>, aeron: &Aeron) -> Result<(), String> {
+        let supplier = self.supplier.as_mut();
+        let supplier = supplier.ok_or("it asks for more than credentials")?;
+        self.correlation_id = aeron.next_correlation_id();
+        let response = ChallengeResponse {
+            correlation_id: self.correlation_id,
+            cluster_session_id: challenge.cluster_session_id,
+            encoded_credentials: &supplier.on_challenge(challenge.encoded_challenge),
+        };
+        self.unsent = Some(response.to_vec());
+        Ok(())
     }
 }
 

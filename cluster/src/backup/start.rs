@@ -15,6 +15,7 @@ use super::{
     sources::Sources,
 };
 use crate::{
+    login::{ArchiveLogin, Credentials},
     members::Member,
     module::{
         ModuleContext, ModuleError,
@@ -30,7 +31,9 @@ use crate::{
 pub(super) struct Contexts {
     pub(super) backup: BackupContext,
     pub(super) module: ModuleContext,
-    pub(super) archive: ArchiveContext,
+    pub(super) archive: ArchiveLogin,
+    /// For members, in the place of those in the settings.
+    pub(super) credentials: Option<Credentials>,
 }
 
 impl Contexts {
@@ -63,9 +66,8 @@ impl Contexts {
         Ok(Origin {
             member_id: member.id,
             control_channel: archive_of(&self.module.leader_archive_control_channel, member)?,
-            control_stream_id: self.archive.control_stream_id,
             replication_channel: channel.to_string(),
-            credentials: self.archive.credentials.clone(),
+            login: self.archive.clone(),
         })
     }
 }
@@ -73,7 +75,7 @@ impl Contexts {
 /// A backup that is starting.
 pub(super) struct Starting {
     aeron: Aeron,
-    contexts: Contexts,
+    pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
     /// From the first turn on.
     connecting: Option<Box<Connecting>>,
@@ -175,15 +177,15 @@ impl Starting {
                 aeron.async_add_subscription(&channel, stream_id, handlers)?,
                 None,
             ),
-            archive: (Connect::new(self.archive_context(), aeron, now)?, None),
+            archive: (self.archive_login().connect(aeron, now)?, None),
         })
     }
 
-    fn archive_context(&self) -> ArchiveContext {
-        ArchiveContext {
+    fn archive_login(&self) -> ArchiveLogin {
+        self.contexts.archive.with(ArchiveContext {
             message_timeout: Nanos(i64::MAX),
             client_name: self.contexts.name(),
-            ..self.contexts.archive.clone()
-        }
+            ..self.contexts.archive.context.clone()
+        })
     }
 }

@@ -11,7 +11,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{client::Aeron, security::Guards};
 
-use crate::mark::ClusterMark;
+use crate::{login::Credentials, mark::ClusterMark};
 
 use super::{
     context::ModuleContext,
@@ -113,6 +113,15 @@ impl ConsensusModule {
     pub fn guarded_by(mut self, guards: Guards) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.guards = guards;
+        }
+        self
+    }
+
+    /// What its archive and those of other members are shown, if not the credentials of the archive's context.
+    #[must_use]
+    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.archive.credentials = credentials;
         }
         self
     }

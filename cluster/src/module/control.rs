@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 
-use taranis_archive::client::ArchiveContext;
-
 use super::{
     context::ModuleContext,
     counters::ModuleState,
@@ -18,6 +16,7 @@ use super::{
 };
 use crate::{
     codecs::{ClusterAction, log::ClusterActionRequest},
+    login::ArchiveLogin,
     snapshot::At,
 };
 
@@ -40,7 +39,7 @@ pub(super) struct Control {
     pub(super) transfer: Option<Transfer>,
     /// Because it ends.
     pub(super) is_leaving: bool,
-    archive: ArchiveContext,
+    archive: ArchiveLogin,
     /// What members say of their services.
     pub(super) digests: Digests,
     /// Where this leader's log takes nothing more, and since when.
@@ -51,7 +50,7 @@ pub(super) struct Control {
 
 impl Control {
     /// Of a member that has its state from that place in the log.
-    pub(super) fn new(archive: ArchiveContext, log_position: i64, now_ns: i64) -> Self {
+    pub(super) fn new(archive: ArchiveLogin, log_position: i64, now_ns: i64) -> Self {
         Self {
             state: ModuleState::Active,
             before: VecDeque::new(),

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{clock::Now, cycle::Cycle, pacer::Pacer};
 use taranis_transport::client::{Pending, Subscription};
 
@@ -26,6 +25,7 @@ use crate::{
         self, Closed, Common, Draft, Effect, Effects, Facts, Input, Outcome, Packet, State, Ticket,
         To, step,
     },
+    login::ArchiveLogin,
     quorum::Committed,
 };
 
@@ -103,7 +103,7 @@ pub(super) struct Parts {
     pub(super) settings: election::Settings,
     pub(super) recovered: election::Recovered,
     /// Of snapshots.
-    pub(super) archive: ArchiveContext,
+    pub(super) archive: ArchiveLogin,
     /// Of its start, not told yet.
     pub(super) faults: VecDeque<String>,
 }

@@ -2,7 +2,7 @@
 
 use taranis_archive::client::Signal;
 use taranis_runtime::clock::Now;
-use taranis_transport::{client::Aeron, security::Secret};
+use taranis_transport::client::Aeron;
 
 use super::{
     archive_link::ArchiveLink,
@@ -14,7 +14,10 @@ use super::{
     services::Services,
     sessions::Sessions,
 };
-use crate::members::{Member, Members};
+use crate::{
+    login::ArchiveLogin,
+    members::{Member, Members},
+};
 
 /// The parts of a node as its consensus module holds them.
 #[derive(Debug)]
@@ -24,10 +27,8 @@ pub(super) struct Node {
     pub(super) members: Members,
     pub(super) own: Member,
     pub(super) archive: ArchiveLink,
-    /// Of every member's archive.
-    pub(super) archive_control_stream_id: i32,
-    /// As whom members' archives come to each other.
-    pub(super) archive_credentials: Secret,
+    /// That archive's; those of other members have its stream, and are shown the same.
+    pub(super) login: ArchiveLogin,
     pub(super) services: Services,
     pub(super) recording: LogRecording,
     pub(super) log: Log,

@@ -1,22 +1,22 @@
 //! Has an archive copy a recording of a member's.
 
 use taranis_archive::client::{Replication, ReplicationOptions};
-use taranis_transport::{security::Secret, uri::ChannelUri};
+use taranis_transport::uri::ChannelUri;
 
 use super::{
     archive_link::ArchiveLink, error::ModuleError, node::Node, orders::Order, tools::NOBODY,
 };
+use crate::login::ArchiveLogin;
 
 /// The archive of a member, as this node's reaches it.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) member_id: i32,
     pub(crate) control_channel: String,
-    pub(crate) control_stream_id: i32,
     /// On which it sends.
     pub(crate) replication_channel: String,
-    /// As whom this node's archive comes.
-    pub(crate) credentials: Secret,
+    /// As whom this node's archive comes, and on which stream.
+    pub(crate) login: ArchiveLogin,
 }
 
 impl Origin {
@@ -38,9 +38,8 @@ impl Origin {
         Ok(Self {
             member_id,
             control_channel: template.destination(endpoint)?.to_string(),
-            control_stream_id: node.archive_control_stream_id,
             replication_channel: node.context.replication_channel.clone(),
-            credentials: node.archive_credentials.clone(),
+            login: node.login.clone(),
         })
     }
 
@@ -57,15 +56,15 @@ impl Origin {
             dst_recording_id: own.unwrap_or(-1),
             stop_position: to,
             src_control_channel: &self.control_channel,
-            src_control_stream_id: self.control_stream_id,
+            src_control_stream_id: self.login.context.control_stream_id,
             live_destination: "",
             replication_channel: &self.replication_channel,
         };
-        let options = ReplicationOptions {
-            encoded_credentials: self.credentials.as_bytes(),
-            ..ReplicationOptions::default()
-        };
         archive.start(order, |session| {
+            let options = ReplicationOptions {
+                encoded_credentials: &self.login.encoded_credentials(),
+                ..ReplicationOptions::default()
+            };
             session.replicate_with(&replication, &options)
         })
     }

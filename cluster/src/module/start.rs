@@ -34,6 +34,7 @@ use super::{
 };
 use crate::{
     election::{NodeStateEntry, Recovered},
+    login::ArchiveLogin,
     members::{self, Members},
     proposed::TermProposed,
     quorum::Committed,
@@ -56,7 +57,7 @@ const RESPONSE_STREAM: i32 = 120;
 pub(super) struct Starting {
     aeron: Aeron,
     context: ModuleContext,
-    archive: ArchiveContext,
+    pub(super) archive: ArchiveLogin,
     members: Members,
     files: Option<ModuleFiles>,
     stage: Stage,
@@ -130,7 +131,7 @@ impl Starting {
         Self {
             aeron,
             context,
-            archive,
+            archive: ArchiveLogin::new(archive),
             members,
             files: Some(files),
             stage: Stage::New,
@@ -178,12 +179,12 @@ impl Starting {
             counters: Slot::Coming(counters::Connecting::new(aeron, context)?),
             peers: Slot::Coming(peers::Connecting::new(aeron, context, &self.members)?),
             services: Slot::Coming(services::Connecting::new(aeron, context)?),
-            archive: Slot::Coming(Connect::new(archive, aeron, now)?),
+            archive: Slot::Coming(archive.connect(aeron, now)?),
         })
     }
 
-    fn archive_context(&self) -> Result<ArchiveContext, ModuleError> {
-        let (context, archive) = (&self.context, &self.archive);
+    fn archive_context(&self) -> Result<ArchiveLogin, ModuleError> {
+        let (context, archive) = (&self.context, &self.archive.context);
         for channel in [&archive.control_channel, &archive.control_response_channel] {
             if !channel.is_empty() && !channel.starts_with(IPC) {
                 let fault = format!(
@@ -192,7 +193,7 @@ impl Starting {
                 return Err(ModuleError::Contradiction(fault));
             }
         }
-        Ok(ArchiveContext {
+        Ok(self.archive.with(ArchiveContext {
             control_channel: archive_control(context, &archive.control_channel, "req")?,
             control_response_channel: archive_control(
                 context,
@@ -206,7 +207,7 @@ impl Starting {
             message_timeout: Nanos(i64::MAX),
             client_name: context.name(),
             ..archive.clone()
-        })
+        }))
     }
 
     fn await_streams(
@@ -470,8 +471,7 @@ impl Starting {
             context: self.context.clone(),
             own: own.clone(),
             members: self.members.clone(),
-            archive_control_stream_id: self.archive.control_stream_id,
-            archive_credentials: self.archive.credentials.clone(),
+            login: self.archive.clone(),
             archive: recovering.archive,
             services: recovering.services,
             recording,
@@ -523,7 +523,7 @@ impl Starting {
 fn restore(
     files: &ModuleFiles,
     context: &ModuleContext,
-    archive: ArchiveContext,
+    mut archive: ArchiveLogin,
     log: Option<Described>,
     faults: &mut Vec<ModuleError>,
 ) -> Step {
@@ -550,10 +550,7 @@ fn restore(
             service_count,
         });
     }
-    let archive = ArchiveContext {
-        message_timeout: SNAPSHOT_TIMEOUT,
-        ..archive
-    };
+    archive.context.message_timeout = SNAPSHOT_TIMEOUT;
     Step::Restore(Box::new(Restoring::new(sets, archive, context.app_version)))
 }
 

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     backup::ClusterBackup,
     codecs::mark::ClusterComponentType,
+    login::Credentials,
     mark::{ClusterMark, MarkSpec, NONE},
     module::{ConsensusModule, ModuleError, ModuleFiles},
     recording_log::{RecordingLog, layout},
@@ -59,6 +60,13 @@ pub(super) fn service_roles(service_id: i32) -> (&'static str, &'static str) {
 
 /// A client of a driver, and the agent that keeps it.
 pub(crate) type Connected = (Aeron, ClientConductor);
+
+/// What a program has its parts show, in the place of the settings' credentials.
+#[derive(Default)]
+pub(crate) struct Shown {
+    pub(super) to_archives: Option<Credentials>,
+    pub(super) to_members: Option<Credentials>,
+}
 
 /// A media driver's, in its directory, which exists and is the caller's to use.
 pub(crate) fn driver(
@@ -117,6 +125,7 @@ pub(crate) fn module(
     environment: &mut Environment,
     (aeron, conductor): Connected,
     (before, halt, guards): (Predecessors, Halt, Guards),
+    shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
@@ -130,6 +139,7 @@ pub(crate) fn module(
     let module = ConsensusModule::new(aeron, (context, archive), files, Some(mark))?;
     let module = module
         .with_archive_in(settings.archive.storage.dir.clone())
+        .with_archive_credentials(shown.to_archives.clone())
         .halting(halt)
         .guarded_by(guards);
     let agents: Agents = vec![
@@ -145,6 +155,7 @@ pub(super) fn backup(
     environment: &mut Environment,
     (aeron, conductor): Connected,
     before: Predecessors,
+    shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
@@ -164,7 +175,9 @@ pub(super) fn backup(
         cause: cause.into(),
     })?;
     let contexts = (settings.backup.clone(), context, archive);
-    let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?;
+    let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
+        .with_credentials(shown.to_members.clone())
+        .with_archive_credentials(shown.to_archives.clone());
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(backup)),
@@ -178,6 +191,7 @@ pub(crate) fn service(
     environment: &Environment,
     (aeron, conductor): Connected,
     (service, before, halt): (Box<dyn ClusteredService>, Predecessors, Halt),
+    shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (client_role, role) = service_roles(context.service_id);
     let spec = context.mark(&settings.aeron_dir());
@@ -187,6 +201,7 @@ pub(crate) fn service(
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .halting(halt)
+        .with_archive_credentials(shown.to_archives.clone())
         .with_archive(archive_client(settings))?;
     let agents: Agents = vec![
         (client_role, Box::new(conductor)),

@@ -47,3 +47,5 @@ pub use stat::{StatView, show_counters};
 #[expect(deprecated, reason = "programs that call it go on working")]
 pub use variables::ignored_variables;
 pub use variables::{UnusedVariable, unused_variables};
+
+pub use crate::login::Credentials;

@@ -22,14 +22,17 @@ use taranis_transport::{
 };
 
 use super::{
-    agents::{self, Agents, Connected, MODULE_ROLE, client_context, service_roles},
+    agents::{self, Agents, Connected, MODULE_ROLE, Shown, client_context, service_roles},
     cluster_settings::ModuleChoice,
     directories::{Held, hold},
     environment::Environment,
     error::NodeError,
     settings::{NodeSettings, Purpose},
 };
-use crate::service::{ClusteredService, ServiceContext};
+use crate::{
+    login::Credentials,
+    service::{ClusteredService, ServiceContext},
+};
 
 /// Who asked, in the halt's reason, when a client ended the driver.
 pub(super) const BY_CLIENT: &str = "client";
@@ -59,6 +62,7 @@ pub struct Parts {
     /// Of the archive and the consensus module that are added next.
     archive_guards: Guards,
     cluster_guards: Guards,
+    shown: Shown,
     /// Where passwords are checked, once somebody has users.
     passwords: Option<PasswordCounter>,
 }
@@ -119,6 +123,7 @@ impl Parts {
             environment,
             archive_guards: Guards::default(),
             cluster_guards: Guards::default(),
+            shown: Shown::default(),
             passwords: None,
         }
     }
@@ -227,6 +232,17 @@ impl Parts {
         self.archive_guards = guards;
     }
 
+    /// Has the parts that are added from now on show these to their archive and to those of members, in the place of `archive.credentials`.
+    /// An archive that copies from another one shows them too, and answers no challenge.
+    pub fn show_to_archives(&mut self, credentials: Credentials) {
+        self.shown.to_archives = Some(credentials);
+    }
+
+    /// Has the backup that [`Self::add_backup`] adds show these to members, and answer their challenges, in the place of `backup.credentials`.
+    pub fn show_to_members(&mut self, credentials: Credentials) {
+        self.shown.to_members = Some(credentials);
+    }
+
     /// Guards with the users of the settings' file, unless the program has an authenticator of its own.
     fn with_users(
         &mut self,
@@ -293,7 +309,13 @@ impl Parts {
         let guards = std::mem::take(&mut self.cluster_guards);
         let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
         let its = (before, self.halt.clone(), guards);
-        let made = agents::module(&settings.filled(), &mut self.environment, connected, its)?;
+        let made = agents::module(
+            &settings.filled(),
+            &mut self.environment,
+            connected,
+            its,
+            &self.shown,
+        )?;
         self.add_marked(made);
         Ok(())
     }
@@ -321,7 +343,13 @@ impl Parts {
         self.add_flushes();
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
         let connected = self.connect(settings, &name)?;
-        let made = agents::backup(settings, &mut self.environment, connected, before)?;
+        let made = agents::backup(
+            settings,
+            &mut self.environment,
+            connected,
+            before,
+            &self.shown,
+        )?;
         self.add_marked(made);
         Ok(())
     }
@@ -404,7 +432,13 @@ impl Parts {
     ) -> Result<(), NodeError> {
         let connected = self.connect(settings, &context.name())?;
         let its = (service, before, self.halt.clone());
-        let made = agents::service((settings, context), &self.environment, connected, its)?;
+        let made = agents::service(
+            (settings, context),
+            &self.environment,
+            connected,
+            its,
+            &self.shown,
+        )?;
         self.add_marked(made);
         Ok(())
     }

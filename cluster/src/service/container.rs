@@ -21,7 +21,11 @@ use super::{
     running::{End, Running},
     snapshot::Loading,
 };
-use crate::{mark::ClusterMark, snapshot::SnapshotReplay};
+use crate::{
+    login::{ArchiveLogin, Credentials},
+    mark::ClusterMark,
+    snapshot::SnapshotReplay,
+};
 
 const IPC: &str = "aeron:ipc";
 /// Offset of response streams of services' archive sessions.
@@ -80,7 +84,7 @@ pub struct ServiceContainer {
     mark: Option<ClusterMark>,
     stage: Stage,
     on_termination: Option<Halt>,
-    archive: ArchiveContext,
+    archive: ArchiveLogin,
 }
 
 enum Stage {
@@ -129,7 +133,7 @@ impl ServiceContainer {
             mark,
             stage: Stage::New,
             on_termination: None,
-            archive: ArchiveContext::default(),
+            archive: ArchiveLogin::default(),
         })
     }
 
@@ -153,12 +157,19 @@ impl ServiceContainer {
                 });
             }
         }
-        self.archive = archive;
+        self.archive.context = archive;
         Ok(self)
     }
 
+    /// What the archive is shown, if not the credentials of its context.
+    #[must_use]
+    pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
+        self.archive.credentials = credentials;
+        self
+    }
+
     /// The settings of a session with it (08 §3.1).
-    fn archive_context(&self) -> ArchiveContext {
+    fn archive_context(&self) -> ArchiveLogin {
         let ServiceContext {
             cluster_id,
             service_id,
@@ -172,16 +183,17 @@ impl ServiceContainer {
                 "{IPC}?term-length=64k|alias=sc-{service_id}-archive-ctrl-{direction}-cluster-{cluster_id}"
             )
         };
-        ArchiveContext {
-            control_channel: channel(&self.archive.control_channel, "req"),
-            control_response_channel: channel(&self.archive.control_response_channel, "resp"),
+        let archive = &self.archive.context;
+        self.archive.with(ArchiveContext {
+            control_channel: channel(&archive.control_channel, "req"),
+            control_response_channel: channel(&archive.control_response_channel, "resp"),
             control_response_stream_id: cluster_id
                 .saturating_mul(100)
                 .saturating_add(RESPONSE_STREAM)
                 .saturating_add(service_id),
             client_name: self.name.clone(),
-            ..self.archive.clone()
-        }
+            ..archive.clone()
+        })
     }
 
     /// Has the node halted when the consensus module ends the service, as it should: for a container that is a process's

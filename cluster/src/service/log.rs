@@ -1,6 +1,5 @@
 //! The log, as a service reads it (09 §14.3): joining one, and reading it no further than it is committed.
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{clock::Now, pacer::Pacer};
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
@@ -10,6 +9,7 @@ use taranis_transport::{
 
 use super::{error::ContainerError, missed::Missed, module::Join, node::Node};
 use crate::{
+    login::ArchiveLogin,
     quorum::Committed,
     snapshot::{ReplaySource, Replayed},
 };
@@ -76,7 +76,7 @@ impl Joining {
     pub(super) fn poll(
         &mut self,
         node: &Node,
-        archive: &ArchiveContext,
+        archive: &ArchiveLogin,
         now: Now,
     ) -> Result<Option<JoinedLog>, ContainerError> {
         let (aeron, here) = (&node.aeron, node.log_position);
@@ -144,7 +144,7 @@ impl Joining {
         &mut self,
         to: i64,
         ahead: Option<Box<JoinedLog>>,
-        (node, archive): (&Node, &ArchiveContext),
+        (node, archive): (&Node, &ArchiveLogin),
         now: Now,
     ) -> Result<Step, ContainerError> {
         let recording_id = self.join.recording_id.unwrap_or(-1);

@@ -8,12 +8,15 @@
 
 use std::ops::Range;
 
-use taranis_archive::client::{ArchiveContext, Connect};
+use taranis_archive::client::Connect;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Aeron;
 
 use super::log::JoinedLog;
-use crate::snapshot::{Replaying, SnapshotError, wait};
+use crate::{
+    login::ArchiveLogin,
+    snapshot::{Replaying, SnapshotError, wait},
+};
 
 /// A stretch of the log on its way.
 #[derive(Debug)]
@@ -35,7 +38,7 @@ enum Step {
 impl Missed {
     /// Of the log's recording.
     pub(super) fn begin(
-        (aeron, archive): (&Aeron, &ArchiveContext),
+        (aeron, archive): (&Aeron, &ArchiveLogin),
         (recording_id, stretch): (i64, Range<i64>),
         now: Now,
     ) -> Result<Self, SnapshotError> {
@@ -43,7 +46,7 @@ impl Missed {
             recording_id,
             stretch,
             began_ns: now.mono_ns,
-            step: Step::Connect(Box::new(Connect::new(archive.clone(), aeron, now)?)),
+            step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
         })
     }
 

@@ -1,6 +1,5 @@
 //! A started container's turns (09 §14.2): orders, the log, acks, the end.
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::cycle::Cycle;
 use taranis_transport::log::{Action, ImageAssembler};
 
@@ -15,7 +14,7 @@ use super::{
     node::{Broken, Node},
     snapshot::Snapshots,
 };
-use crate::quorum::Committed;
+use crate::{login::ArchiveLogin, quorum::Committed};
 
 /// Attempts of the ack of a service that ends.
 const LAST_ACK_ATTEMPTS: usize = 5;
@@ -36,7 +35,7 @@ pub(super) struct Running {
     /// The last place that was acked on request: where its cluster ends, if nothing comes behind it (09 §10.3).
     acked_end: Option<i64>,
     snapshots: Snapshots,
-    archive: ArchiveContext,
+    archive: ArchiveLogin,
 }
 
 enum Log {
@@ -82,7 +81,7 @@ impl Running {
         node: Node,
         control: ControlAdapter,
         commit: CommitPosition,
-        (fragment_limit, archive): (usize, ArchiveContext),
+        (fragment_limit, archive): (usize, ArchiveLogin),
     ) -> Self {
         Self {
             node,

@@ -1,7 +1,7 @@
 //! A snapshot on its way into the archive.
 
 use taranis_archive::{
-    client::{ArchiveContext, Connect, Incoming, Response, Session},
+    client::{Connect, Incoming, Response, Session},
     codecs::SourceLocation,
     recorder::RecPos,
 };
@@ -12,7 +12,7 @@ use taranis_transport::{
 };
 
 use super::{CHANNEL, PATIENCE_NS, error::SnapshotError};
-use crate::adding::Adding;
+use crate::{adding::Adding, login::ArchiveLogin};
 
 /// A stream that the archive records. Poll it until it is open, offer the snapshot's pieces, and poll again until all is recorded.
 #[derive(Debug)]
@@ -45,12 +45,12 @@ impl SnapshotRecording {
     /// Begins one on a stream.
     pub(crate) fn begin(
         aeron: &Aeron,
-        archive: &ArchiveContext,
+        archive: &ArchiveLogin,
         stream_id: i32,
         now: Now,
     ) -> Result<Self, SnapshotError> {
         let publication = aeron.async_add_exclusive_publication(CHANNEL, stream_id)?;
-        let connect = Connect::new(archive.clone(), aeron, now)?;
+        let connect = archive.connect(aeron, now)?;
         Ok(Self {
             publication: Adding::Pending(publication),
             archive: Archive::Connecting(Box::new(connect)),

@@ -1,7 +1,7 @@
 //! A snapshot on its way back from the archive.
 
 use taranis_archive::{
-    client::{ArchiveContext, Connect, Descriptor, Incoming, Session},
+    client::{Connect, Descriptor, Incoming, Session},
     codecs::ControlResponseCode,
 };
 use taranis_runtime::{clock::Now, pacer::Pacer};
@@ -15,6 +15,7 @@ use super::{
     record::wait,
     replaying::{Replayed, Replaying, unless_busy},
 };
+use crate::login::ArchiveLogin;
 
 /// Of questions where a recording ends that is about to.
 const END_PACER: Pacer = Pacer::forgiving(1_000_000, 100_000_000);
@@ -71,14 +72,14 @@ impl SnapshotReplay {
     /// Begins with a recording.
     pub(crate) fn begin(
         aeron: &Aeron,
-        archive: &ArchiveContext,
+        archive: &ArchiveLogin,
         (recording_id, end): (i64, Option<i64>),
         now: Now,
     ) -> Result<Self, SnapshotError> {
         Ok(Self {
             recording_id,
             end,
-            step: Step::Connect(Box::new(Connect::new(archive.clone(), aeron, now)?)),
+            step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
             pacer: END_PACER,
             moved_ns: now.mono_ns,
             piece: Vec::new(),

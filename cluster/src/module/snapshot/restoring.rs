@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Aeron;
 
 use crate::{
     codecs::{SnapshotMark, SnapshotRecord},
+    login::ArchiveLogin,
     module::{error::ModuleError, files::ModuleFiles},
     recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
     snapshot::{Expected, MODULE_TYPE, Next, SnapshotError, SnapshotReplay},
@@ -25,7 +25,7 @@ pub(in crate::module) struct Restored {
 #[derive(Debug)]
 pub(in crate::module) struct Restoring {
     sets: VecDeque<SnapshotSet>,
-    archive: ArchiveContext,
+    archive: ArchiveLogin,
     app_version: i32,
     /// Of the first set, which part is being read.
     part: usize,
@@ -38,7 +38,7 @@ impl Restoring {
     /// Of those that the recording log names and the log reaches.
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
-        archive: ArchiveContext,
+        archive: ArchiveLogin,
         app_version: i32,
     ) -> Self {
         Self {

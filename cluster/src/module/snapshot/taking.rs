@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::pacer::Pacer;
 
 use super::content::Content;
 use crate::{
     codecs::service::ServiceAck,
+    login::ArchiveLogin,
     module::{
         archive_link::{END_PACER, Request},
         error::ModuleError,
@@ -101,7 +101,7 @@ impl Taking {
         node: &mut Node,
         sessions: &Sessions,
         files: &mut ModuleFiles,
-        (archive, is_replay): (&ArchiveContext, bool),
+        (archive, is_replay): (&ArchiveLogin, bool),
     ) -> Result<Took, ModuleError> {
         if self.awaits_acks() && self.is_over(node, is_replay) {
             return Err(self.given_up(node));

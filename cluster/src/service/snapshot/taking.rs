@@ -2,12 +2,12 @@
 
 use std::{collections::VecDeque, iter};
 
-use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
 use super::{Failed, Snapshot, SnapshotWriter};
 use crate::{
     codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
+    login::ArchiveLogin,
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
@@ -21,7 +21,7 @@ const PIECES_MAX: usize = 64;
 
 /// The snapshot that is being taken, if there is one.
 pub(in crate::service) struct Snapshots {
-    archive: ArchiveContext,
+    archive: ArchiveLogin,
     taking: Option<Box<Taking>>,
 }
 
@@ -43,7 +43,7 @@ enum Step {
 }
 
 impl Snapshots {
-    pub(in crate::service) const fn new(archive: ArchiveContext) -> Self {
+    pub(in crate::service) const fn new(archive: ArchiveLogin) -> Self {
         Self {
             archive,
             taking: None,

@@ -1,5 +1,6 @@
 //! Single scenes of a cluster's life, in virtual time: three members, a client and a backup on a [`Stage`](stage::Stage).
 
 mod actors;
+mod logins;
 mod seeds;
 mod stage;

@@ -38,11 +38,8 @@ fn blank_members_and_backups_get_the_seed_for_as_long_as_the_log_has_its_beginni
     stage.settle();
     assert_eq!((stage.count(), stage.snapshots(leader)[0]), (3, 0));
 
-    let newest = stage.snapshots(0).pop().unwrap();
-    stage.start_backup();
-    stage.until("the backup has both", |stage| {
-        stage.snapshots(BACKUP) == [0, newest]
-    });
+    stage.back_up();
+    assert_eq!(stage.snapshots(BACKUP)[0], 0);
 
     stage.call(20);
     (0..3).for_each(|_| stage.snapshot(&ALL));

@@ -208,6 +208,22 @@ impl Stage {
         });
     }
 
+    /// These members purge all of the log that is there now.
+    pub(super) fn purge(&mut self, members: &[usize]) {
+        self.call(20);
+        (0..2).for_each(|_| self.snapshot(members));
+        self.simulation.run_for(10 * LOOK_NS);
+    }
+
+    /// A backup copies the newest snapshot, and the log up to there.
+    #[track_caller]
+    pub(super) fn back_up(&mut self) {
+        self.start_backup();
+        self.until("the backup has it", |stage| {
+            stage.snapshots(BACKUP).last() == stage.snapshots(0).last()
+        });
+    }
+
     /// Positions of those that a machine has.
     pub(super) fn snapshots(&self, at: usize) -> Vec<i64> {
         let entries = self.entries(at).into_iter();
