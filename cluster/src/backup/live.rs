@@ -103,13 +103,16 @@ impl Live {
     pub(super) fn begin(
         source: Source,
         wanted: Wanted,
-        hands: &Hands<'_>,
+        hands: &mut Hands<'_>,
     ) -> Result<Self, BackupError> {
-        let origin = hands.contexts.origin(&source.member)?;
+        let origin = hands
+            .contexts
+            .origin(&source.member, &mut hands.archive.ways)?;
         let context = ArchiveContext {
             control_channel: origin.control_channel,
             control_stream_id: origin.login.context.control_stream_id,
-            control_response_channel: hands.contexts.any_port(),
+            control_response_channel: (origin.response_channel)
+                .unwrap_or_else(|| hands.contexts.any_port()),
             message_timeout: hands.contexts.backup.progress_timeout,
             credentials: origin.login.context.credentials.clone(),
             client_name: hands.contexts.name(),
@@ -211,6 +214,7 @@ impl Live {
         Ok(match step {
             Step::Connect(mut connect) => match connect.poll(hands.aeron, hands.now)? {
                 Some(session) => {
+                    hands.archive.ways.confirm(self.source.member.id);
                     let theirs = Box::new(ArchiveLink::new(session));
                     Step::LookThere(theirs, Request::default())
                 }

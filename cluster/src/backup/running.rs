@@ -338,12 +338,13 @@ impl Backup {
         }
     }
 
-    fn copy(&self, source: &Source, offer: &Offer, part: usize) -> Result<Copy, BackupError> {
+    fn copy(&mut self, source: &Source, offer: &Offer, part: usize) -> Result<Copy, BackupError> {
         let part = offer.parts.get(part);
         let recording_id = part.map_or(-1, |part| part.recording_id);
         Ok(Copy::new(
             self.archive.archive_id(),
-            self.contexts.origin(&source.member)?,
+            self.contexts
+                .origin(&source.member, &mut self.archive.ways)?,
             (recording_id, None),
             self.contexts.backup.progress_timeout.0,
         ))
@@ -392,13 +393,13 @@ impl Backup {
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };
-        let hands = Hands {
+        let mut hands = Hands {
             aeron: &self.aeron,
             archive: &mut self.archive,
             contexts: &self.contexts,
             now: self.now,
         };
-        self.live = Some(Live::begin(source, wanted, &hands)?);
+        self.live = Some(Live::begin(source, wanted, &mut hands)?);
         Ok(Step::Begin)
     }
 

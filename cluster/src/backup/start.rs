@@ -21,7 +21,7 @@ use crate::{
         ModuleContext, ModuleError,
         archive_link::ArchiveLink,
         channels::{archive_of, with_endpoint_if_none},
-        replication::Origin,
+        replication::{Origin, Ways},
     },
     recording_log::RecordingLog,
 };
@@ -59,14 +59,15 @@ impl Contexts {
         self.backup.initial_replay_start == ReplayStart::LatestSnapshot
     }
 
-    /// The archive of a member.
-    pub(super) fn origin(&self, member: &Member) -> Result<Origin, UriError> {
+    /// The archive of a member, for one attempt.
+    pub(super) fn origin(&self, member: &Member, ways: &mut Ways) -> Result<Origin, UriError> {
         let mut channel = ChannelUri::parse(&self.backup.catchup_channel)?;
         channel.put(keys::ENDPOINT, &self.backup.any_port())?;
         Ok(Origin {
             member_id: member.id,
             control_channel: archive_of(&self.module.leader_archive_control_channel, member)?,
             replication_channel: channel.to_string(),
+            response_channel: ways.choose(member, &self.backup.catchup_channel)?,
             login: self.archive.clone(),
         })
     }

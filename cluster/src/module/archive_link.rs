@@ -15,6 +15,7 @@ use super::{
     channels::LogShape,
     error::ModuleError,
     orders::{Order, Orders},
+    replication::Ways,
 };
 
 /// Answers kept for who has not come for them; those of tasks that were given up go first.
@@ -59,6 +60,8 @@ pub(crate) struct ArchiveLink {
     answers: VecDeque<(i64, Answer)>,
     signals: Vec<Signal>,
     orders: Orders,
+    /// From it to those of members.
+    pub(crate) ways: Ways,
 }
 
 #[derive(Debug)]
@@ -84,6 +87,7 @@ impl ArchiveLink {
             answers: VecDeque::new(),
             signals: Vec::new(),
             orders: Orders::default(),
+            ways: Ways::default(),
         }
     }
 
@@ -99,6 +103,7 @@ impl ArchiveLink {
             answers,
             signals,
             orders,
+            ..
         } = self;
         let polled = session.poll(|incoming| match incoming {
             Incoming::Response(response) => {

@@ -83,6 +83,7 @@ impl Copy {
         let asked = self.origin.ask(&mut self.order, wanted, None, archive)?;
         if let Some(replication_id) = asked {
             for signal in signals.extract_if(.., |signal| signal.correlation_id == replication_id) {
+                archive.ways.hear(self.origin.member_id, &signal);
                 if signal.recording_id >= 0 {
                     self.recording.attach_to(counters, signal.recording_id);
                 }

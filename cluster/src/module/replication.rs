@@ -1,12 +1,17 @@
 //! Has an archive copy a recording of a member's.
 
-use taranis_archive::client::{Replication, ReplicationOptions};
-use taranis_transport::uri::ChannelUri;
+use std::collections::BTreeMap;
+
+use taranis_archive::{
+    client::{Replication, ReplicationOptions, Signal},
+    codecs::RecordingSignal,
+};
+use taranis_transport::uri::{ChannelUri, UriError, keys};
 
 use super::{
     archive_link::ArchiveLink, error::ModuleError, node::Node, orders::Order, tools::NOBODY,
 };
-use crate::login::ArchiveLogin;
+use crate::{login::ArchiveLogin, members::Member};
 
 /// The archive of a member, as this node's reaches it.
 #[derive(Clone, Debug)]
@@ -15,17 +20,82 @@ pub(crate) struct Origin {
     pub(crate) control_channel: String,
     /// On which it sends.
     pub(crate) replication_channel: String,
+    /// On which it answers and sends instead, the way that requests came.
+    pub(crate) response_channel: Option<String>,
     /// As whom this node's archive comes, and on which stream.
     pub(crate) login: ArchiveLogin,
 }
 
+/// How the archives of members with a response endpoint are reached. Earlier releases have not used that, so it may lead nowhere: after an attempt in vain
+/// the other way is taken.
+#[derive(Debug, Default)]
+pub(crate) struct Ways(BTreeMap<i32, Way>);
+
+#[derive(Debug, Default)]
+struct Way {
+    is_plain: bool,
+    /// The last attempt has not been answered.
+    is_in_doubt: bool,
+}
+
+impl Ways {
+    /// An attempt begins: the response channel, if it is to take the place of that one (09 §13.5).
+    pub(crate) fn choose(
+        &mut self,
+        member: &Member,
+        channel: &str,
+    ) -> Result<Option<String>, UriError> {
+        let Some(endpoint) = &member.archive_response else {
+            return Ok(None);
+        };
+        let way = self.0.entry(member.id).or_default();
+        let was_in_vain = std::mem::replace(&mut way.is_in_doubt, true);
+        way.is_plain ^= was_in_vain;
+        if way.is_plain {
+            if was_in_vain {
+                tracing::warn!(
+                    member = member.id,
+                    endpoint,
+                    "this member's archive has not answered from its response endpoint: it is tried without"
+                );
+            }
+            return Ok(None);
+        }
+        let mut channel = ChannelUri::parse(channel)?;
+        channel.remove(keys::ENDPOINT);
+        channel.put(keys::CONTROL, endpoint)?;
+        channel.put(keys::CONTROL_MODE, "response")?;
+        Ok(Some(channel.to_string()))
+    }
+
+    /// That member's archive has answered.
+    pub(crate) fn confirm(&mut self, member_id: i32) {
+        if let Some(way) = self.0.get_mut(&member_id) {
+            way.is_in_doubt = false;
+        }
+    }
+
+    /// A replication from it gives a signal.
+    pub(super) fn hear(&mut self, member_id: i32, signal: &Signal) {
+        if matches!(
+            signal.signal,
+            RecordingSignal::Extend | RecordingSignal::Sync
+        ) {
+            self.confirm(member_id);
+        }
+    }
+}
+
 impl Origin {
-    /// That of another member; `None` if there is no such member.
-    pub(super) fn of(member_id: i32, node: &Node) -> Result<Option<Self>, ModuleError> {
-        let member = node.members.get(member_id);
-        member
-            .map(|member| Self::at(member_id, &member.archive, node))
-            .transpose()
+    /// That of another member, for one attempt; `None` if there is no such member.
+    pub(super) fn of(member_id: i32, node: &mut Node) -> Result<Option<Self>, ModuleError> {
+        let Some(member) = node.members.get(member_id) else {
+            return Ok(None);
+        };
+        let mut origin = Self::at(member_id, &member.archive, node)?;
+        let ways = &mut node.archive.ways;
+        origin.response_channel = ways.choose(member, &origin.replication_channel)?;
+        Ok(Some(origin))
     }
 
     /// That of a standby node, which is no member.
@@ -39,6 +109,7 @@ impl Origin {
             member_id,
             control_channel: template.destination(endpoint)?.to_string(),
             replication_channel: node.context.replication_channel.clone(),
+            response_channel: None,
             login: node.login.clone(),
         })
     }
@@ -51,6 +122,7 @@ impl Origin {
         own: Option<i64>,
         archive: &mut ArchiveLink,
     ) -> Result<Option<i64>, ModuleError> {
+        let response_channel = self.response_channel.as_deref();
         let replication = Replication {
             src_recording_id: recording_id,
             dst_recording_id: own.unwrap_or(-1),
@@ -58,11 +130,12 @@ impl Origin {
             src_control_channel: &self.control_channel,
             src_control_stream_id: self.login.context.control_stream_id,
             live_destination: "",
-            replication_channel: &self.replication_channel,
+            replication_channel: response_channel.unwrap_or(&self.replication_channel),
         };
         archive.start(order, |session| {
             let options = ReplicationOptions {
                 encoded_credentials: &self.login.encoded_credentials(),
+                src_response_channel: response_channel.unwrap_or_default(),
                 ..ReplicationOptions::default()
             };
             session.replicate_with(&replication, &options)

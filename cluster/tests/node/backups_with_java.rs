@@ -28,7 +28,7 @@ fn consensus_endpoints(members: &str) -> String {
 
 #[test]
 fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
-    let mut nodes = Nodes::start("backup-by-java", 3, &[]);
+    let mut nodes = Nodes::start("backup-by-java", 3, &[("responses", "")]);
     nodes.await_first_leader();
     let theirs = nodes.config(0).with_file_name("theirs");
     let endpoints = consensus_endpoints(&members(&nodes));

@@ -24,7 +24,7 @@ pub(crate) use taranis_runtime::testing::{PATIENCE, free_ports, until};
 use crate::hosts::Hosts;
 
 /// Ports of one member.
-const PORTS: usize = 5;
+const PORTS: usize = 6;
 
 /// Aeron's time-out, for tests in which nobody is to be missed.
 pub(crate) const CALM: [(&str, &str); 2] = [
@@ -68,7 +68,8 @@ impl Node {
 }
 
 impl Nodes {
-    /// Starts them with quick time-outs; `more` goes into the configuration of each. Under `absent` it names the host of one member more, which is not there.
+    /// Starts them with quick time-outs; `more` goes into the configuration of each. Under `absent` it names the host of one member more, which is not there;
+    /// with `responses` each has a response endpoint for its archive.
     pub(crate) fn start(test: &str, count: usize, more: &[(&str, &str)]) -> Self {
         Self::start_at(test, None, count, more)
     }
@@ -100,9 +101,10 @@ impl Nodes {
         let endpoint = |id: usize, at: usize| {
             format!("{}:{}", address(hosts.as_ref(), id), ports[id * PORTS + at])
         };
+        let used = PORTS - usize::from(more.iter().all(|(at, _)| *at != "responses"));
         let mut members: Vec<String> = (0..count)
             .map(|id| {
-                let endpoints: Vec<String> = (0..PORTS).map(|at| endpoint(id, at)).collect();
+                let endpoints: Vec<String> = (0..used).map(|at| endpoint(id, at)).collect();
                 format!("{id},{}", endpoints.join(","))
             })
             .collect();

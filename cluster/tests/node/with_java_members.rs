@@ -67,7 +67,9 @@ impl Mixed {
     fn start(test: &str, kinds: [Kind; MEMBERS], first: Kind, service: Service) -> Option<Self> {
         program()?;
         let beside = (service == Service::Beside).then_some(("cluster", "service = \"none\""));
-        let settings: Vec<_> = SETTINGS.into_iter().chain(beside).collect();
+        // Those of the other tests copy over response channels.
+        let more = beside.unwrap_or(("responses", ""));
+        let settings: Vec<_> = SETTINGS.into_iter().chain([more]).collect();
         let mut cluster = Self {
             nodes: Nodes::lay_out(test, None, MEMBERS, &settings),
             kinds,

@@ -257,7 +257,7 @@ impl Member {
 
     /// The next part of the snapshot; behind the last the log that leads to it.
     fn begin_copy(
-        &self,
+        &mut self,
         healing: &Healing,
         offer: Offer,
         parts: Vec<Part>,
@@ -267,7 +267,7 @@ impl Member {
             None => (offer.log_recording_id, Some(offer.at.log_position)),
         };
         let leader = healing.leader;
-        let origin = Origin::of(leader, &self.node)?;
+        let origin = Origin::of(leader, &mut self.node)?;
         let origin = origin.ok_or(ModuleError::NotCopied {
             leader,
             recording_id: wanted.0,

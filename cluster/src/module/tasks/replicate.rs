@@ -19,6 +19,7 @@ pub(in crate::module) struct Replicate {
     leader: i32,
     recording_id: i64,
     to: i64,
+    origin: Option<Box<Origin>>,
     order: Order,
     has_ended: bool,
     has_stopped: bool,
@@ -30,6 +31,7 @@ impl Replicate {
             leader,
             recording_id,
             to,
+            origin: None,
             order: Order::new(Kind::Replication),
             has_ended: false,
             has_stopped: false,
@@ -47,6 +49,7 @@ impl Replicate {
             .collect();
         let had_none = node.recording.id().is_none();
         for signal in signals {
+            node.archive.ways.hear(self.leader, &signal);
             if signal.recording_id >= 0 {
                 node.recording
                     .attach_to(node.aeron.counters(), signal.recording_id);
@@ -70,7 +73,10 @@ impl Replicate {
     }
 
     fn ask(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
-        let Some(origin) = Origin::of(self.leader, node)? else {
+        if self.origin.is_none() {
+            self.origin = Origin::of(self.leader, node)?.map(Box::new);
+        }
+        let Some(origin) = &self.origin else {
             return Ok(None);
         };
         let (wanted, own) = ((self.recording_id, self.to), node.recording.id());

@@ -2,5 +2,6 @@
 
 mod actors;
 mod logins;
+mod responses;
 mod seeds;
 mod stage;
