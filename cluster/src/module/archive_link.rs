@@ -29,6 +29,7 @@ const ANY_CHANNEL: &str = "aeron";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Described {
     pub(crate) recording_id: i64,
+    pub(crate) start_timestamp: i64,
     pub(crate) start_position: i64,
     /// -1 while it is active.
     pub(crate) stop_position: i64,
@@ -113,6 +114,7 @@ impl ArchiveLink {
             Incoming::Descriptor(descriptor) => {
                 let described = Described {
                     recording_id: descriptor.recording_id,
+                    start_timestamp: descriptor.start_timestamp,
                     start_position: descriptor.start_position,
                     stop_position: descriptor.stop_position,
                     shape: LogShape {

@@ -1,10 +1,10 @@
 //! A recording of a member's archive, copied into this node's as one of its own.
 
 use taranis_archive::{client::Signal, codecs::RecordingSignal};
-use taranis_runtime::mem::counters::CountersReader;
+use taranis_runtime::{mem::counters::CountersReader, pacer::Pacer};
 
 use super::{
-    archive_link::ArchiveLink,
+    archive_link::{ArchiveLink, END_PACER, Request},
     error::ModuleError,
     node::Node,
     orders::{Kind, Order},
@@ -26,6 +26,10 @@ pub(crate) struct Copy {
     patience_ns: i64,
     order: Order,
     recording: LogRecording,
+    /// While it is not known where an earlier attempt has left the recording.
+    looking: Option<(Request, Pacer)>,
+    /// Where that was.
+    resumed_at: Option<i64>,
     has_ended: bool,
     has_stopped: bool,
     /// How far it was when, the last time it had grown.
@@ -54,6 +58,8 @@ impl Copy {
             patience_ns,
             order: Order::new(Kind::Replication),
             recording: LogRecording::stopped(archive_id, None, 0),
+            looking: None,
+            resumed_at: None,
             has_ended: false,
             has_stopped: false,
             grown: (-1, None),
@@ -64,6 +70,40 @@ impl Copy {
     pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
         let patience_ns = PATIENCE * node.context.leader_heartbeat_timeout.0;
         Self::new(node.archive.archive_id(), origin, wanted, patience_ns)
+    }
+
+    /// Goes on behind what an earlier attempt has copied of the very same recording.
+    pub(super) fn resume(&mut self, archive_id: i64, own: i64) {
+        self.recording = LogRecording::stopped(archive_id, Some(own), 0);
+        self.looking = Some((Request::Unsent, END_PACER));
+    }
+
+    /// Whether this attempt has brought anything.
+    pub(super) fn has_grown(&self) -> bool {
+        self.grown.0 > self.resumed_at.unwrap_or(0)
+    }
+
+    /// Whether the recording here can be added to.
+    fn look(&mut self, archive: &mut ArchiveLink, now_ns: i64) -> Result<bool, ModuleError> {
+        let (Some((request, pacer)), Some(recording_id)) = (&mut self.looking, self.recording.id())
+        else {
+            return Ok(true);
+        };
+        if !pacer.is_due(now_ns) {
+            return Ok(false);
+        }
+        let Some(own) = archive.describe(request, recording_id)? else {
+            return Ok(false);
+        };
+        let own = own.ok_or(ModuleError::UnknownRecording { recording_id })?;
+        if own.stop_position < 0 {
+            *request = Request::Unsent;
+            pacer.failed(now_ns);
+            return Ok(false);
+        }
+        self.recording.stopped_at(own.stop_position);
+        (self.looking, self.resumed_at) = (None, Some(own.stop_position));
+        Ok(true)
     }
 
     /// The recording here, once there is one.
@@ -78,9 +118,17 @@ impl Copy {
         counters: &CountersReader,
         now_ns: i64,
     ) -> Result<Option<Copied>, ModuleError> {
+        if !self.look(archive, now_ns)? {
+            return self.watch(0, now_ns);
+        }
+        if let Some(end) = self.to.filter(|to| Some(*to) == self.resumed_at) {
+            // All was here already, and no recording begins or stops.
+            return self.conclude(end).map(Some);
+        }
         archive.check(&self.order)?;
+        let own = self.recording.id();
         let wanted = (self.recording_id, self.to.unwrap_or(-1));
-        let asked = self.origin.ask(&mut self.order, wanted, None, archive)?;
+        let asked = self.origin.ask(&mut self.order, wanted, own, archive)?;
         if let Some(replication_id) = asked {
             for signal in signals.extract_if(.., |signal| signal.correlation_id == replication_id) {
                 archive.ways.hear(self.origin.member_id, &signal);

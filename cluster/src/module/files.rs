@@ -1,4 +1,4 @@
-//! The module's own files: `recording.log` and `node-state.dat`.
+//! The module's own files: `recording.log`, `node-state.dat` and `healing.dat`.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use taranis_runtime::{
     io::{Disk, Durability},
 };
 
-use super::error::ModuleError;
+use super::{error::ModuleError, healing::NoteFile};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     node_state::{self, NodeState},
@@ -16,7 +16,7 @@ use crate::{
     term_ladder::{Change, Planned},
 };
 
-/// Both files, open.
+/// The files, open.
 ///
 /// # Threading
 /// Belongs to the consensus module's agent.
@@ -24,6 +24,7 @@ use crate::{
 pub struct ModuleFiles {
     pub(super) log: RecordingLog,
     state: NodeState,
+    pub(super) healing: NoteFile,
 }
 
 impl ModuleFiles {
@@ -52,7 +53,12 @@ impl ModuleFiles {
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         let log = RecordingLog::open(disk, directory, durability)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
-        Ok(Self { log, state })
+        let healing = NoteFile::open(disk, directory, &log);
+        Ok(Self {
+            log,
+            state,
+            healing,
+        })
     }
 
     /// Whether bytes may be lost, or damaged, that were not forced.
@@ -76,20 +82,27 @@ impl ModuleFiles {
 
     /// Goes on with what was asked; takes this agent's completions.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
-        let Self { log, state } = self;
+        let Self {
+            log,
+            state,
+            healing,
+        } = self;
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = log.take(completion, cycle.files, cycle.chores) {
-                state.take(completion, cycle.files, cycle.chores);
+            if let Some(completion) = log.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
+            {
+                healing.writer.take(completion, cycle.files, cycle.chores);
             }
         }
         log.work(cycle.files, cycle.chores)?;
         state.work(cycle.files, cycle.chores)?;
+        healing.writer.work(cycle.files, cycle.chores)?;
         Ok(())
     }
 
     /// Whether nothing is left to be written.
     pub(super) fn is_idle(&self) -> bool {
-        self.log.is_idle() && self.state.is_idle()
+        self.log.is_idle() && self.state.is_idle() && self.healing.writer.is_idle()
     }
 
     /// What has been done since.

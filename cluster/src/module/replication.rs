@@ -136,6 +136,8 @@ impl Origin {
             let options = ReplicationOptions {
                 encoded_credentials: &self.login.encoded_credentials(),
                 src_response_channel: response_channel.unwrap_or_default(),
+                // The stream of an attempt that broke off may still be there.
+                replication_session_id: own.map(|_| session.next_correlation_id() as i32),
                 ..ReplicationOptions::default()
             };
             session.replicate_with(&replication, &options)

@@ -343,6 +343,7 @@ impl Starting {
                 if let Some(found) = archive.find(request, self.context.log_stream_id)? {
                     // A log that is begun anew leaves the old one behind on purpose.
                     let found = found.filter(|_| !files.log.is_seeded());
+                    let found = found.filter(|log| !files.healing.names(log.recording_id));
                     faults.extend(found.map(|log| ModuleError::FilesLost {
                         recording_log: self.context.dir.join(layout::FILE_NAME),
                         archive: self.archive_dir.clone(),

@@ -6,25 +6,30 @@
 //!   a new recording.log names them ──► what was before is deleted ──► the node begins anew
 //! ```
 //!
-//! Whatever ends this before the file is written leaves the member as it was.
+//! Whatever ends this before the file is written leaves the member as it was. What was copied by then stays, and the next attempt goes on behind it if it is for the
+//! same snapshot of the same leader in the same term.
 
+mod begun;
+mod note;
 mod offer;
 
 use std::mem;
 
 use taranis_runtime::cycle::Cycle;
 
+use begun::Begun;
+pub(super) use note::NoteFile;
+use note::Source;
 pub(super) use offer::AboutSnapshots;
 
 pub(crate) use offer::{Offer, Told};
 
 use super::{
-    copying::Copy, error::ModuleError, member::Member, node::Node, purging::Purging,
-    replication::Origin,
+    copying::Copy, error::ModuleError, member::Member, purging::Purging, replication::Origin,
 };
 use crate::{
     codecs::backup::BackupQuery,
-    election::{Input, Outcome, Ticket, To},
+    election::{Input, Outcome, State, Ticket, To},
     recording_log::{Part, SnapshotSet, Stamp},
 };
 
@@ -36,10 +41,11 @@ const AGAIN_NS: i64 = 500_000_000;
 const PURGING_NS: i64 = 5_000_000_000;
 
 /// What a member knows of leaders' snapshots.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Healings {
     /// One that is to take the place of its log.
     under_way: Option<Healing>,
+    begun: Begun,
     /// What a leader said last.
     told: Option<Told>,
     /// What was copied in vain.
@@ -51,10 +57,9 @@ pub(super) struct Healings {
 struct Healing {
     ticket: Ticket,
     leader: i32,
+    leadership_term_id: i64,
     /// What this member knows to be committed: no snapshot without that is taken.
     committed: i64,
-    /// Recordings that were made for it.
-    copied: Vec<i64>,
     step: Step,
 }
 
@@ -75,6 +80,15 @@ enum Step {
 }
 
 impl Healings {
+    pub(super) fn new(file: &mut NoteFile) -> Self {
+        Self {
+            under_way: None,
+            begun: Begun::found_in(file),
+            told: None,
+            leftovers: None,
+        }
+    }
+
     /// Whether it waits for the archive.
     pub(super) const fn is_busy(&self) -> bool {
         self.under_way.is_some() || self.leftovers.is_some()
@@ -82,13 +96,15 @@ impl Healings {
 }
 
 impl Healing {
-    const fn new(ticket: Ticket, leader: i32, committed: i64) -> Self {
-        Self {
-            ticket,
-            leader,
-            committed,
-            copied: Vec::new(),
-            step: Step::Ask(0, None),
+    fn leader_in_term(&self) -> (i64, i64) {
+        (self.leader.into(), self.leadership_term_id)
+    }
+
+    fn source_of(&self, offer: &Offer) -> Source {
+        Source {
+            leader: self.leader_in_term(),
+            log_position: offer.at.log_position,
+            timestamp: offer.at.timestamp,
         }
     }
 
@@ -101,7 +117,13 @@ impl Healing {
 impl Member {
     /// Has the leader's newest snapshot take the place of this member's log; what is known to be committed is to be in it.
     pub(super) fn begin_to_heal(&mut self, ticket: Ticket, leader: i32, committed: i64) {
-        self.healing.under_way = Some(Healing::new(ticket, leader, committed));
+        self.healing.under_way = Some(Healing {
+            ticket,
+            leader,
+            leadership_term_id: self.common.leadership_term_id,
+            committed,
+            step: Step::Ask(0, None),
+        });
     }
 
     /// Whether the node is to start again.
@@ -130,29 +152,38 @@ impl Member {
 
     /// One turn's work on it.
     pub(super) fn heal(&mut self, cycle: &mut Cycle<'_>) {
+        let begun = &mut self.healing.begun;
+        begun.check(&mut self.node.archive, &mut self.files.healing);
         let Some(mut healing) = self.healing.under_way.take() else {
+            if !begun.is_empty() && begun.is_checked() && matches!(self.state, State::Closed(_)) {
+                // It has come into its cluster without.
+                self.discard_begun();
+            }
             return;
         };
         let step = mem::replace(&mut healing.step, Step::Taken);
-        match self.heal_on(&mut healing, step) {
+        match self.heal_on(&healing, step) {
             Ok(step) => {
                 healing.step = step;
                 self.healing.under_way = Some(healing);
             }
             Err(error) => {
                 let ticket = healing.ticket;
+                self.healing.begun.on_failure(&error);
                 self.node.report(error);
-                self.delete_copies(healing.copied);
                 self.step(cycle, Input::Done(ticket, Outcome::Failed));
             }
         }
     }
 
-    /// An election begins: what was copied is of no use to the next one, which may have another leader.
+    /// An election begins.
     pub(super) fn give_up_healing(&mut self) {
-        if let Some(healing) = self.healing.under_way.take() {
-            self.delete_copies(healing.copied);
-        }
+        self.healing.under_way = None;
+    }
+
+    fn discard_begun(&mut self) {
+        let recordings = self.healing.begun.forget(&mut self.files.healing);
+        self.delete_copies(recordings);
     }
 
     /// Has recordings go that were made in vain. Their replications end with the orders.
@@ -179,49 +210,30 @@ impl Member {
         }
     }
 
-    fn heal_on(&mut self, healing: &mut Healing, step: Step) -> Result<Step, ModuleError> {
+    fn heal_on(&mut self, healing: &Healing, step: Step) -> Result<Step, ModuleError> {
         let now_ns = self.node.now.mono_ns;
         Ok(match step {
+            step @ Step::Ask(..) if !self.healing.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {
+                let begun = self.healing.begun.source();
                 match self.take_offer(healing, correlation_id)? {
-                    Some(offer) => self.begin_copy(healing, offer, Vec::new())?,
-                    None if now_ns < asked_ns.saturating_add(AGAIN_NS) => {
+                    Some(offer) if begun.is_none_or(|it| it == healing.source_of(&offer)) => {
+                        self.begin_copy(healing, offer, Vec::new())?
+                    }
+                    // The leader has deleted the one that was begun.
+                    Some(_) => {
+                        self.discard_begun();
+                        Step::Ask(0, None)
+                    }
+                    None if correlation_id.is_some() && now_ns < asked_ns + AGAIN_NS => {
                         Step::Ask(asked_ns, correlation_id)
                     }
-                    None => Step::Ask(now_ns, Some(self.ask_for_snapshots(healing.leader)?)),
+                    None => Step::Ask(now_ns, Some(self.ask_for_snapshots(healing)?)),
                 }
             }
-            Step::Copy(offer, mut parts, mut copy) => {
-                let Node {
-                    archive,
-                    signals,
-                    aeron,
-                    ..
-                } = &mut self.node;
-                let copied = copy.poll((archive, signals), aeron.counters(), now_ns)?;
-                if let Some(id) = copy.recording_id()
-                    && !healing.copied.contains(&id)
-                {
-                    healing.copied.push(id);
-                }
-                let Some(recording) = copied else {
-                    return Ok(Step::Copy(offer, parts, copy));
-                };
-                if let Some(part) = offer.parts.get(parts.len()) {
-                    parts.push(Part {
-                        service_id: part.service_id,
-                        recording_id: recording.id,
-                        end: Some(recording.end),
-                    });
-                    if offer.is_seed() && parts.len() == offer.parts.len() {
-                        return Ok(self.name(&offer, parts, None));
-                    }
-                    self.begin_copy(healing, offer, parts)?
-                } else {
-                    self.name(&offer, parts, Some(recording.id))
-                }
-            }
+            Step::Copy(offer, parts, copy) => self.copy_on(healing, offer, parts, copy)?,
             Step::Write(before) if self.files.log.has_written_snapshots() => {
+                self.healing.begun.forget(&mut self.files.healing);
                 // Replays that were kept for services are of the old log.
                 self.node.replays = super::replays::Replays::default();
                 let until_ns = now_ns.saturating_add(PURGING_NS);
@@ -240,18 +252,24 @@ impl Member {
         })
     }
 
-    fn ask_for_snapshots(&mut self, leader: i32) -> Result<i64, ModuleError> {
+    /// For the one that was begun, also where there is a newer one by now; else for the newest.
+    fn ask_for_snapshots(&mut self, healing: &Healing) -> Result<i64, ModuleError> {
+        let begun = self.healing.begun.source();
+        let begun = begun.filter(|it| it.leader == healing.leader_in_term());
+        if begun.is_none() {
+            self.discard_begun();
+        }
         let correlation_id = self.node.aeron.next_correlation_id();
         let channel = format!("aeron:udp?endpoint={}", self.node.own.consensus);
         let query = BackupQuery {
             correlation_id,
             response_stream_id: self.node.context.consensus_stream_id,
             version: PROTOCOL_VERSION,
-            log_position: Some(i64::MAX),
+            log_position: Some(begun.map_or(i64::MAX, |begun| begun.log_position)),
             response_channel: &channel,
             encoded_credentials: &[],
         };
-        self.peers.tell(To::Member(leader), &query)?;
+        self.peers.tell(To::Member(healing.leader), &query)?;
         Ok(correlation_id)
     }
 
@@ -262,10 +280,7 @@ impl Member {
         offer: Offer,
         parts: Vec<Part>,
     ) -> Result<Step, ModuleError> {
-        let wanted = match offer.parts.get(parts.len()) {
-            Some(part) => (part.recording_id, None),
-            None => (offer.log_recording_id, Some(offer.at.log_position)),
-        };
+        let wanted = offer.recording(parts.len());
         let leader = healing.leader;
         let origin = Origin::of(leader, &mut self.node)?;
         let origin = origin.ok_or(ModuleError::NotCopied {
@@ -273,8 +288,47 @@ impl Member {
             recording_id: wanted.0,
             what: "has no source: there is no such member",
         })?;
-        let copy = Copy::for_member(&self.node, origin, wanted);
+        let mut copy = Copy::for_member(&self.node, origin, wanted);
+        if let Some(recording_id) = self.healing.begun.own(wanted.0) {
+            let member = self.node.own.id;
+            tracing::info!(member, recording_id, "goes on with a copy that broke off");
+            copy.resume(self.node.archive.archive_id(), recording_id);
+        }
         Ok(Step::Copy(offer, parts, Box::new(copy)))
+    }
+
+    fn copy_on(
+        &mut self,
+        healing: &Healing,
+        offer: Offer,
+        mut parts: Vec<Part>,
+        mut copy: Box<Copy>,
+    ) -> Result<Step, ModuleError> {
+        let (node, begun) = (&mut self.node, &mut self.healing.begun);
+        let archive = (&mut node.archive, &mut node.signals);
+        let copied = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
+        if let Some(own) = copy.recording_id() {
+            let (theirs, _) = offer.recording(parts.len());
+            begun.add(healing.source_of(&offer), theirs, own);
+        }
+        if copy.has_grown() {
+            begun.on_growth();
+        }
+        let Some(recording) = copied? else {
+            return Ok(Step::Copy(offer, parts, copy));
+        };
+        let Some(part) = offer.parts.get(parts.len()) else {
+            return Ok(self.name(&offer, parts, Some(recording.id)));
+        };
+        parts.push(Part {
+            service_id: part.service_id,
+            recording_id: recording.id,
+            end: Some(recording.end),
+        });
+        if offer.is_seed() && parts.len() == offer.parts.len() {
+            return Ok(self.name(&offer, parts, None));
+        }
+        self.begin_copy(healing, offer, parts)
     }
 
     /// All is there: one write has it count.

@@ -79,6 +79,14 @@ impl AboutSnapshots {
 }
 
 impl Offer {
+    /// What is copied after so many parts, and up to where if not whole.
+    pub(super) fn recording(&self, copied: usize) -> (i64, Option<i64>) {
+        match self.parts.get(copied) {
+            Some(part) => (part.recording_id, None),
+            None => (self.log_recording_id, Some(self.at.log_position)),
+        }
+    }
+
     /// Whether a log was begun anew from it, and none leads to it.
     pub(crate) const fn is_seed(&self) -> bool {
         self.at.log_position == 0

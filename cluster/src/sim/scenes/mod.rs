@@ -1,6 +1,7 @@
 //! Single scenes of a cluster's life, in virtual time: three members, a client and a backup on a [`Stage`](stage::Stage).
 
 mod actors;
+mod breaks;
 mod logins;
 mod responses;
 mod seeds;

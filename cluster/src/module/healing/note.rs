@@ -1,0 +1,162 @@
+//! `healing.dat`: which recordings are the beginning of a copy, and of what. It is replaced whole, and empty when there is none.
+//!
+//! ```text
+//!   i64 each:  version, boot id (2), leader, its term, the snapshot's position, its timestamp
+//!              and for each copy: id there, id here, start timestamp, initial term id
+//! ```
+
+use std::path::Path;
+
+use taranis_runtime::io::Disk;
+
+use crate::{
+    file_writer::{FileWriter, Step},
+    recording_log::RecordingLog,
+};
+
+const FILE_NAME: &str = "healing.dat";
+const VERSION: i64 = 1;
+
+/// One snapshot in one archive. Members write other bytes for the same state, and an archive that was emptied gives its ids away again; but no leader outlives
+/// that in its term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    /// Its id and its term.
+    pub(super) leader: (i64, i64),
+    pub(super) log_position: i64,
+    pub(super) timestamp: i64,
+}
+
+/// A recording here that has some or all of one there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Replica {
+    pub(super) theirs: i64,
+    pub(super) own: i64,
+    /// Start timestamp and initial term id, which tell it from a later one with its id.
+    pub(super) birth: Option<[i64; 2]>,
+}
+
+/// What has been copied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Note {
+    /// `None` where nothing may be added to it.
+    pub(super) source: Option<Source>,
+    pub(super) replicas: Vec<Replica>,
+}
+
+/// The file.
+#[derive(Debug)]
+pub(in crate::module) struct NoteFile {
+    pub(in crate::module) writer: FileWriter<()>,
+    boot_id: Option<u128>,
+    /// What it said at the start.
+    pub(super) found: Note,
+}
+
+impl NoteFile {
+    /// One that can't be read costs a copy from the beginning, and no more.
+    pub(in crate::module) fn open(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        log: &RecordingLog,
+    ) -> Self {
+        let boot_id = disk.boot_id();
+        let file = disk.read(&directory.join(FILE_NAME)).unwrap_or_default();
+        let mut found = decode(&file, boot_id).unwrap_or_default();
+        let mut named = log.recordings_before(i64::MAX);
+        named.extend(log.recording_id());
+        // The process may have died when the copy had just come to count.
+        found.replicas.retain(|one| !named.contains(&one.own));
+        Self {
+            writer: FileWriter::new(directory.to_owned(), FILE_NAME),
+            boot_id,
+            found,
+        }
+    }
+
+    /// Whether the process before was copying into that recording.
+    pub(in crate::module) fn names(&self, recording_id: i64) -> bool {
+        let mut replicas = self.found.replicas.iter();
+        replicas.any(|one| one.own == recording_id)
+    }
+
+    pub(super) fn write(&mut self, note: &Note) {
+        let image = encode(note, self.boot_id);
+        self.writer.stage([Step::Replace { image }], None);
+    }
+}
+
+fn halves(boot_id: u128) -> [i64; 2] {
+    [boot_id as i64, (boot_id >> 64) as i64]
+}
+
+fn encode(note: &Note, boot_id: Option<u128>) -> Vec<u8> {
+    let Some(source) = note.source else {
+        return Vec::new();
+    };
+    let ([low, high], (leader, term)) = (halves(boot_id.unwrap_or(0)), source.leader);
+    let mut words = vec![VERSION, low, high, leader, term];
+    words.extend([source.log_position, source.timestamp]);
+    for replica in &note.replicas {
+        if let Some([started, term_id]) = replica.birth {
+            words.extend([replica.theirs, replica.own, started, term_id]);
+        }
+    }
+    words.into_iter().flat_map(i64::to_le_bytes).collect()
+}
+
+fn decode(file: &[u8], boot_id: Option<u128>) -> Option<Note> {
+    let words = file.as_chunks().0.iter().copied();
+    let words: Vec<i64> = words.map(i64::from_le_bytes).collect();
+    let (&[VERSION, low, high, leader, term, log_position, timestamp], rest) =
+        words.split_first_chunk()?
+    else {
+        return None;
+    };
+    let replica = |&[theirs, own, started, term_id]: &[i64; 4]| Replica {
+        theirs,
+        own,
+        birth: Some([started, term_id]),
+    };
+    // What a power cut has torn may read like whole.
+    let is_same_boot = boot_id.map(halves) == Some([low, high]);
+    Some(Note {
+        source: is_same_boot.then_some(Source {
+            leader: (leader, term),
+            log_position,
+            timestamp,
+        }),
+        replicas: rest.as_chunks().0.iter().map(replica).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_start_of_the_machine_goes_on_and_any_other_finds_what_to_delete() {
+        let note = Note {
+            source: Some(Source {
+                leader: (1, 2),
+                log_position: 960,
+                timestamp: 3,
+            }),
+            replicas: vec![Replica {
+                theirs: 4,
+                own: 5,
+                birth: Some([6, -7]),
+            }],
+        };
+        let file = encode(&note, Some(u128::MAX));
+        assert_eq!(decode(&file, Some(u128::MAX)).as_ref(), Some(&note));
+        for other in [None, Some(u128::MAX >> 1)] {
+            let read = decode(&file, other).unwrap();
+            assert_eq!((read.source, &read.replicas), (None, &note.replicas));
+        }
+        for length in 0..file.len() {
+            let read = decode(&file[..length], None).unwrap_or_default();
+            assert_eq!(read.replicas, []);
+        }
+    }
+}
