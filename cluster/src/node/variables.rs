@@ -14,13 +14,16 @@ use crate::backup::BackupContext;
 /// Ends of names that ask for a protection by classes of Java's: nobody may believe in it.
 const PROTECTION: [&str; 2] = ["_AUTHENTICATOR_SUPPLIER", "_AUTHORISATION_SERVICE_SUPPLIER"];
 
-/// Variables of Aeron's driver that ask for nothing that is missed here: how its loops batch, how its helpers idle, and
+/// Variables of Aeron's that ask for nothing that is missed here: how its loops batch, how its helpers idle, how it keeps timers (09 §8), and
 /// what only its clients read (04 §4.2). Scripts for Aeron set them by the dozen.
 const NEEDLESS: &[&str] = &[
     "AERON_CLIENT_IDLE_SLEEP_DURATION",
     "AERON_CLIENT_NAME",
     "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY",
     "AERON_CLIENT_RESOURCE_LINGER_DURATION",
+    "AERON_CLUSTER_TICKS_PER_WHEEL",
+    "AERON_CLUSTER_TIMER_SERVICE_SUPPLIER",
+    "AERON_CLUSTER_WHEEL_TICK_RESOLUTION",
     "AERON_CONDUCTOR_UDP_CHANNEL_TRANSPORT_BINDINGS_MEDIA",
     "AERON_DIR_WARN_IF_EXISTS",
     "AERON_DRIVER_ASYNC_EXECUTOR_ENABLED",
@@ -162,6 +165,18 @@ mod tests {
             ]
         );
         assert_eq!(found.len(), 4, "{found:?}");
+    }
+
+    #[test]
+    fn nothing_is_missed_by_who_chooses_a_timer_service() {
+        for name in [
+            "TIMER_SERVICE_SUPPLIER",
+            "WHEEL_TICK_RESOLUTION",
+            "TICKS_PER_WHEEL",
+        ] {
+            let found = unused(&[&format!("AERON_CLUSTER_{name}")]).unwrap();
+            assert!(found[0].is_needless, "{name}");
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! What a consensus module holds at a place in the log, as the pieces of its snapshot: the same on all members (C049).
 
+use std::{fmt, iter::Peekable};
+
 use taranis_runtime::sbe::Message as _;
 
 use crate::{
@@ -20,6 +22,27 @@ pub(super) struct Content {
     sessions: Vec<Vec<u8>>,
 }
 
+/// Those that are still to be written. Timers, which may be millions, become pieces only then.
+pub(super) struct Pieces(pub(super) Peekable<Box<dyn Iterator<Item = Vec<u8>> + Send>>);
+
+impl Pieces {
+    fn new(all: Box<dyn Iterator<Item = Vec<u8>> + Send>) -> Self {
+        Self(all.peekable())
+    }
+}
+
+impl Default for Pieces {
+    fn default() -> Self {
+        Self::new(Box::new(std::iter::empty()))
+    }
+}
+
+impl fmt::Debug for Pieces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pieces")
+    }
+}
+
 impl Content {
     /// Nothing behind the place has come here yet.
     pub(super) fn of(at: At, app_version: i32, sessions: &Sessions) -> Self {
@@ -35,7 +58,7 @@ impl Content {
     }
 
     /// All of it, from mark to mark. Services have acked the place, or said that they keep their state of it; `asked` is what they have asked for up to there.
-    pub(super) fn encode(self, asked: &mut Asked, report: &mut Vec<ModuleError>) -> Vec<Vec<u8>> {
+    pub(super) fn encode(self, asked: &mut Asked, report: &mut Vec<ModuleError>) -> Pieces {
         for messages in &mut asked.messages {
             report.extend(messages.check_missed(i64::MAX).err());
         }
@@ -52,19 +75,20 @@ impl Content {
             .to_vec(),
         ];
         pieces.extend(self.sessions);
-        pieces.extend(asked.timers.pending().map(|(correlation_id, deadline)| {
+        let timers = asked.timers.pending().map(|(correlation_id, deadline)| {
             Timer {
                 correlation_id,
                 deadline,
             }
             .to_vec()
-        }));
+        });
+        let mut behind = Vec::new();
         for messages in &asked.messages {
-            pieces.push(messages.tracker().to_vec());
-            pieces.extend(messages.messages().map(|message| message.to_vec()));
+            behind.push(messages.tracker().to_vec());
+            behind.extend(messages.messages().map(|message| message.to_vec()));
         }
-        pieces.push(mark(SnapshotMark::End));
-        pieces
+        behind.push(mark(SnapshotMark::End));
+        Pieces::new(Box::new(pieces.into_iter().chain(timers).chain(behind)))
     }
 }
 

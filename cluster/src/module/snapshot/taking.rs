@@ -1,10 +1,8 @@
 //! Taking a snapshot, from the place in the log that asks for it to the entries that make it count.
 
-use std::collections::VecDeque;
-
 use taranis_runtime::pacer::Pacer;
 
-use super::content::Content;
+use super::content::{Content, Pieces};
 use crate::{
     codecs::service::ServiceAck,
     login::ArchiveLogin,
@@ -41,9 +39,9 @@ enum Step {
     /// One of them takes its time, and the log goes on.
     Late(Content),
     /// They write their state.
-    Services(VecDeque<Vec<u8>>),
+    Services(Pieces),
     /// This module writes its own.
-    Own(Box<SnapshotRecording>, VecDeque<Vec<u8>>, SnapshotSet),
+    Own(Box<SnapshotRecording>, Pieces, SnapshotSet),
     /// The archive says where each recording has ended.
     Ends(SnapshotSet, usize, Request, Pacer),
     Entries,
@@ -111,7 +109,7 @@ impl Taking {
                 let holds = !self.is_late() && (is_replay || !self.leave_late(node, sessions));
                 return Ok(Took::Goes { holds });
             }
-            self.step = Step::Services(self.encode(node, sessions).into());
+            self.step = Step::Services(self.encode(node, sessions));
         }
         if let Step::Services(pieces) = &mut self.step {
             let Some(acks) = node.services.take_snapshot_acks(self.at.log_position)? else {
@@ -176,7 +174,7 @@ impl Taking {
         true
     }
 
-    fn encode(&mut self, node: &mut Node, sessions: &Sessions) -> Vec<Vec<u8>> {
+    fn encode(&mut self, node: &mut Node, sessions: &Sessions) -> Pieces {
         let report = &mut node.faults;
         match std::mem::replace(&mut self.step, Step::Reach) {
             Step::Late(content) if let Some(mut asked) = node.services.take_kept() => {
@@ -213,22 +211,22 @@ fn set_of(at: At, acks: &[ServiceAck]) -> Result<SnapshotSet, ModuleError> {
 /// Writes on; the recording, once it has all.
 fn write(
     recording: &mut SnapshotRecording,
-    pieces: &mut VecDeque<Vec<u8>>,
+    Pieces(pieces): &mut Pieces,
     node: &Node,
 ) -> Result<Option<i64>, ModuleError> {
     if !recording.poll(&node.aeron, node.now)? {
         return Ok(None);
     }
     for _ in 0..PIECES_MAX {
-        let Some(piece) = pieces.front() else {
+        let Some(piece) = pieces.peek() else {
             break;
         };
         if !recording.offer(piece)? {
             return Ok(None);
         }
-        pieces.pop_front();
+        pieces.next();
     }
-    if !pieces.is_empty() {
+    if pieces.peek().is_some() {
         return Ok(None);
     }
     Ok(recording.recorded(node.now)?)

@@ -75,7 +75,7 @@ impl Timers {
 
     /// Correlation id and deadline of all that are pending, as a snapshot holds them: in the order in which they fire, which is the same on all members.
     pub fn pending(&self) -> impl Iterator<Item = (i64, i64)> + use<> {
-        let timers = self.pending.in_order().into_iter();
+        let timers = self.pending.in_order();
         timers.map(|(deadline, correlation_id)| (correlation_id, deadline))
     }
 

@@ -1,5 +1,7 @@
 //! Timers by deadline, and by id.
 
+use std::{cmp::Reverse, collections::BinaryHeap};
+
 use taranis_runtime::idmap::IdMap;
 
 /// Pending timers: the earliest deadline first, of equal ones the smallest correlation id. So the order is one of their state alone, whatever led to it.
@@ -84,14 +86,13 @@ impl Queue {
         Some(removed.deadline)
     }
 
-    /// All timers, in their order.
-    pub(super) fn in_order(&self) -> Vec<(i64, i64)> {
+    /// All timers that there are now, in their order. They are sorted as they are taken: at once, a million would hold up the log.
+    pub(super) fn in_order(&self) -> impl Iterator<Item = (i64, i64)> + use<> {
         let timers = self.heap.iter();
-        let mut timers: Vec<_> = timers
-            .map(|entry| (entry.deadline, entry.correlation_id))
+        let mut timers: BinaryHeap<_> = timers
+            .map(|entry| Reverse((entry.deadline, entry.correlation_id)))
             .collect();
-        timers.sort_unstable();
-        timers
+        std::iter::from_fn(move || Some(timers.pop()?.0))
     }
 
     /// Brings an entry that is new at its place to where it belongs.
