@@ -123,12 +123,17 @@ fn persist_vote(turn: &mut Turn<'_>, request: &RequestVote, granted: bool) {
 }
 
 pub(crate) fn vote(state: State, turn: &mut Turn<'_>, member: usize, vote: &Vote) -> State {
-    if let State::LeaderLogReplication(LeaderLogReplication { leading, .. }) = &state {
+    if let Some(leading) = state.leading() {
         let called = turn.common.called;
         let was_called = called.is_some_and(|called| called.term == leading.term);
         if was_called && vote.vote && vote.candidate_term_id == leading.term {
             // Elected before this vote came, which says that the first announcement was missed; the next is far away.
-            turn.answer(&leading.clone(), member, vote.log_leadership_term_id);
+            let log_term = vote.log_leadership_term_id;
+            if state.code() == Code::Closed {
+                turn.answer_established(leading, member, log_term);
+            } else {
+                turn.answer(leading, member, log_term);
+            }
         }
         return state;
     }

@@ -35,6 +35,9 @@ const SLOW_TICK_NS: i64 = 10_000_000;
 const NEW_NS: i64 = 1_000_000_000;
 /// Between two looks at what an election waits for, and before followers are told of what was committed since they last were.
 pub(super) const SOON_NS: i64 = 1_000_000;
+/// The same for a moment after each step of an election: clients wait, and a dozen such looks lie between one leader and the next.
+const AT_ONCE_NS: i64 = 100_000;
+const MOMENT_NS: i64 = 3_000_000;
 /// Heartbeat time-outs for which a service may neither join nor read a log, once one that it was told of is gone.
 const SERVICE_PATIENCE: i64 = 3;
 /// Pauses before an ingress stream that was refused is asked for again.
@@ -195,7 +198,8 @@ impl Member {
     /// While tasks wait for others, one bit of work now and then: that wakes those who may not have seen yet what they are asked.
     fn wake_asked(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
-        let is_due = !self.tasks.is_empty() && now_ns >= self.asked_ns.saturating_add(SOON_NS);
+        let waits = !self.tasks.is_empty() || self.soon_ns() == AT_ONCE_NS;
+        let is_due = waits && now_ns >= self.asked_ns.saturating_add(self.soon_ns());
         if is_due {
             self.asked_ns = now_ns;
         }
@@ -210,7 +214,7 @@ impl Member {
             _ => false,
         };
         let now_ns = self.node.now.mono_ns;
-        let soon_ns = now_ns.saturating_add(SOON_NS);
+        let soon_ns = now_ns.saturating_add(self.soon_ns());
         let is_busy = self.control.is_taking()
             || self.control.transfer.is_some()
             || self.control.node_order.is_some()
@@ -232,6 +236,12 @@ impl Member {
             // The log does not take it now.
             cycle.wake.at(if is_refused { soon_ns } else { timer_ns });
         }
+    }
+
+    /// Between two looks at what it waits for.
+    fn soon_ns(&self) -> i64 {
+        let is_fresh = self.node.now.mono_ns < self.common.since_ns.saturating_add(MOMENT_NS);
+        if is_fresh { AT_ONCE_NS } else { SOON_NS }
     }
 
     /// Whether its role is: then others are about to come.
@@ -313,7 +323,7 @@ impl Member {
             return Ok(0);
         }
         let pause_ns = if self.is_new(now_ns) {
-            SOON_NS
+            self.soon_ns()
         } else {
             SLOW_TICK_NS
         };

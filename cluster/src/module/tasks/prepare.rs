@@ -10,7 +10,7 @@ use super::{Polled, Progress};
 use crate::{
     election::Outcome,
     module::{
-        archive_link::{END_PACER, Request},
+        archive_link::Request,
         node::Node,
         orders::{Kind, Order},
     },
@@ -18,6 +18,8 @@ use crate::{
 
 /// How long the sockets of the last log are waited for.
 const SOCKETS_NS: i64 = 1_000_000_000;
+/// Of questions where the log ends: the next leader waits for that, and mostly it is a matter of one write.
+const PACER: Pacer = Pacer::forgiving(100_000, 100_000_000);
 
 /// The log's streams are closed already; here their ends are waited for.
 #[derive(Debug)]
@@ -64,7 +66,7 @@ impl Prepare {
         node.recording.order = Order::new(Kind::Recording);
         Self {
             step: Step::Orders,
-            pacer: END_PACER,
+            pacer: PACER,
             sockets,
             leaving,
             subscription,

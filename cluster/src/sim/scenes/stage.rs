@@ -42,10 +42,11 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Nothing runs yet, and no datagram gets lost.
+    /// Nothing runs yet, no datagram gets lost, and no disk falters.
     pub(super) fn new(seed: u64) -> Self {
         let mut world = configs::world(seed);
         world.link.loss_ppm = 0;
+        world.disk.slow_ppm = 0;
         let mut simulation = Simulation::new(world);
         let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
         Self {
