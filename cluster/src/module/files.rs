@@ -12,7 +12,7 @@ use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     node_state::{self, NodeState},
     proposed::TermProposed,
-    recording_log::{RecordingLog, Stamp, layout},
+    recording_log::{RecordingLog, Stamp, cut_torn, layout},
     term_ladder::{Change, Planned},
 };
 
@@ -51,6 +51,9 @@ impl ModuleFiles {
             .map_err(|error| failed("")(error.into()))?;
         let state = NodeState::open(disk, directory, durability)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
+        if state.has_forgotten() {
+            cut_torn(disk, directory).map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
+        }
         let log = RecordingLog::open(disk, directory, durability)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
         let healing = NoteFile::open(disk, directory, &log);
