@@ -14,6 +14,7 @@ pub struct SocketToken {
     pub(crate) local: SocketAddr,
     pub(crate) options: SocketOptions,
     pub(crate) times_arrivals: bool,
+    pub(crate) is_offloaded: bool,
 }
 
 pub(crate) enum SocketSource {
@@ -38,6 +39,14 @@ impl SocketToken {
     /// Once it is adopted, the kernel says when its datagrams arrive (`SO_TIMESTAMPNS`): see [`Mail::timed_runs`](super::Mail::timed_runs).
     pub fn time_arrivals(&mut self) {
         self.times_arrivals = true;
+    }
+
+    /// Whether the kernel is to cut and join its datagrams (`UDP_SEGMENT`, `UDP_GRO`), as it does unless told. Without, each is sent and
+    /// received by itself.
+    #[must_use]
+    pub fn offloaded(mut self, is_offloaded: bool) -> Self {
+        self.is_offloaded = is_offloaded;
+        self
     }
 
     /// The address it is bound to, with the port the system chose for port 0.

@@ -95,6 +95,8 @@ settings! {
         /// Send buffer of sockets; 0 leaves the system's default.
         pub socket_so_sndbuf: Bytes = "0", env "AERON_SOCKET_SO_SNDBUF",
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
+        /// Whether the kernel cuts and joins datagrams (GSO, GRO). Without, each is sent and received by itself, as in Aeron.
+        pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
         /// Hops that multicast may take, where a channel has no `ttl`; 0 leaves the system's default.
         pub socket_multicast_ttl: u8 = "0", env "AERON_SOCKET_MULTICAST_TTL", allowed "0 to 255";
         /// Longest time between two status messages of an image.

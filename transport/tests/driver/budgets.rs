@@ -1,14 +1,20 @@
 //! What streams under load ask of the system: counted, so that it holds on any machine.
 
-use taranis_runtime::{io::IoWork, testing::skip::say};
-use taranis_transport::client::{ExclusivePublication, Subscription};
+use taranis_runtime::{
+    io::{BackendChoice, IoWork},
+    testing::skip::say,
+};
+use taranis_transport::{
+    client::{ExclusivePublication, Subscription},
+    driver::DriverSettings,
+};
 
 use super::turns::Turns;
 
 /// One term has room for several windows.
 const TERM_LENGTH: u64 = 1 << 20;
 
-/// Sends as many messages on each stream, and takes them; what that asked of the system.
+/// Sends as many messages on each stream, and takes them; what 1,000 of them asked of the system.
 fn exchange(
     turns: &mut Turns,
     streams: &mut [(ExclusivePublication, Subscription)],
@@ -30,45 +36,72 @@ fn exchange(
         turns.turn();
     }
     let after = turns.work();
+    let thousands = (messages * streams.len() / 1_000) as u64;
     IoWork {
-        system_calls: after.system_calls - before.system_calls,
-        datagrams_sent: after.datagrams_sent - before.datagrams_sent,
-        receives: after.receives - before.receives,
+        system_calls: (after.system_calls - before.system_calls) / thousands,
+        datagrams_sent: (after.datagrams_sent - before.datagrams_sent) / thousands,
+        receives: (after.receives - before.receives) / thousands,
+        ring_entries: (after.ring_entries - before.ring_entries) / thousands,
+        ring_sends: (after.ring_sends - before.ring_sends) / thousands,
         ..IoWork::default()
     }
 }
 
-/// System calls for 1,000 messages on each of so many streams.
-fn calls(streams: i32, length: impl Fn(usize) -> usize) -> u64 {
-    const MESSAGES: usize = 20_000;
-    let mut turns = Turns::with_terms("budgets", TERM_LENGTH);
-    let loopback = "aeron:udp?endpoint=127.0.0.1:0";
-    let mut streams: Vec<_> = (0..streams).map(|_| turns.stream(loopback)).collect();
-    exchange(&mut turns, &mut streams, (1_000, &length));
-    let work = exchange(&mut turns, &mut streams, (MESSAGES, &length));
-    let messages = (MESSAGES * streams.len()) as u64;
-    let calls = work.system_calls * 1_000 / messages;
-    let datagrams = work.datagrams_sent as f64 / work.receives as f64;
-    say(&format!(
-        "{} streams: {calls} system calls for 1,000 messages, {datagrams:.1} datagrams a receive",
-        streams.len()
-    ));
-    calls
+/// What 1,000 messages on one of so many streams cost: by plain calls, and on a ring where there is one.
+fn costs(streams: i32, socket_offload: bool, length: impl Fn(usize) -> usize) -> [IoWork; 2] {
+    [BackendChoice::Plain, BackendChoice::Auto].map(|io| {
+        let settings = DriverSettings {
+            socket_offload,
+            ..Turns::settings(TERM_LENGTH)
+        };
+        let mut turns = Turns::with("budgets", settings, io);
+        let loopback = "aeron:udp?endpoint=127.0.0.1:0";
+        let mut streams: Vec<_> = (0..streams).map(|_| turns.stream(loopback)).collect();
+        exchange(&mut turns, &mut streams, (1_000, &length));
+        let work = exchange(&mut turns, &mut streams, (10_000, &length));
+        say(&format!("{} streams, {io:?}: {work:?}", streams.len()));
+        work
+    })
+}
+
+fn within(calls: u64, costs: [IoWork; 2]) {
+    for work in costs {
+        assert!(
+            work.system_calls <= calls && work.ring_entries <= calls,
+            "{work:?}"
+        );
+    }
 }
 
 /// Longer messages than half an MTU have a datagram each: 1,000 of these cost a few sends and receives.
 #[test]
 fn full_datagrams_leave_and_arrive_many_at_a_time() {
-    assert!(calls(1, |_| 1_344) <= 250);
-    assert!(calls(10, |_| 1_344) <= 250);
+    for streams in [1, 10] {
+        let costs = costs(streams, true, |_| 1_344);
+        within(250, costs);
+        for work in costs {
+            assert!(
+                work.datagrams_sent >= 10 * work.receives.max(work.ring_sends),
+                "{work:?}"
+            );
+        }
+    }
 }
 
 #[test]
 fn small_messages_share_datagrams_that_share_sends() {
-    assert!(calls(1, |_| 32) <= 12);
+    within(12, costs(1, true, |_| 32));
 }
 
 #[test]
 fn messages_of_any_length_save_every_second_send() {
-    assert!(calls(1, |number| 32 + number * 7_919 % 1_345) <= 1_000);
+    within(1_000, costs(1, true, |number| 32 + number * 7_919 % 1_345));
+}
+
+#[test]
+fn without_offload_each_datagram_leaves_and_arrives_by_itself() {
+    for work in costs(1, false, |_| 1_344) {
+        assert!(work.receives >= 1_000, "{work:?}");
+        assert!(work.system_calls + work.ring_entries >= 2_000, "{work:?}");
+    }
 }

@@ -7,7 +7,7 @@ use taranis_runtime::{
     cycle::Rng,
     halt::Halt,
     invoker::{Cycled, Invoker},
-    io::{IoWork, plain::PlainBackend},
+    io::{BackendChoice, Backends, IoWork},
     mem::{FileNames, Names},
     testing::{FreshDir, allocations},
 };
@@ -44,22 +44,29 @@ impl Turns {
     }
 
     pub(crate) fn with_terms(test: &str, term_length: u64) -> Self {
+        Self::with(test, Self::settings(term_length), BackendChoice::Plain)
+    }
+
+    pub(crate) fn settings(term_length: u64) -> DriverSettings {
+        DriverSettings {
+            term_buffer_length: Bytes(term_length),
+            ipc_term_buffer_length: Bytes(term_length),
+            ..DriverSettings::default()
+        }
+    }
+
+    pub(crate) fn with(test: &str, settings: DriverSettings, io: BackendChoice) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
             std::fs::create_dir_all(dir.join(folder)).unwrap();
         }
-        let settings = DriverSettings {
-            term_buffer_length: Bytes(term_length),
-            ipc_term_buffer_length: Bytes(term_length),
-            ..DriverSettings::default()
-        };
         let seeds = (Now::read(), Rng::new());
         let driver =
             MediaDriver::new(settings, &dir, &FileNames, seeds, Box::new(|_| false)).unwrap();
         let mut turns = Self {
-            network: invoker(vec![Box::new(driver.sender), Box::new(driver.receiver)]),
-            conductor: invoker(vec![Box::new(driver.conductor)]),
+            network: invoker(vec![Box::new(driver.sender), Box::new(driver.receiver)], io),
+            conductor: invoker(vec![Box::new(driver.conductor)], io),
             client: None,
             allocated: 0,
             turns: 0,
@@ -137,10 +144,9 @@ impl Turns {
     }
 }
 
-fn invoker(agents: Vec<Box<dyn Agent>>) -> Invoker {
-    let backend = Box::new(|| -> Box<dyn taranis_runtime::io::Backend> {
-        Box::new(PlainBackend::new(Names::of_files(), None))
-    });
+fn invoker(agents: Vec<Box<dyn Agent>>, io: BackendChoice) -> Invoker {
+    let backends = Backends::choose(io).unwrap();
+    let backend = backends.maker(Names::of_files(), None).unwrap();
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     Invoker::new(agents, backend, Rng::new(), Halt::new(), on_fault)
 }

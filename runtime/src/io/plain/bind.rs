@@ -54,6 +54,7 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
         local,
         options: granted,
         times_arrivals: false,
+        is_offloaded: true,
     })
 }
 

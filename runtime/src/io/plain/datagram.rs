@@ -181,10 +181,12 @@ pub(crate) fn receive(
     Ok((len, from, segment))
 }
 
-/// Asks the kernel to hand over runs of equal datagrams in one receive (`UDP_GRO`). A kernel that can't goes on as before.
+/// With `are_joined` asks the kernel to hand over runs of equal datagrams in one receive (`UDP_GRO`). A kernel that can't goes on as before.
 /// With `are_timed` it says when they arrived, too.
-pub(crate) fn prepare_arrivals(fd: RawFd, are_timed: bool) {
-    switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
+pub(crate) fn prepare_arrivals(fd: RawFd, are_joined: bool, are_timed: bool) {
+    if are_joined {
+        switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
+    }
     if are_timed {
         switch_on(fd, libc::SOL_SOCKET, libc::SO_TIMESTAMPNS);
     }

@@ -140,7 +140,7 @@ impl AgentSockets {
         let fd = token.source.into_os();
         let raw = fd.as_raw_fd();
         if interest == Interest::Receive {
-            datagram::prepare_arrivals(raw, token.times_arrivals);
+            datagram::prepare_arrivals(raw, token.is_offloaded, token.times_arrivals);
         }
         let slot = usize::from(handle.slot);
         if self.open.len() <= slot {
@@ -151,7 +151,7 @@ impl AgentSockets {
             fd,
             interest,
             burst: Burst::default(),
-            segments: true,
+            segments: token.is_offloaded,
             full: false,
         });
         raw

@@ -153,7 +153,7 @@ impl AgentSockets {
         let fd = token.source.into_os();
         let poll = match interest {
             Interest::Receive => {
-                prepare_arrivals(fd.as_raw_fd(), token.times_arrivals);
+                prepare_arrivals(fd.as_raw_fd(), token.is_offloaded, token.times_arrivals);
                 ring.take_poll()
             }
             Interest::SendOnly => None,
@@ -165,7 +165,7 @@ impl AgentSockets {
         self.open[slot] = Some(OpenSocket {
             handle,
             target: ring.register_socket(fd.as_raw_fd()),
-            segments: true,
+            segments: token.is_offloaded,
             way: Way::Linked,
             interest,
             poll,

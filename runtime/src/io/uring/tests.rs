@@ -109,6 +109,7 @@ fn token(fd: OwnedFd) -> SocketToken {
         local: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         options: SocketOptions::UNICAST,
         times_arrivals: false,
+        is_offloaded: true,
     }
 }
 

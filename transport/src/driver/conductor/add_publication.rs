@@ -294,7 +294,7 @@ impl Core {
     ) -> Result<Progress, Refusal> {
         let OpenSend { add, channel } = step;
         let socket = match outcome {
-            Outcome::Socket(socket) => socket,
+            Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri={}", add.channel), &other)),
         };
         self.check_mtu(

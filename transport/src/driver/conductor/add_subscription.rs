@@ -146,7 +146,7 @@ impl Core {
     ) -> Result<Progress, Refusal> {
         let OpenReceive { add, channel } = step;
         let socket = match outcome {
-            Outcome::Socket(socket) => socket,
+            Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri = {}", add.channel), &other)),
         };
         let endpoint = self.create_receive_endpoint(asked, &add, channel, Some(socket))?;

@@ -266,7 +266,7 @@ impl Core {
             channel,
         } = step;
         let socket = match outcome {
-            Outcome::Socket(socket) => socket,
+            Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri = {}", channel.uri), &other)),
         };
         let (now_ms, bound) = (self.now_ms(), socket.local_address().to_string());

@@ -4,6 +4,10 @@ use taranis_runtime::cycle::Rng;
 
 use crate::{driver::image_state::Gap, log};
 
+/// A sender that does not hear is asked ever more seldom: after a sixteenth of the gap's age, so that no repair is later by more than that.
+const PAUSE_OF_AGE: i64 = 16;
+const PAUSE_MAX_NS: i64 = 100_000_000;
+
 /// How long a gap may be open before it is reported, and then reported again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NakDelay {
@@ -31,6 +35,7 @@ pub(crate) struct LossDetector {
 #[derive(Clone, Copy, Debug)]
 struct Active {
     gap: Gap,
+    since_ns: i64,
     due_ns: i64,
 }
 
@@ -71,16 +76,18 @@ impl LossDetector {
             Some(active) => active,
             None => Active {
                 gap,
+                since_ns: now_ns,
                 due_ns: now_ns + self.delay.first_ns(rng),
             },
         };
         let is_due = now_ns >= active.due_ns;
         let due_ns = if is_due {
-            now_ns + self.delay.retry_ns(rng)
+            let pause_ns = ((now_ns - active.since_ns) / PAUSE_OF_AGE).min(PAUSE_MAX_NS);
+            now_ns + self.delay.retry_ns(rng).max(pause_ns)
         } else {
             active.due_ns
         };
-        self.active = Some(Active { gap, due_ns });
+        self.active = Some(Active { due_ns, ..active });
         is_due.then_some(gap)
     }
 
@@ -146,6 +153,23 @@ mod tests {
         assert_eq!(detector.on_scan(gap(64), 1_011, &mut rng), None);
         assert_eq!(detector.on_scan(None, 1_012, &mut rng), None);
         assert_eq!(detector.on_scan(gap(64), 1_030, &mut rng), None);
+    }
+
+    #[test]
+    fn a_gap_that_nobody_fills_is_reported_ten_times_a_second_in_the_end() {
+        let mut rng = Rng::with_seed(1);
+        let mut detector = LossDetector::new(NakDelay::Unicast {
+            delay_ns: 1_000,
+            retry_ns: 100_000,
+        });
+        let [first, _, third] = [0, 1, 2].map(|second| {
+            let times = (0..10_000).map(|turn| (second * 10_000 + turn) * 100_000);
+            times
+                .filter_map(|now_ns| detector.on_scan(gap(0), now_ns, &mut rng))
+                .count()
+        });
+        assert!((100..130).contains(&first), "{first}");
+        assert_eq!(third, 10);
     }
 
     #[test]
