@@ -79,6 +79,11 @@ impl Bids {
         (self.sent < self.held_from).then(|| self.schedule.due_ns(self.sent))
     }
 
+    /// So many more are due at the start.
+    pub(crate) fn bring_forward(&mut self, bids: usize) {
+        self.schedule.bring_forward(bids);
+    }
+
     /// Keeps bids back from this one on, due or not: a short run must not be over before its leader is killed.
     pub(crate) fn hold_from(&mut self, index: usize) {
         self.held_from = index.min(self.numbers.len());
@@ -98,6 +103,17 @@ impl Bids {
     /// All that was sent and is not answered is to be sent again.
     pub(crate) fn send_again(&mut self) {
         self.cursor = self.settled.min(self.sent);
+    }
+
+    /// Bids that have got a greater number count as never answered.
+    pub(crate) fn forget_above(&mut self, kept: i64) {
+        for (index, number) in self.numbers.iter_mut().enumerate() {
+            if *number > kept {
+                *number = 0;
+                self.acknowledged -= 1;
+                self.settled = self.settled.min(index);
+            }
+        }
     }
 
     /// The leader is gone: what is not answered, and what falls due from now on, is held up by that.

@@ -17,6 +17,11 @@ impl Schedule {
         }
     }
 
+    /// So many more bids are due at its start.
+    pub(crate) fn bring_forward(&mut self, bids: usize) {
+        self.start_ns -= self.due_ns(bids) - self.start_ns;
+    }
+
     /// When the bid with this index, from 0, is due; on the monotonic clock.
     pub(crate) fn due_ns(&self, index: usize) -> i64 {
         let offset = index as u128 * 1_000_000_000 / u128::from(self.per_second);
@@ -31,9 +36,14 @@ mod tests {
 
     #[test]
     fn bids_are_due_evenly_and_without_drift() {
-        let schedule = Schedule::new(1_000, 3);
+        let mut schedule = Schedule::new(1_000, 3);
         let due: Vec<_> = (0..4).map(|index| schedule.due_ns(index)).collect();
         assert_eq!(due, [1_000, 333_334_333, 666_667_666, 1_000_001_000]);
         assert_eq!(schedule.due_ns(3_000_000), 1_000_000_000_001_000);
+        schedule.bring_forward(6);
+        assert_eq!(
+            [6, 9].map(|index| schedule.due_ns(index)),
+            [1_000, 1_000_001_000]
+        );
     }
 }

@@ -19,7 +19,7 @@ use crate::{
 const BURST: usize = 8;
 /// Without an answer for this long, what is unanswered is sent again.
 const STUCK_NS: i64 = 2_000_000_000;
-/// Between two turns while nothing comes.
+/// Between two turns while bids are due.
 const WAKE_NS: i64 = 500_000;
 /// How long a session may be silent before it says that it lives.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
@@ -30,12 +30,22 @@ pub(super) enum Heard {
     Leader,
     /// So many bids are answered.
     Answered(usize),
+    /// The bid with this index was answered while that member was the session's leader.
+    Answer { bid: usize, leader: usize },
     /// The session is over; another one is opened.
     Lost(String),
     /// It takes answers again, after a time in which it took none.
     Listens,
     /// All bids are answered.
     Done(Box<Bids>),
+}
+
+/// What the client is told.
+pub(super) enum Order {
+    /// So many bids may be sent.
+    Send(usize),
+    /// The cluster may have lost the session, and all bids but so many: the others are sent again.
+    KeepOnly(i64),
 }
 
 /// See the module.
@@ -46,8 +56,7 @@ pub(super) struct Bidder {
     workload: Workload,
     count: usize,
     plan: Plan,
-    /// So many bids may be sent.
-    may_send: Receiver<usize>,
+    orders: Receiver<Order>,
     /// Takes no answers until then.
     deaf_until_ns: Option<i64>,
     link: Link,
@@ -72,7 +81,7 @@ impl Bidder {
         context: ClusterContext,
         (application, workload, count): (Application, Workload, usize),
         plan: Plan,
-        (told, may_send): (Sender<Heard>, Receiver<usize>),
+        (told, orders): (Sender<Heard>, Receiver<Order>),
     ) -> Self {
         Self {
             aeron,
@@ -81,7 +90,7 @@ impl Bidder {
             workload,
             count,
             plan,
-            may_send,
+            orders,
             deaf_until_ns: None,
             link: Link::Idle,
             bids: None,
@@ -97,7 +106,24 @@ impl Bidder {
         let _ = self.told.send(heard);
     }
 
+    fn follow_orders(&mut self) {
+        while let Some(bids) = &mut self.bids
+            && let Ok(order) = self.orders.try_recv()
+        {
+            match order {
+                Order::Send(count) => bids.hold_from(count),
+                Order::KeepOnly(count) => {
+                    bids.forget_above(count);
+                    let answered = bids.acknowledged();
+                    self.link = Link::Idle;
+                    self.tell(Heard::Answered(answered));
+                }
+            }
+        }
+    }
+
     fn work(&mut self, now: Now) -> Result<usize, ClusterError> {
+        self.follow_orders();
         match std::mem::replace(&mut self.link, Link::Idle) {
             Link::Idle => {
                 let connect = Connect::new(self.context.clone(), now)?;
@@ -160,10 +186,14 @@ impl Bidder {
         };
         let (answer, before) = (self.application.answer, bids.acknowledged());
         let mut has_new_leader = false;
+        // Nothing has been sent to a later one.
+        let leader = session.leader_member_id().unsigned_abs() as usize;
+        let mut latest = None;
         let polled = session.poll(now, |egress| match egress {
             Egress::Message { payload, .. } => {
                 if let Some(answered) = answer(payload) {
                     bids.on_answer(answered.id, answered.number, now.mono_ns);
+                    latest = latest.max(usize::try_from(answered.id).ok());
                 }
             }
             Egress::NewLeader { .. } => has_new_leader = true,
@@ -183,6 +213,9 @@ impl Bidder {
         if has_new_leader {
             self.tell(Heard::Leader);
         }
+        if let Some(bid) = latest {
+            self.tell(Heard::Answer { bid, leader });
+        }
         if answered > before {
             self.tell(Heard::Answered(answered));
         }
@@ -193,9 +226,6 @@ impl Bidder {
         let Some(bids) = &mut self.bids else {
             return 0;
         };
-        if let Some(count) = self.may_send.try_iter().last() {
-            bids.hold_from(count);
-        }
         let mut sent = 0;
         while sent < BURST
             && let Some(index) = bids.next_due(now.mono_ns)
@@ -223,7 +253,10 @@ impl Agent for Bidder {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
         let now = cycle.now;
-        cycle.wake.at(now.mono_ns + WAKE_NS);
+        // All else comes by its driver, or has time until its thread looks again.
+        if let Some(due_ns) = self.bids.as_ref().and_then(|bids| bids.next_due_ns()) {
+            cycle.wake.at(due_ns.max(now.mono_ns + WAKE_NS));
+        }
         match self.work(now) {
             Ok(work) => Ok(Turn::Worked(work)),
             Err(error) => {

@@ -18,6 +18,8 @@ pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
 pub(super) const DATA_DIR: &str = "/data";
 /// Number of the client's machine; members are 1, 2 and 3.
 pub(super) const CLIENT: u8 = 9;
+/// Where followers take the log.
+pub(super) const LOG_PORT: u16 = 20_330;
 
 const HEARTBEAT_TIMEOUT: Nanos = Nanos(1_000_000_000);
 const ELECTION_TIMEOUT: Nanos = Nanos(500_000_000);
@@ -57,7 +59,7 @@ pub(super) fn members(count: usize) -> Members {
             id: i32::from(machine) - 1,
             ingress: endpoint(machine, 20_110),
             consensus: endpoint(machine, 20_220),
-            log: endpoint(machine, 20_330),
+            log: endpoint(machine, LOG_PORT),
             catchup: endpoint(machine, 0),
             archive: endpoint(machine, 8_010),
             archive_response: None,

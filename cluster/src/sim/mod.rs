@@ -17,6 +17,7 @@ mod asking_services;
 #[cfg(test)]
 mod backups;
 mod bidder;
+mod bug;
 mod configs;
 mod errands;
 mod errands_snapshot;
@@ -40,7 +41,8 @@ mod story;
 #[cfg(test)]
 mod transfer;
 
+pub use bug::Bug;
 pub use errands::{Errands, ErrandsCounters, ErrandsShown};
 pub use error::SimError;
 pub use options::Options;
-pub use story::{Outcome, run};
+pub use story::{Outcome, run, run_planted};

@@ -2,7 +2,7 @@
 
 use taranis_runtime::cycle::Rng;
 
-use super::story::Cut;
+use super::story::{Blackout, Cut, Trouble};
 use crate::node::ThreadingMode;
 
 /// Sets these numbers apart from the world's, which draws from the seed itself.
@@ -20,6 +20,7 @@ const MODES: [ThreadingMode; 4] = [
 ];
 /// What becomes of the machines' power, eight seeds each.
 const POWER: [Power; 3] = [Power::Stays, Power::OfOne, Power::OfAll];
+const BLACKOUTS: [Blackout; 2] = [Blackout::All, Blackout::Majority];
 /// Time enough to fill the window of a session's answers, and less than a service waits for a client.
 const DEAF_NS: std::ops::Range<i64> = 200_000_000..600_000_000;
 
@@ -30,18 +31,8 @@ pub(super) enum Power {
     Stays,
     /// Their machines lose their power, one at a time, and have forced nothing: the others have what was answered.
     OfOne,
-    /// Their processes are killed; and when all is answered, all machines lose their power at once, and have forced what was.
+    /// Their processes are killed; in the end there is a blackout, and they have forced what was answered.
     OfAll,
-}
-
-impl Power {
-    /// The archives' sync level, which is the members', too.
-    pub(super) fn sync_level(self) -> u32 {
-        match self {
-            Self::Stays | Self::OfOne => 0,
-            Self::OfAll => 1,
-        }
-    }
 }
 
 /// The course of a run.
@@ -63,6 +54,10 @@ pub(super) struct Plan {
     pub(super) kills_at: [usize; 2],
     /// Links that are cut for a while after the kills, in every other seed.
     pub(super) cut: Option<Cut>,
+    /// What one member's disk does before that, in six seeds of seven.
+    pub(super) trouble: Option<Trouble>,
+    /// Machines that lose their power at once, last of all.
+    pub(super) blackout: Option<Blackout>,
     /// So many bids are sent before the first kill, and before the second: some are left for whoever leads then.
     pub(super) sent_before: [usize; 2],
 }
@@ -74,6 +69,7 @@ impl Plan {
         let deaf_for_ns = rng.i64(DEAF_NS);
         let is_deaf = seed / 4 % 2 == 1;
         let power = POWER[(seed / 8 % 3) as usize];
+        let has_blackout = power == Power::OfAll || power == Power::OfOne && seed / 24 % 2 == 1;
         Self {
             threading_mode: MODES[(seed % 4) as usize],
             power,
@@ -90,13 +86,40 @@ impl Plan {
             ],
             sent_before: [bids / 2, bids * 5 / 6],
             cut: (seed % 2 == 1).then(|| Cut::choose(&mut rng)),
+            trouble: (!seed.is_multiple_of(7)).then(|| Trouble::choose(&mut rng)),
+            blackout: has_blackout.then_some(BLACKOUTS[((seed / 2 + seed / 48) % 2) as usize]),
         }
+    }
+
+    /// The archives' sync level, which is the members', too. A log is purged at once, so a snapshot has to be on the disk when it counts.
+    pub(super) fn sync_level(&self) -> u32 {
+        u32::from(self.power == Power::OfAll || self.has_purges)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn forty_seeds_have_every_fault() {
+        let has = |is_so: &dyn Fn(Plan) -> bool| (1..=40).any(|seed| is_so(Plan::of(seed, 2_000)));
+        for cut in Cut::ALL {
+            assert!(has(&|plan| plan.cut == Some(cut)), "{cut:?}");
+        }
+        for level in [0, 1] {
+            for trouble in Trouble::ALL {
+                let is_so =
+                    |plan: Plan| (plan.trouble, plan.sync_level()) == (Some(trouble), level);
+                assert!(has(&is_so), "{trouble:?} at {level}");
+            }
+            for blackout in BLACKOUTS {
+                let is_so =
+                    |plan: Plan| (plan.blackout, plan.sync_level()) == (Some(blackout), level);
+                assert!(has(&is_so), "{blackout:?} at {level}");
+            }
+        }
+    }
 
     #[test]
     fn every_plan_has_bids_left_for_the_next_leader() {

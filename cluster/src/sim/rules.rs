@@ -16,6 +16,7 @@ use crate::demo::ServiceState;
 /// | one digest and one log position behind each bid | all services |
 /// | one digest behind each errand | all services |
 /// | nobody deposes a healthy leader | from [`Self::keep_leader`] to [`Self::release_leader`] |
+/// | a leader that reaches no other member answers nothing new | the client, see [`Self::depose`] |
 pub(super) struct Rules {
     members: Vec<Committed>,
     /// By term.
@@ -28,6 +29,8 @@ pub(super) struct Rules {
     errands: BTreeMap<i64, i64>,
     /// The leader that is to stay, and its term.
     kept: Option<(usize, i64)>,
+    /// The leader that reaches no other member, and the first bid that was sent since.
+    deposed: Option<(usize, usize)>,
     broken: Vec<String>,
 }
 
@@ -47,6 +50,7 @@ impl Rules {
             applied: BTreeMap::new(),
             errands: BTreeMap::new(),
             kept: None,
+            deposed: None,
             broken: Vec::new(),
         }
     }
@@ -62,9 +66,38 @@ impl Rules {
         self.kept = last.map(|(term, leader)| (*leader, *term));
     }
 
-    /// All members go down at once: whoever leads then is as good as another.
+    /// Whoever leads from now on is as good as another.
     pub(super) fn release_leader(&mut self) {
         self.kept = None;
+    }
+
+    /// A member has no majority from the bid with some index on; or nobody is known to lack one.
+    pub(super) fn depose(&mut self, member_and_bid: Option<(usize, usize)>) {
+        self.deposed = member_and_bid;
+    }
+
+    /// Takes what the client was answered.
+    pub(super) fn on_answer(&mut self, bid: usize, leader: usize) {
+        if self
+            .deposed
+            .is_some_and(|(member, first)| member == leader && bid >= first)
+        {
+            self.broken.push(format!(
+                "member {leader} answered bid {bid}, which was sent after it was cut off from the others"
+            ));
+        }
+    }
+
+    /// A majority has lost what it had not forced. What `kept` shows must be there; all behind it may go another way.
+    pub(super) fn forget_behind(&mut self, kept: Option<Shown>) {
+        let of = |part: fn(Shown) -> i64| kept.map_or(0, part);
+        self.committed = of(|kept| kept.commit_position);
+        for member in &mut self.members {
+            member.ever = member.ever.min(self.committed);
+        }
+        self.leaders.split_off(&of(|kept| kept.term + 1));
+        self.applied.split_off(&of(|kept| kept.service.count + 1));
+        self.errands.split_off(&of(|kept| kept.errands.done + 1));
     }
 
     /// Takes what all members show at one moment; nothing of those that are down.

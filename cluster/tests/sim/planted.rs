@@ -4,7 +4,7 @@ use taranis_cluster::{
     service::{
         ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot, SnapshotReader,
     },
-    sim::{self, Options, SimError},
+    sim::{self, Bug, Options, SimError},
 };
 use taranis_transport::counters::type_id;
 
@@ -120,6 +120,46 @@ fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: 
     };
     let is_expected = broken.iter().any(|one| one.contains(expected));
     assert!(is_expected, "{expected}: {broken:?}");
+}
+
+/// What one of the first 50 seeds finds, which has the fault that brings the bug out.
+fn found_in_the_world(bug: Bug, seed: u64, expected: &str) {
+    let options = Options {
+        seed,
+        ..options(3, || Box::new(Auction::new()))
+    };
+    let found = sim::run_planted(&options, Some(bug), None).unwrap_err();
+    assert!(found.to_string().contains(expected), "{found}");
+}
+
+/// These seeds have a blackout at level 1. What was not synced may be there all the same.
+#[test]
+fn disks_that_do_not_sync_are_found() {
+    let finds = |seed| {
+        let options = Options {
+            seed,
+            bids: 600,
+            ..options(3, || Box::new(Auction::new()))
+        };
+        let found = sim::run_planted(&options, Some(Bug::LyingDisks), None);
+        matches!(found, Err(SimError::Broken(_)))
+    };
+    assert!((16..24).rev().chain(40..48).any(finds));
+}
+
+#[test]
+fn a_network_that_changes_bids_is_found() {
+    found_in_the_world(Bug::FlippedBits, 4, "where another had");
+}
+
+#[test]
+fn an_answer_of_a_deposed_leader_is_found() {
+    found_in_the_world(Bug::LeakyCuts, 3, "after it was cut off");
+}
+
+#[test]
+fn a_member_that_never_comes_back_is_found() {
+    found_in_the_world(Bug::LastingCuts, 3, "to be back after links were cut");
 }
 
 #[test]

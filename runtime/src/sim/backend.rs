@@ -80,7 +80,7 @@ impl Backend for SimBackend {
 
     fn deliver(&mut self, desk: &mut Desk) {
         self.world.with(|world| {
-            world.look_at_words(self.host);
+            world.on_turn(self.host);
             if let Some(thread) = world.threads.get_mut(&self.thread) {
                 thread.deliver(desk);
             }
@@ -124,7 +124,9 @@ impl Backend for SimBackend {
     }
 
     fn run_others(&mut self) -> usize {
-        let until = self.world.with(|world| world.now_ns + NESTED_JUMP_NS);
+        let until = self
+            .world
+            .with(|world| world.now_ns + world.settings.longest_idle_ns / NESTED_JUMPS);
         match self.schedule.upgrade() {
             Some(schedule) => schedule::step(&self.world, &schedule, until),
             None => 0,
@@ -149,6 +151,6 @@ impl Drop for SimBackend {
     }
 }
 
-/// Longest jump of time while a callback idles and nothing happens: its thread's other agents, whose wake-ups are not known
+/// Time jumps by so much less while a callback idles and nothing happens: its thread's other agents, whose wake-ups are not known
 /// outside the thread, are late by no more.
-const NESTED_JUMP_NS: u64 = 20_000;
+const NESTED_JUMPS: u64 = 50;

@@ -59,10 +59,7 @@ impl Disk for HostDisk {
     }
 
     fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()> {
-        let room = self.world.with(|world| {
-            let used = world.host(self.host).tree.used_bytes();
-            world.settings.disk.capacity_bytes.saturating_sub(used)
-        });
+        let room = self.world.with(|world| world.room(self.host));
         let file = self.with(|tree| tree.open_file(path, Opening::New { len }, room))?;
         file.with(|inode| inode.write_through(0, bytes));
         Ok(())

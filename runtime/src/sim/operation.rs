@@ -105,6 +105,7 @@ impl Inner {
                 file.with(|inode| inode.forget(&pages));
                 Err(errno(libc::EIO))
             }
+            Work::Sync { .. } if self.host(host).device.lies => Ok(Outcome::Done),
             Work::Sync {
                 file, pages, len, ..
             } => {
@@ -196,8 +197,9 @@ impl Inner {
         let mut bytes = vec![0; len];
         write.span.read(&mut bytes);
         let moment = self.host(host).tree.moment(self.now_ns);
+        let is_synced = write.through && !write.fails && !self.host(host).device.lies;
         write.file.with(|inode| {
-            if write.through && !write.fails {
+            if is_synced {
                 inode.write_through(write.at, &bytes);
             } else {
                 inode.write(write.at, &bytes, moment);
@@ -212,8 +214,9 @@ impl Inner {
         Ok(Outcome::Moved(len))
     }
 
-    fn room(&self, host: HostId) -> u64 {
+    pub(super) fn room(&self, host: HostId) -> u64 {
         match self.settings.disk.capacity_bytes {
+            _ if self.host(host).device.is_full => 0,
             u64::MAX => u64::MAX,
             capacity => capacity.saturating_sub(self.host(host).tree.used_bytes()),
         }
@@ -261,6 +264,7 @@ impl Inner {
                     local,
                     options,
                     times_arrivals: false,
+                    is_offloaded: true,
                 }))
             }
             Chore::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),

@@ -176,6 +176,26 @@ impl Simulation {
             .with(|world| world.host_mut(host).tree.faults = faults);
     }
 
+    /// The disk of a host stands still for some nanoseconds: what is asked of it meanwhile is done afterwards. A store to a mapped
+    /// file holds up its thread: that is [`Act::Stall`].
+    pub fn stall_disk(&mut self, host: HostId, ns: u64) {
+        let until_ns = self.now_ns().saturating_add(ns);
+        self.world
+            .with(|world| world.host_mut(host).device.stalled_until_ns = until_ns);
+    }
+
+    /// Whether the disk of a host is full from now on, whatever is deleted: files can't be allocated, nor grow.
+    pub fn set_disk_full(&mut self, host: HostId, is_full: bool) {
+        self.world
+            .with(|world| world.host_mut(host).device.is_full = is_full);
+    }
+
+    /// Plants a bug, for a checker to find: the disk of a host says yes to agents' syncs, and does none.
+    pub fn let_disk_lie(&mut self, host: HostId) {
+        self.world
+            .with(|world| world.host_mut(host).device.lies = true);
+    }
+
     /// Lets `wire` see every datagram that leaves its host; it must not use the simulation.
     pub fn set_wire(&mut self, wire: Option<Wire>) {
         self.world.with(|world| world.network.set_wire(wire));

@@ -350,8 +350,9 @@ impl Inner {
 
     /// Plans an operation on a file for some time from now, in no order with the file's others.
     fn disk_op(&mut self, thread: u32, file: File, ticket: Ticket, work: Work, takes: Delay) {
+        let from_ns = self.disk_goes_on_ns(thread);
         let (disk, rng) = (&self.settings.disk, &mut self.random.disk);
-        let mut at = self.now_ns + takes.draw(rng);
+        let mut at = from_ns + takes.draw(rng);
         if happens(rng, disk.slow_ppm) {
             at += disk.slow.draw(rng);
         }
@@ -360,6 +361,12 @@ impl Inner {
         open.busy_until_ns = open.busy_until_ns.max(at);
         let work = if fails { refused(libc::EIO) } else { work };
         self.plan(thread, at, ticket, work);
+    }
+
+    /// Now, unless the disk of a thread's host stands still.
+    fn disk_goes_on_ns(&self, thread: u32) -> u64 {
+        let host = self.process(self.threads[&thread].process).host;
+        self.now_ns.max(self.host(host).device.stalled_until_ns)
     }
 
     fn chore_op(&mut self, thread: u32, ticket: Ticket, chore: Chore) {
@@ -371,14 +378,19 @@ impl Inner {
             self.settings.chore
         };
         let delay = takes.draw(&mut self.random.chores);
-        let now_ns = self.now_ns;
+        let from_ns = match chore {
+            Chore::OpenFile { .. } | Chore::Rename { .. } | Chore::ZeroFrom { .. } => {
+                self.disk_goes_on_ns(thread)
+            }
+            _ => self.now_ns,
+        };
         let io = self.thread(thread);
         let until_ns = if is_lookup {
             &mut io.lookups_until_ns
         } else {
             &mut io.chores_until_ns
         };
-        let at = (*until_ns).max(now_ns) + delay;
+        let at = (*until_ns).max(from_ns) + delay;
         *until_ns = at;
         self.plan(thread, at, ticket, Work::Chore(chore));
     }

@@ -1,8 +1,8 @@
 //! Watching words of shared memory: counter stores as events.
 //!
 //! A hook in the stores themselves would cost every product build an instruction per counter. Instead the words that were
-//! named are compared with what they held before whenever an agent gets a turn on their host: whatever another agent can
-//! see has then been seen here, and a store that is overwritten in the turn that made it can be seen by nobody.
+//! named are compared with what they held before when the turns go on to another host, and at the end of each round. A counter has
+//! one writer, who has one turn in a round: what it leaves is seen here, and what it overwrites in that turn can be seen by nobody.
 
 use crate::mem::{OutOfRegion, Region, Word64};
 

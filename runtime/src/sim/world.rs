@@ -11,7 +11,7 @@ use super::{
     HostId, ProcessId,
     agenda::{Agenda, Event},
     digest::digest,
-    disk::Tree,
+    disk::{Device, Tree},
     network::{Arrival, Network, Packet},
     one_thread::OneThread,
     operation::Operation,
@@ -70,14 +70,15 @@ pub(super) struct Inner {
     hosts: Vec<Host>,
     processes: Vec<Process>,
     watched: BTreeMap<(HostId, String), Watched>,
-    /// Where the last turn was.
-    last_host: HostId,
+    /// Where the last turn was, unless its stores are noted.
+    last_host: Option<HostId>,
 }
 
 /// A machine: addresses, clocks and names of its own.
 pub(super) struct Host {
     pub(super) name: String,
     pub(super) tree: Tree,
+    pub(super) device: Device,
     /// Power cuts it has had.
     pub(super) boots: u64,
     /// Its monotonic clock at the start; no two hosts' clocks have anything in common.
@@ -121,7 +122,7 @@ impl Inner {
             hosts: Vec::new(),
             processes: Vec::new(),
             watched: BTreeMap::new(),
-            last_host: HostId(0),
+            last_host: None,
         }
     }
 
@@ -135,6 +136,7 @@ impl Inner {
         self.hosts.push(Host {
             name: name.to_owned(),
             tree: Tree::default(),
+            device: Device::default(),
             boots: 0,
             mono_base_ns: rng.i64(UPTIME_NS),
             epoch_base_ns: self.settings.epoch_ns,
@@ -323,18 +325,19 @@ impl Inner {
         self.watched.insert((host, label.to_owned()), watched);
     }
 
-    /// An agent of `host` is about to see its shared memory: notes what was stored there, and where the turn before was.
-    pub(super) fn look_at_words(&mut self, host: HostId) {
-        let before = std::mem::replace(&mut self.last_host, host);
-        self.look_at(before);
-        if before != host {
-            self.look_at(host);
+    /// An agent of `host` is about to have its turn.
+    pub(super) fn on_turn(&mut self, host: HostId) {
+        if self.last_host != Some(host) {
+            self.look_at_last_words();
+            self.last_host = Some(host);
         }
     }
 
-    /// Notes what the last turn stored. The words of other hosts are looked at before anybody there sees them.
+    /// Notes what was stored in the turns since the last look.
     pub(super) fn look_at_last_words(&mut self) {
-        self.look_at(self.last_host);
+        if let Some(host) = self.last_host.take() {
+            self.look_at(host);
+        }
     }
 
     /// Notes an agent's fault, and keeps it for whoever asks.

@@ -81,6 +81,29 @@ fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
     assert!(lost.count() > 0, "no power cut lost an unsynced record");
 }
 
+#[test]
+fn nothing_is_acknowledged_while_a_disk_stands_still_and_everything_afterwards() {
+    let mut story = Story::new(settings(1), Durability::OnDisk, None);
+    story.simulation.stall_disk(story.hosts[1], SECOND_NS / 10);
+    story.simulation.run_for(SECOND_NS / 11);
+    assert_eq!(story.acknowledged(0), 0);
+    assert!(story.acknowledged(1) > 0);
+    story.finish();
+}
+
+#[test]
+fn a_full_disk_has_no_room_for_a_file_until_it_is_mended() {
+    let mut simulation = Simulation::new(Settings::seeded(1));
+    let host = simulation.add_host("host", &[ip(1)]);
+    let mut disk = simulation.place("writer", host).disk();
+    for is_full in [true, false] {
+        simulation.set_disk_full(host, is_full);
+        let refused = disk.create(Path::new("/file"), &[1], 4096).err();
+        let expected = is_full.then_some(std::io::ErrorKind::StorageFull);
+        assert_eq!(refused.map(|error| error.kind()), expected);
+    }
+}
+
 /// Creating a file with its blocks syncs the directory, as on a real system.
 fn sync_directory(simulation: &mut Simulation, host: HostId) {
     let agent = Script::agent({

@@ -9,7 +9,7 @@ use clap::Args;
 use taranis_cluster::{
     command_line::number,
     node::NodeError,
-    sim::{self, Options, Outcome, SimError},
+    sim::{self, Bug, Options, Outcome, SimError},
 };
 use taranis_runtime::{config::ConfigError, sim::Sink};
 
@@ -48,6 +48,9 @@ pub(crate) struct Sim {
     /// Turn over one bit of the payload of the bid with this index, from 0.
     #[arg(long, value_name = "INDEX")]
     flip: Option<usize>,
+    /// Plant a bug in the simulated world, to see it found: lying-disks, flipped-bits, leaky-cuts or lasting-cuts.
+    #[arg(long, value_name = "BUG")]
+    plant: Option<Bug>,
 }
 
 impl Sim {
@@ -59,7 +62,7 @@ impl Sim {
                 allowed: format!("0 to {}, with --bids {}", self.bids - 1, self.bids),
             }]));
         }
-        self.run_all(sim::run)
+        self.run_all(|options, trace| sim::run_planted(options, self.plant, trace))
     }
 
     /// Runs all seeds, whatever comes of each.
@@ -105,7 +108,9 @@ impl Sim {
         let (bids, members) = (self.bids, self.members);
         let flip = self.flip.map(|index| format!(" --flip {index}"));
         let flip = flip.unwrap_or_default();
-        format!("sim --seed {seed} --bids {bids} --members {members}{flip}")
+        let plant = self.plant.map(|bug| format!(" --plant {bug}"));
+        let plant = plant.unwrap_or_default();
+        format!("sim --seed {seed} --bids {bids} --members {members}{flip}{plant}")
     }
 }
 
@@ -189,9 +194,10 @@ mod tests {
 
     #[test]
     fn a_seed_is_run_again_as_it_was() {
-        let many = sim("sim --seeds 1..9 --bids 70 --members 1 --flip 5");
+        let many = sim("sim --seeds 1..9 --bids 70 --members 1 --flip 5 --plant leaky-cuts");
         let again = sim(&many.again(7));
         assert!(again.seeds.is_none() && !again.quiet);
+        assert_eq!(again.plant, Some(Bug::LeakyCuts));
         let (one, other) = (many.options(7), again.options(again.seed));
         assert_eq!(
             (one.seed, one.bids, one.members, one.flipped),

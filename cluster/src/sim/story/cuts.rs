@@ -6,7 +6,7 @@ use taranis_runtime::{
 };
 
 use super::Story;
-use crate::sim::error::SimError;
+use crate::sim::{bug::Bug, error::SimError};
 
 /// Longer than every time-out of the cluster, or shorter.
 const LASTS_NS: std::ops::Range<u64> = 300_000_000..20_000_000_000;
@@ -18,6 +18,8 @@ pub(in crate::sim) enum Cut {
     Leader,
     /// The same of a follower.
     Follower,
+    /// The leader is alone with the client, whom the others reach, too.
+    Deposed,
     /// The leader and one follower do not hear each other.
     Link,
     /// The follower does not hear the leader.
@@ -27,9 +29,10 @@ pub(in crate::sim) enum Cut {
 }
 
 impl Cut {
-    const ALL: [Self; 5] = [
+    pub(in crate::sim) const ALL: [Self; 6] = [
         Self::Leader,
         Self::Follower,
+        Self::Deposed,
         Self::Link,
         Self::FromLeader,
         Self::ToLeader,
@@ -39,17 +42,18 @@ impl Cut {
         Self::ALL[rng.usize(..Self::ALL.len())]
     }
 
-    /// The directions between machines that it takes away.
+    /// The directions between machines that it takes away. The last machine is the client's.
     fn directions(self, leader: usize, follower: usize, machines: usize) -> Vec<(usize, usize)> {
-        let alone = |machine: usize| {
+        let alone = |machine: usize, machines: usize| {
             let others = (0..machines).filter(move |other| *other != machine);
             others
                 .flat_map(|other| [(machine, other), (other, machine)])
                 .collect()
         };
         match self {
-            Self::Leader => alone(leader),
-            Self::Follower => alone(follower),
+            Self::Leader => alone(leader, machines),
+            Self::Deposed => alone(leader, machines - 1),
+            Self::Follower => alone(follower, machines),
             Self::Link => vec![(leader, follower), (follower, leader)],
             Self::FromLeader => vec![(leader, follower)],
             Self::ToLeader => vec![(follower, leader)],
@@ -58,30 +62,24 @@ impl Cut {
 }
 
 impl Story<'_> {
-    /// Cuts links, waits until the cluster serves all the same, and heals them.
-    pub(super) fn cut_links(&mut self, cut: Cut) -> Result<(), SimError> {
-        self.wait("a leader", |story| story.observer.leader().is_some())?;
-        let Some(leader) = self.observer.leader() else {
-            return Ok(());
-        };
-        let follower =
-            (leader + 1 + self.rng.usize(..self.options.members - 1)) % self.options.members;
-        // Who leads now may not be able to.
-        self.observer.rules.release_leader();
+    /// Cuts links, waits until the cluster has answered so many bids all the same, and heals them.
+    pub(super) fn cut_links(&mut self, cut: Cut, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = self.leader_and_follower()?;
         let directions = cut.directions(leader, follower, self.machines.len());
-        self.act_on(&directions, Act::Cut);
-        let (answered, until_ns) = (
-            self.answered,
-            self.simulation.now_ns() + self.rng.u64(LASTS_NS),
-        );
-        self.wait("a bid answered while links are cut", |story| {
-            story.answered > answered || story.done.is_some()
-        })?;
-        self.wait("links to be healed", |story| {
-            story.simulation.now_ns() >= until_ns
-        })?;
-        self.act_on(&directions, Act::Heal);
-        Ok(())
+        if self.bug != Some(Bug::LeakyCuts) {
+            self.act_on(&directions, Act::Cut);
+        }
+        if matches!(cut, Cut::Leader | Cut::Deposed) {
+            self.observer.rules.depose(Some((leader, self.allowed)));
+        }
+        let until_ns = self.simulation.now_ns() + self.rng.u64(LASTS_NS);
+        self.serve("bids answered while links are cut", bids)?;
+        self.pass_until(until_ns)?;
+        self.observer.rules.depose(None);
+        if self.bug != Some(Bug::LastingCuts) {
+            self.act_on(&directions, Act::Heal);
+        }
+        self.wait_for_all("all members to be back after links were cut")
     }
 
     fn act_on(&mut self, directions: &[(usize, usize)], act: fn(HostId, HostId) -> Act) {

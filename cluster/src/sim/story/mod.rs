@@ -1,6 +1,9 @@
-//! What happens in a run: an election, bids, snapshots, a killed leader and a killed follower, both restarted, links that are cut, and the comparison.
+//! What happens in a run: an election, bids, snapshots, a killed leader and a killed follower, both restarted, a disk in trouble, links that are cut, a blackout, and the comparison.
 
+mod blackouts;
 mod cuts;
+mod disks;
+mod kills;
 mod purges;
 
 use std::{
@@ -12,23 +15,25 @@ use std::{
 use taranis_archive::checksum::Checksum;
 use taranis_runtime::{
     cycle::Rng,
-    sim::{DiskFaults, Simulation, Sink, Words},
+    sim::{NotReached, Simulation, Sink, Words},
 };
 use taranis_transport::cnc::{
     CNC_FILE, Lengths,
     layout::{COUNTER_VALUE_LENGTH, Section},
 };
 
-pub(super) use self::cuts::Cut;
+pub(super) use self::{blackouts::Blackout, cuts::Cut, disks::Trouble};
+use self::{blackouts::History, disks::Ailing};
 use super::{
-    bidder::{Bidder, Heard},
+    bidder::{Bidder, Heard, Order},
+    bug::Bug,
     configs::{self, CLIENT, machine_of},
     errands::Errands,
     error::SimError,
     machine::{self, Machine},
     observer::{Observer, WATCHED},
     options::Options,
-    plan::{Plan, Power},
+    plan::Plan,
 };
 use crate::{
     demo::{Sizes, bids::Bids, verify::verify, workload::Workload},
@@ -37,8 +42,6 @@ use crate::{
 
 /// Virtual time within which everything must come about.
 const PATIENCE_NS: u64 = 60_000_000_000;
-/// A kill strikes within so many steps of the process's life.
-const KILL_WITHIN: u64 = 400;
 /// A machine loses its power within so many nanoseconds.
 const POWER_WITHIN_NS: u64 = 20_000_000;
 /// Sets the kills' random numbers apart from the world's, which draws from the seed itself.
@@ -81,54 +84,48 @@ pub struct Outcome {
 ///
 /// A panic of an agent is one of them: [`SimError::Panicked`].
 pub fn run(options: &Options, trace: Option<Sink>) -> Result<Outcome, SimError> {
+    run_planted(options, None, trace)
+}
+
+/// The same, where the world may have a bug that the run's checks are to find.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_planted(
+    options: &Options,
+    bug: Option<Bug>,
+    trace: Option<Sink>,
+) -> Result<Outcome, SimError> {
     // All that the run has touched goes with it, but for the trace, which is the caller's.
-    let told = catch_unwind(AssertUnwindSafe(|| tell(options, trace)));
+    let told = catch_unwind(AssertUnwindSafe(|| {
+        tell(Story::begin(options, bug, trace)?)
+    }));
     told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of(&*panic))))
 }
 
-fn tell(options: &Options, trace: Option<Sink>) -> Result<Outcome, SimError> {
-    let mut story = Story::begin(options, trace)?;
+fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
+    let (Options { bids, members, .. }, plan) = (*story.options, story.plan);
     story.wait("a leader", |story| story.observer.leader().is_some())?;
     let election_ns = story.simulation.now_ns();
-    let mut failover_ns = None;
-    if options.members > 1 {
-        let Plan {
-            kills_at: [leader_at, follower_at],
-            sent_before: [_, before_second],
-            ..
-        } = story.plan;
-        story.wait_for_bids("bids before the first kill", leader_at)?;
-        // A member that has never followed anybody can't vote for who leads next (09 §19.4 D).
-        story.wait("all members to follow", |story| {
-            story.all(|shown| shown.is_settled())
-        })?;
-        if story.plan.has_transfer {
-            story.transfer()?;
-        }
-        // The kill strikes while it is taken, or after.
-        story.wait("a leader that takes a snapshot", |story| {
-            story.observer.order_snapshot().is_some()
-        })?;
-        failover_ns = Some(story.kill_leader(before_second)?);
-        story.wait_for_bids("bids before the second kill", follower_at)?;
-        story.take_snapshot()?;
-        if story.plan.has_purges {
-            story.purge_logs()?;
-        }
-        story.kill_follower()?;
+    let failover_ns = (members > 1).then(|| story.kill_one_by_one()).transpose()?;
+    let [_, sent] = plan.sent_before;
+    story.serve("the bids from before the kills", sent)?;
+    // Who leads now may not be able to.
+    story.observer.rules.release_leader();
+    // Each fault has a share of the bids that are left, and so has the calm. A disk's fills a segment.
+    let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
+    if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
+        story.trouble_disk(trouble, shares(5))?;
     }
-    story.let_send(options.bids);
-    if let Some(cut) = story.plan.cut.filter(|_| options.members > 2) {
-        story.cut_links(cut)?;
+    if let Some(cut) = plan.cut.filter(|_| members > 2) {
+        story.cut_links(cut, shares(6))?;
     }
+    if let Some(blackout) = plan.blackout {
+        story.black_out(blackout, shares(7))?;
+    }
+    story.let_send(bids);
     story.wait("all bids to be answered", |story| story.done.is_some())?;
-    if story.plan.power == Power::OfAll {
-        story.lose_all_power()?;
-    }
-    let count = options.bids as i64;
-    story.wait("all members to have all bids", |story| {
-        story.all(|shown| shown.is_settled() && shown.service.count >= count)
-    })?;
+    story.wait_for_all("all members to have all bids")?;
     story.wait("all errands of the services to be done", |story| {
         story.all(|shown| shown.errands.left == 0)
     })?;
@@ -141,14 +138,10 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or("without a text").to_owned()
 }
 
-/// What a member's disk does when its machine loses its power, if any does.
-fn faults_of(seed: u64, plan: &Plan, member: usize) -> Option<DiskFaults> {
-    (plan.power != Power::Stays).then(|| DiskFaults::seeded(seed + member as u64))
-}
-
 struct Story<'o> {
     options: &'o Options,
     plan: Plan,
+    bug: Option<Bug>,
     simulation: Simulation,
     rng: Rng,
     members: Members,
@@ -156,7 +149,11 @@ struct Story<'o> {
     machines: Vec<Machine>,
     observer: Observer,
     heard: Receiver<Heard>,
-    may_send: Sender<usize>,
+    orders: Sender<Order>,
+    /// So many bids may be sent.
+    allowed: usize,
+    ailing: Option<Ailing>,
+    history: History,
     workload: Workload,
     answered: usize,
     leaders_heard: usize,
@@ -166,7 +163,11 @@ struct Story<'o> {
 }
 
 impl<'o> Story<'o> {
-    fn begin(options: &'o Options, trace: Option<Sink>) -> Result<Self, SimError> {
+    fn begin(
+        options: &'o Options,
+        bug: Option<Bug>,
+        trace: Option<Sink>,
+    ) -> Result<Self, SimError> {
         let mut simulation = Simulation::new(configs::world(options.seed));
         if let Some(trace) = trace {
             simulation.trace_to(trace);
@@ -177,25 +178,30 @@ impl<'o> Story<'o> {
         for member in 0..options.members {
             let (name, number) = (format!("node{member}"), machine_of(member));
             let machine = Machine::new(&mut simulation, &name, number);
-            if let Some(faults) = faults_of(options.seed, &plan, member) {
-                simulation.set_disk_faults(machine.host, faults);
-            }
+            simulation.set_disk_faults(machine.host, disks::faults_of(options.seed, member));
             machines.push(machine);
+        }
+        if let Some(bug) = bug {
+            bug.plant(&mut simulation, &machines);
         }
         machines.push(Machine::new(&mut simulation, "client", CLIENT));
         let (told, heard) = channel();
-        let (may_send, allowed) = channel();
+        let (orders, ordered) = channel();
         let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
         let mut story = Self {
             options,
             plan,
+            bug,
             simulation,
             rng: Rng::with_seed(options.seed ^ KILLS),
             members: configs::members(options.members),
             machines,
             observer: Observer::new(options.members, options.application.counters),
             heard,
-            may_send,
+            orders,
+            allowed: 0,
+            ailing: None,
+            history: History::of(options),
             workload,
             answered: 0,
             leaders_heard: 0,
@@ -210,15 +216,11 @@ impl<'o> Story<'o> {
         let work = (options.application, workload, options.bids);
         let settings = configs::driver();
         let client = options.members;
-        story.let_send(if options.members > 1 {
-            plan.sent_before[0]
-        } else {
-            options.bids
-        });
+        story.let_send(plan.sent_before[0]);
         story.machines[client].start(&mut story.simulation, &settings, |parts| {
             parts.add_driver(&settings)?;
             let (aeron, conductor) = parts.connect(&settings, "bidder")?;
-            let bidder = Bidder::new(aeron, context, work, plan, (told, allowed));
+            let bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
             parts.add("client", Box::new(conductor));
             parts.add("bidder", Box::new(bidder));
             Ok(())
@@ -229,16 +231,22 @@ impl<'o> Story<'o> {
     fn start(&mut self, member: usize) -> Result<(), SimError> {
         let mut settings = configs::node(&self.members, member, self.plan.threading_mode);
         let storage = &mut settings.archive.storage;
-        storage.file_sync_level = self.plan.power.sync_level();
+        storage.file_sync_level = self.plan.sync_level();
         storage.catalog_file_sync_level = storage.file_sync_level;
         // Where a disk tears inside its blocks, only checksums tell; or another member, which has what was torn. Of a snapshot without the log
         // before it nobody has the same bytes.
-        let faults = faults_of(self.options.seed, &self.plan, member);
-        let is_torn = faults.is_some_and(|faults| faults.torn_ppm > 0);
-        let is_unique = self.plan.power == Power::OfAll || self.plan.has_purges;
+        let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
+        let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;
         storage.record_checksum = (is_torn && is_unique).then_some(Checksum::Crc32c);
         if self.plan.has_purges {
             purges::keep_little(&mut settings);
+        }
+        let fails = matches!(
+            self.plan.trouble,
+            Some(Trouble::Full | Trouble::FailedSyncs)
+        );
+        if self.plan.has_purges || fails {
+            purges::shorten_segments(&mut settings);
         }
         let service = Box::new(Errands::around((self.options.service)()));
         let machine = &mut self.machines[member];
@@ -250,136 +258,43 @@ impl<'o> Story<'o> {
         Ok(())
     }
 
-    fn let_send(&self, count: usize) {
+    fn let_send(&mut self, count: usize) {
+        self.allowed = count;
+        self.order(Order::Send(count));
+    }
+
+    fn order(&self, order: Order) {
         // A client that is done takes no word any more.
-        let _ = self.may_send.send(count);
+        let _ = self.orders.send(order);
     }
 
-    /// Has the leader hand over, and waits until the client has heard of the next one and all follow it.
-    fn transfer(&mut self) -> Result<(), SimError> {
-        let (before, heard) = (self.observer.leader(), self.leaders_heard);
-        self.wait("a leader that hands over", |story| {
-            let leader = story.observer.leader();
-            if leader == before {
-                // One that could not leads on, and can be asked again.
-                story.observer.order_transfer(None);
-            }
-            leader.is_some() && leader != before && story.leaders_heard > heard
-        })?;
-        self.wait("all members to follow the next leader", |story| {
-            story.all(|shown| shown.is_settled())
-        })
+    /// Lets the client send up to so many bids, and waits for their answers.
+    fn serve(&mut self, what: &'static str, count: usize) -> Result<(), SimError> {
+        self.let_send(count);
+        self.wait_for_bids(what, count)
     }
 
-    /// Kills the leader, waits for a bid that another one answered, and starts it again; gives the time between.
-    fn kill_leader(&mut self, sent_before_next: usize) -> Result<u64, SimError> {
+    /// Who leads, and any other member if there is one, once all have what is committed.
+    fn leader_and_follower(&mut self) -> Result<(usize, usize), SimError> {
         self.wait_for_followers()?;
-        self.wait("a leader to kill", |story| {
-            story.observer.leader().is_some()
-        })?;
-        let Some(leader) = self.observer.leader() else {
-            return Ok(0);
-        };
-        let leaders = self.leaders_heard;
-        self.kill(leader)?;
-        self.let_send(sent_before_next);
-        let killed_ns = self.simulation.now_ns();
-        self.wait("a new leader", |story| story.leaders_heard > leaders)?;
-        let answered = self.answered;
-        self.wait("a bid answered by the new leader", |story| {
-            story.answered > answered
-        })?;
-        let failover_ns = self.simulation.now_ns() - killed_ns;
-        // From here on members come and go, and a majority always has this leader.
-        self.observer.rules.keep_leader();
-        self.start(leader)?;
-        self.wait_for_member(leader)?;
-        Ok(failover_ns)
-    }
-
-    /// Has all members take a snapshot, and waits for the leader's.
-    fn take_snapshot(&mut self) -> Result<(), SimError> {
-        let mut leader = None;
-        self.wait("a leader that takes a snapshot", |story| {
-            leader = story.observer.order_snapshot();
-            leader.is_some()
-        })?;
-        let taken = |story: &mut Self| {
-            let shown = story.observer.shown(leader?)?;
-            Some(shown.snapshots)
-        };
-        let before = taken(self);
-        self.wait("a snapshot", |story| taken(story) > before)
-    }
-
-    /// Kills a follower and starts it again a little later.
-    fn kill_follower(&mut self) -> Result<(), SimError> {
         self.wait("a leader", |story| story.observer.leader().is_some())?;
-        let leader = self.observer.leader();
-        let followers: Vec<_> = (0..self.options.members)
-            .filter(|member| Some(*member) != leader)
-            .collect();
-        let follower = followers[self.rng.usize(..followers.len())];
-        self.kill(follower)?;
-        let until_ns = self.simulation.now_ns() + self.rng.u64(0..3_000_000_000);
-        self.wait("some time", |story| story.simulation.now_ns() >= until_ns)?;
-        if self.plan.has_purges {
-            self.machines[follower].wipe(&mut self.simulation);
-        }
-        self.start(follower)?;
-        if self.plan.has_purges {
-            self.disturb_healing(follower)?;
-        }
-        self.wait_for_member(follower)
+        let (leader, members) = (self.observer.leader().unwrap_or(0), self.options.members);
+        Ok((
+            leader,
+            (leader + self.rng.usize(1..members.max(2))) % members,
+        ))
     }
 
-    /// The machines of all members lose their power within one moment, and start again.
-    fn lose_all_power(&mut self) -> Result<(), SimError> {
-        self.observer.rules.release_leader();
-        for member in 0..self.options.members {
-            let after_ns = self.rng.u64(0..POWER_WITHIN_NS);
-            self.machines[member].lose_power_after(&mut self.simulation, after_ns);
-        }
-        let all = 0..self.options.members;
-        let processes: Vec<_> = all
-            .clone()
-            .filter_map(|member| self.machines[member].process.take())
-            .collect();
-        self.wait("all machines to be down", |story| {
-            let mut processes = processes.iter();
-            !processes.any(|process| story.simulation.is_alive(*process))
-        })?;
-        for member in all.clone() {
-            self.observer.on_kill(member);
-        }
-        for member in all {
-            self.start(member)?;
-        }
-        Ok(())
+    fn pass_until(&mut self, until_ns: u64) -> Result<(), SimError> {
+        self.wait("some time", |story| story.simulation.now_ns() >= until_ns)
     }
 
-    fn kill(&mut self, member: usize) -> Result<(), SimError> {
-        let (steps, after_ns) = (
-            self.rng.u64(0..KILL_WITHIN),
-            self.rng.u64(0..POWER_WITHIN_NS),
-        );
-        let machine = &self.machines[member];
-        // A process may end by itself, to begin anew, before its machine loses its power: the next one is started after that.
-        let mut until_ns = 0;
-        match self.plan.power {
-            Power::OfOne => {
-                until_ns = self.simulation.now_ns() + after_ns;
-                machine.lose_power_after(&mut self.simulation, after_ns);
-            }
-            Power::Stays | Power::OfAll => machine.kill_after(&mut self.simulation, steps),
-        }
-        let process = self.machines[member].process.take();
-        self.wait("a kill", |story| {
-            let is_alive = process.is_some_and(|process| story.simulation.is_alive(process));
-            !is_alive && story.simulation.now_ns() >= until_ns
-        })?;
-        self.observer.on_kill(member);
-        Ok(())
+    /// Until all members have applied what is answered now.
+    fn wait_for_all(&mut self, what: &'static str) -> Result<(), SimError> {
+        let goal = self.answered as i64;
+        self.wait(what, |story| {
+            story.all(|shown| shown.is_settled() && shown.service.count >= goal)
+        })
     }
 
     /// Until all members have what is committed now: one that is new can't vote before.
@@ -421,6 +336,8 @@ impl<'o> Story<'o> {
             if !broken.is_empty() {
                 return Err(SimError::Broken(broken.to_vec()));
             }
+            self.history
+                .note(self.simulation.now_ns(), &mut self.observer);
             self.check_lives()?;
             if is_there(self) {
                 return Ok(());
@@ -433,7 +350,10 @@ impl<'o> Story<'o> {
             if let Err(cause) = round {
                 return Err(SimError::InVain {
                     what,
-                    cause,
+                    cause: NotReached {
+                        within_ns: PATIENCE_NS,
+                        ..cause
+                    },
                     shown: self.describe(),
                 });
             }
@@ -445,6 +365,7 @@ impl<'o> Story<'o> {
             match heard {
                 Heard::Leader => self.leaders_heard += 1,
                 Heard::Answered(count) => self.answered = count,
+                Heard::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
                 Heard::Listens => self.held_up = self.observer.held_up_answers(),
                 Heard::Lost(why) => self.sessions_lost.push(why),
                 Heard::Done(bids) => self.done = Some(bids),
@@ -454,6 +375,7 @@ impl<'o> Story<'o> {
 
     fn check_lives(&mut self) -> Result<(), SimError> {
         self.start_anew()?;
+        self.supervise()?;
         let ended = self
             .machines
             .iter()

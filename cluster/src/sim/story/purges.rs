@@ -16,13 +16,15 @@ const HEALING_NS: u64 = 1_500_000_000;
 /// Snapshots that are kept.
 const KEPT: usize = 2;
 
-/// Two snapshots, and the log from the older one on, at once: so snapshots have to be on the disk when they count.
-pub(super) fn keep_little(settings: &mut NodeSettings) {
-    settings.archive.storage.file_sync_level = 1;
-    settings.archive.storage.catalog_file_sync_level = 1;
-    settings.cluster.context.purge_delay = Nanos(0);
+/// Files are filled, synced and begun all the time.
+pub(super) fn shorten_segments(settings: &mut NodeSettings) {
     settings.archive.storage.segment_file_length = SEGMENT;
     settings.cluster.context.log_channel = TERM.to_owned();
+}
+
+/// Two snapshots, and the log from the older one on, at once.
+pub(super) fn keep_little(settings: &mut NodeSettings) {
+    settings.cluster.context.purge_delay = Nanos(0);
     settings.cluster.context.snapshots_kept = KEPT;
 }
 
@@ -36,7 +38,7 @@ impl Story<'_> {
     /// member has no disk.
     pub(super) fn disturb_healing(&mut self, wiped: usize) -> Result<(), SimError> {
         let until_ns = self.simulation.now_ns() + self.rng.u64(0..HEALING_NS);
-        self.wait("some time", |story| story.simulation.now_ns() >= until_ns)?;
+        self.pass_until(until_ns)?;
         let is_leaders_turn = self.plan.power != Power::OfOne && self.rng.bool();
         let leader = self.observer.leader().filter(|_| is_leaders_turn);
         self.observer.rules.release_leader();

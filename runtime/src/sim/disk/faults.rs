@@ -48,6 +48,17 @@ impl Default for DiskFaults {
     }
 }
 
+/// How the disk of a host is at present.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::sim) struct Device {
+    /// It does nothing before.
+    pub(in crate::sim) stalled_until_ns: u64,
+    /// Somebody else takes all room that there is.
+    pub(in crate::sim) is_full: bool,
+    /// It says that it has synced, and has not.
+    pub(in crate::sim) lies: bool,
+}
+
 /// A moment in the life of a disk.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct Moment {

@@ -7,4 +7,8 @@ mod tree;
 
 pub use self::faults::DiskFaults;
 pub(crate) use self::inode::SimFile;
-pub(super) use self::{faults::Moment, inode::Inode, tree::Tree};
+pub(super) use self::{
+    faults::{Device, Moment},
+    inode::Inode,
+    tree::Tree,
+};
