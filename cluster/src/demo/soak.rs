@@ -46,7 +46,8 @@ pub struct SoakReport {
     pub verdict: Verdict,
 }
 
-/// Runs the demo's nodes for so many minutes, with progress and its report on `output`. Blocks.
+/// Runs the demo's nodes for so many minutes, with progress and its report on `output`. Bids for which that time is too short at their rate are sent
+/// at once, before it begins. Blocks.
 ///
 /// # Errors
 /// As [`run`](super::run).
@@ -69,6 +70,12 @@ pub fn soak(
     let mut unused = Report::default();
     let mut load = stage.begin(&places, &mut unused)?;
     load.progress_ns = SAMPLE_NS;
+    let paced = options.rate.saturating_mul(minutes.saturating_mul(60));
+    let at_once = options.messages.saturating_sub(paced) as usize;
+    load.bids.bring_forward(at_once);
+    load.work_until("the first bids to be answered", |load| {
+        (load.bids.acknowledged() >= at_once).then_some(())
+    })?;
     let mut soak = Soak::new(minutes);
     soak.run(&mut load)?;
     let mut report = soak.conclude(&mut load)?;

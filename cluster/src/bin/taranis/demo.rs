@@ -25,14 +25,14 @@ const MESSAGES_QUICK: u32 = 5_000;
     after_help = "Example: taranis demo --quick --json result.json"
 )]
 pub(crate) struct Demo {
-    /// Bids to send; 50000, or 5000 with --quick.
+    /// Bids to send; 50000, or 5000 with --quick. With --minutes: bids that are sent at once, before the others.
     #[arg(long, value_name = "N", value_parser = number::<u32>(10..=1_000_000))]
     messages: Option<u32>,
     /// Bids per second.
     #[arg(long, value_name = "R", default_value_t = 5_000, value_parser = number::<u32>(1..=1_000_000))]
     rate: u32,
     /// Go on for so long, with a kill every minute, and verify that neither memory nor log grow.
-    #[arg(long, value_name = "M", value_parser = number::<u32>(1..=1_440), conflicts_with_all = ["messages", "quick", "json"])]
+    #[arg(long, value_name = "M", value_parser = number::<u32>(1..=1_440), conflicts_with_all = ["quick", "json"])]
     minutes: Option<u32>,
     /// Bytes of a bid, the shortest and the longest.
     #[arg(long, value_name = "MIN..MAX", default_value = "32..288", value_parser = Sizes::parse)]
@@ -53,14 +53,16 @@ impl Demo {
         // Before there is anything that a signal could leave behind.
         let signals = Signals::take_over().map_err(DemoError::system("signal handlers"))?;
         let program = std::env::current_exe().map_err(DemoError::system("this program's path"))?;
-        let usual = match self.minutes {
-            Some(minutes) => self.rate.saturating_mul(minutes * 60),
-            None if self.quick => MESSAGES_QUICK,
-            None => MESSAGES,
+        let messages = match self.minutes {
+            Some(minutes) => {
+                (self.rate.saturating_mul(minutes * 60)).saturating_add(self.messages.unwrap_or(0))
+            }
+            None if self.quick => self.messages.unwrap_or(MESSAGES_QUICK),
+            None => self.messages.unwrap_or(MESSAGES),
         };
         let options = Options {
             program,
-            messages: self.messages.unwrap_or(usual),
+            messages,
             rate: self.rate,
             sizes: self.size,
             dir: self.dir,
