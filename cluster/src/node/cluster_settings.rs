@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::LazyLock};
 
 use taranis_runtime::{
-    config::{ConfigError, Row, Setting, Settings},
+    config::{Bytes, ConfigError, Row, Setting, Settings},
     settings,
 };
 
@@ -29,6 +29,8 @@ settings! {
         /// The id of the service in this process, among the node's.
         pub service_id: i32 = "0", env "AERON_CLUSTER_SERVICE_ID",
             allowed "0 to 9, less than service_count" if |id: &i32| (0..=9).contains(id);
+        /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
+        pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
         /// The consensus module in this process; with `none` it runs in a process of its own, which may be Aeron's.
         pub module: ModuleChoice = "own", env "TARANIS_CLUSTER_MODULE", allowed "own or none";
         /// File of the users that may have a session, written by `htpasswd -B`, alike on all members; empty: anybody.
@@ -146,6 +148,7 @@ impl ClusterSettings {
             service_stream_id: context.service_stream_id,
             consensus_module_stream_id: context.consensus_module_stream_id,
             app_version: context.app_version,
+            snapshot_rate: self.parts.snapshot_rate,
             ..ServiceContext::default()
         }
     }

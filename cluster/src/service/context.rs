@@ -41,6 +41,8 @@ settings! {
         /// Fragments of the log taken in one turn.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
+        /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
+        pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
         /// Room for errors in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_SERVICE_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);

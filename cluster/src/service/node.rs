@@ -39,6 +39,8 @@ pub(super) struct Node {
     pub(super) answers: Answers,
     /// Where the log asks for a snapshot, until it is begun.
     pub(super) snapshot_asked: Option<At>,
+    /// Bytes of one per second, while the log moves.
+    pub(super) snapshot_rate: u64,
     /// How long the last one took, until that is told.
     pub(super) snapshot_took_ns: Option<i64>,
     /// The callback in which nothing may be sent.
@@ -82,6 +84,7 @@ impl Node {
             module,
             answers: Answers::default(),
             snapshot_asked: None,
+            snapshot_rate: context.snapshot_rate.0,
             snapshot_took_ns: None,
             silent_in: None,
             was_stopped: false,

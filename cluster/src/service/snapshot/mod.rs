@@ -1,6 +1,7 @@
 //! A service's snapshots (08 §5.4, 09 §14.5): what an application sees of them, and how the container takes and loads them.
 
 mod loading;
+mod pace;
 mod taking;
 
 use super::{cluster::Cluster, clustered_service::ServiceError};

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, iter};
 
 use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
-use super::{Failed, Snapshot, SnapshotWriter};
+use super::{Failed, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
     codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
     login::ArchiveLogin,
@@ -33,6 +33,7 @@ struct Taking {
     /// The service writes the rest by itself.
     is_at_once: bool,
     began_ns: i64,
+    pace: Pace,
 }
 
 /// How one step went.
@@ -141,6 +142,7 @@ impl Snapshots {
                     pieces: pieces.peekable(),
                     is_at_once,
                     began_ns: now.mono_ns,
+                    pace: Pace::new(node.snapshot_rate, node.log_position, now.mono_ns),
                 }));
             }
             Err(error) => {
@@ -187,9 +189,11 @@ impl Taking {
         }
         let mut written = 0_usize;
         while let Some(piece) = self.pieces.peek() {
-            if written == PIECES_MAX || !self.recording.offer(piece)? {
+            let is_due = self.pace.is_due(node.log_position, cycle.now.mono_ns);
+            if !is_due || written == PIECES_MAX || !self.recording.offer(piece)? {
                 return Ok(Step::Goes(written));
             }
+            self.pace.on_written(piece.len(), cycle.now.mono_ns);
             self.pieces.next();
             written = written.saturating_add(1);
         }

@@ -1,0 +1,91 @@
+//! How fast a snapshot is written while clients are served: what goes as fast as it can takes the archive's turns from the log.
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// A log that has not moved for so long has nobody who waits.
+const QUIET_NS: i64 = 100_000_000;
+/// Time that was not used is made up for, up to so much.
+const BURST_NS: i64 = 1_000_000;
+/// The rate doubles that often, so that a state of any size is saved before the snapshot is given up.
+const DOUBLES_NS: i64 = 60_000_000_000;
+
+/// The pace of one snapshot.
+pub(super) struct Pace {
+    /// Bytes per second; 0: any.
+    rate: u64,
+    doubles_ns: i64,
+    next_ns: i64,
+    log_position: i64,
+    quiet_from_ns: i64,
+}
+
+impl Pace {
+    pub(super) const fn new(rate: u64, log_position: i64, now_ns: i64) -> Self {
+        Self {
+            rate,
+            doubles_ns: now_ns.saturating_add(DOUBLES_NS),
+            next_ns: now_ns,
+            log_position,
+            quiet_from_ns: now_ns,
+        }
+    }
+
+    /// Whether a piece may be written, now that the service is there in the log.
+    pub(super) fn is_due(&mut self, log_position: i64, now_ns: i64) -> bool {
+        if log_position != self.log_position {
+            self.log_position = log_position;
+            self.quiet_from_ns = now_ns.saturating_add(QUIET_NS);
+        }
+        if now_ns >= self.quiet_from_ns {
+            self.next_ns = now_ns;
+        }
+        self.next_ns <= now_ns
+    }
+
+    pub(super) fn on_written(&mut self, length: usize, now_ns: i64) {
+        if now_ns >= self.doubles_ns {
+            self.rate = self.rate.saturating_mul(2);
+            self.doubles_ns = now_ns.saturating_add(DOUBLES_NS);
+        }
+        let takes_ns = SECOND_NS
+            .saturating_mul(length as u64)
+            .checked_div(self.rate);
+        let from_ns = self.next_ns.max(now_ns.saturating_sub(BURST_NS));
+        self.next_ns = from_ns.saturating_add_unsigned(takes_ns.unwrap_or(0));
+    }
+}
+
+#[cfg(test)]
+#[expect(
+    clippy::arithmetic_side_effects,
+    reason = "an overflow is a failed test"
+)]
+mod tests {
+    use super::*;
+
+    /// Kilobytes of each minute, in turns of a millisecond that take ten at most.
+    fn written(rate: u64, log_position: fn(i64) -> i64) -> [i64; 3] {
+        let mut pace = Pace::new(rate, 0, 0);
+        [0, 1, 2].map(|minute| {
+            let mut written = 0;
+            for ms in (1..=60_000).flat_map(|ms| [minute * 60_000 + ms; 10]) {
+                if pace.is_due(log_position(ms), ms * 1_000_000) {
+                    pace.on_written(1_000, ms * 1_000_000);
+                    written += 1;
+                }
+            }
+            written
+        })
+    }
+
+    #[test]
+    fn beside_a_log_that_moves_the_rate_is_kept_and_doubles_each_minute() {
+        let megabytes = written(1_000_000, |ms| ms).map(|written| (written + 500) / 1_000);
+        assert_eq!(megabytes, [60, 120, 240]);
+    }
+
+    #[test]
+    fn nothing_is_held_back_beside_a_log_at_rest_or_without_a_rate() {
+        assert_eq!(written(1_000_000, |_| 0), [600_000; 3]);
+        assert_eq!(written(0, |ms| ms), [600_000; 3]);
+    }
+}
