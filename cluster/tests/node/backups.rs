@@ -8,7 +8,7 @@ use taranis_transport::counters::type_id;
 use crate::{
     backup_node::{BackupNode, restore},
     bidder::Bidder,
-    harness::Nodes,
+    harness::{CALM, Nodes},
     logins::USERS,
     purged_logs,
     snapshots::{order_to, take_snapshot, taken},
@@ -74,7 +74,7 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
 /// Whoever kills a backup, whenever it is, has what was whole before, and it goes on from there.
 #[test]
 fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
-    let mut nodes = Nodes::start("backup-killed", 3, &[]);
+    let mut nodes = Nodes::start("backup-killed", 3, &CALM);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-killed", &nodes, SIZES);
     let mut backup = backup_of("backup-killed", &nodes, &[]);
@@ -194,12 +194,13 @@ fn members_that_have_users_are_copied_by_these_alone() {
 /// What was backed up last is not always what a cluster is started from.
 #[test]
 fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
-    let mut nodes = Nodes::start("backup-older", 3, &[]);
+    let mut nodes = Nodes::start("backup-older", 3, &CALM);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
     let mut backup = backup_of("backup-older", &nodes, &[]);
     let fresh = FreshDir::on_disk("backup-older-copy");
     let older = (fresh.join("archive"), fresh.join("cluster"));
+    let mut backed_up = 0;
     for is_first in [true, false] {
         bidder.await_more(&nodes, SOME);
         take_snapshot(&nodes, &ALL, taken(&nodes, 0));
@@ -207,6 +208,7 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
         backup.await_position(committed(&nodes));
         backup.terminate();
         if is_first {
+            backed_up = bidder.answered();
             backup.restore((&older.0, &older.1));
             backup.start_again();
             bidder.go_on();
@@ -223,7 +225,8 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
     }
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
-    bidder.await_more(&nodes, SOME / 2);
+    // It sends the same bids, and knows the auction once it has come to all that are in it, however many there was time for.
+    bidder.await_more(&nodes, backed_up);
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     backup.start_again();
     backup.await_snapshots(1);
