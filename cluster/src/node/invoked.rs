@@ -3,6 +3,7 @@
 use taranis_runtime::{
     halt::HaltReason,
     invoker::{Cycled, Invoker, WrongThread},
+    io::IoWork,
     layout::LayoutError,
 };
 
@@ -114,6 +115,11 @@ impl Invoked {
     /// As [`Self::cycle`].
     pub fn park(&mut self, max_ns: u64) -> Result<(), WrongThread> {
         self.invoker.park(max_ns)
+    }
+
+    /// The kind of their backend, and what the invoked agents have asked of the system; `None` before the first turn and after the end.
+    pub fn io_work(&self) -> Option<(&'static str, IoWork)> {
+        self.invoker.io_work()
     }
 
     /// Why the process ends, or should: a fault, or whoever asked for it. `None` as long as all is well.

@@ -19,6 +19,7 @@ mod backup_node;
 mod backups;
 mod backups_with_java;
 mod bidder;
+mod budgets;
 mod customers;
 mod dictionary;
 mod errands;

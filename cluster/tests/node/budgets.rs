@@ -1,0 +1,121 @@
+//! What a bid asks of the system: counted, so that it holds on any machine.
+
+use std::{path::Path, thread};
+
+use taranis_cluster::{
+    client::{Connect, Requester},
+    node::{Invoked, NodeSettings, Parts},
+};
+use taranis_runtime::{
+    clock::Now,
+    invoker::Cycled,
+    io::IoWork,
+    testing::{FreshDir, skip::say},
+};
+use taranis_transport::client::{Client, Context, Handlers};
+
+use crate::{
+    auction::Auction,
+    bid::Bid,
+    bidder::context,
+    harness::{CALM, Nodes},
+};
+
+/// Whom a bid goes through.
+const ROLES: [&str; 6] = [
+    "conductor",
+    "sender",
+    "receiver",
+    "archive-*",
+    "consensus*",
+    "service*",
+];
+const BIDS: i64 = 301;
+
+fn invoked(nodes: &Nodes, id: usize) -> Invoked {
+    let files = [nodes.config(id).to_owned()];
+    let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
+    let parts = Parts::of_node(&settings, Auction::new()).unwrap();
+    parts.invoke(&settings.process, &ROLES).unwrap()
+}
+
+/// A client whose driver has its turns with the members: a bid waits for no other thread.
+fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
+    let mut settings = NodeSettings::default();
+    settings.driver.dir = Some(dir.to_owned());
+    let mut parts = Parts::without_signals();
+    parts.add_driver(&settings).unwrap();
+    members.push(parts.invoke(&settings.process, &ROLES[..3]).unwrap());
+    thread::scope(|scope| {
+        let launch = scope.spawn(|| Client::launch(Context::new(dir), Handlers::default()));
+        turn_until(members, || launch.is_finished().then_some(()));
+        launch.join().unwrap().unwrap()
+    })
+}
+
+/// Turns of all members until something is there.
+fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) -> T {
+    loop {
+        let cycles = members.iter_mut().map(|member| member.cycle().unwrap());
+        let working = cycles.filter(|cycled| *cycled != Cycled::Worked(0));
+        if working.count() == 0
+            && let Some(it) = there()
+        {
+            return it;
+        }
+    }
+}
+
+/// Datagrams, system calls and ring entries of all members so far.
+fn spent(members: &[Invoked]) -> [u64; 3] {
+    let sum = |of: fn(IoWork) -> u64| members.iter().map(|it| of(it.io_work().unwrap().1)).sum();
+    [
+        sum(|it| it.datagrams_sent),
+        sum(|it| it.system_calls),
+        sum(|it| it.ring_entries),
+    ]
+}
+
+/// One at a time, which is the dearest way: the log to two followers, their positions, the commit position to both, and the answer.
+#[test]
+fn a_bid_costs_three_members_seven_datagrams() {
+    let shared = [("process", "threading_mode = \"SHARED\"")];
+    let nodes = Nodes::lay_out("node-budgets", None, 3, &[&CALM[..], &shared].concat());
+    let dir = FreshDir::in_shm("node-budgets-client");
+    let mut members: Vec<_> = (0..3).map(|id| invoked(&nodes, id)).collect();
+    let client = client_beside(&mut members, &dir.join("driver"));
+    let mut connect = Connect::new(context(&nodes.ingress_endpoints), Now::read()).unwrap();
+    let session = turn_until(&mut members, || {
+        connect.poll(client.aeron(), Now::read()).unwrap()
+    });
+    let mut requester = Requester::from(session);
+    let mut costs = [const { Vec::new() }; 3];
+    for id in 0..BIDS {
+        let before = spent(&members[..3]);
+        let bid = Bid {
+            id,
+            customer_id: 1,
+            price: id,
+        };
+        requester.begin(&bid.encode(32), Now::read());
+        turn_until(&mut members, || {
+            requester.poll(Now::read()).unwrap().map(|_| ())
+        });
+        for (at, after) in spent(&members[..3]).into_iter().enumerate() {
+            costs[at].push(after - before[at]);
+        }
+    }
+    // Heartbeats go by the clock, and add to some bids.
+    let [datagrams, calls, entries] = costs.map(|mut costs| {
+        costs.sort_unstable();
+        costs[costs.len() / 10]
+    });
+    say(&format!(
+        "a bid: {datagrams} datagrams, {calls} system calls, {entries} ring entries"
+    ));
+    assert!((3..=7).contains(&datagrams), "{datagrams}");
+    // Without a ring each turn is a call, and turns are as many as there is time for.
+    if members[0].io_work().unwrap().0 == "io_uring" {
+        assert!(calls <= 24 && entries <= 26, "{calls}, {entries}");
+    }
+}
