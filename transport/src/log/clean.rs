@@ -1,6 +1,11 @@
 //! Zeroing behind the consumers (02 §3.6, 03 §2.9).
 
+use std::hint::black_box;
+
 use super::{frame::FRAME_ALIGNMENT, term::Terms};
+
+/// What Linux maps with the one fault of a load, as far as it is there.
+const FAULT_AROUND: i32 = 64 << 10;
 
 /// The driver's handle for making used room fit for new frames: whoever appends or inserts relies on zeros there.
 ///
@@ -34,9 +39,15 @@ impl Cleaner {
             .clamp(0, i64::from(left)) as i32
             & !(FRAME_ALIGNMENT - 1);
         let place = shape.place(self.position);
+        let term = self.terms.term(place.partition);
+        // In the first pass over a log only its clients have these pages mapped. A store would fault for each of them.
+        let first = (place.offset + FAULT_AROUND - 1) & !(FAULT_AROUND - 1);
+        for offset in (first..place.offset + length).step_by(FAULT_AROUND as usize) {
+            black_box(term.frame_word(offset));
+        }
         // SAFETY: the consumers have left these bytes (caller, see the module's page), and no producer may claim them before
         // they are zero.
-        unsafe { self.terms.term(place.partition).zero(place.offset, length) };
+        unsafe { term.zero(place.offset, length) };
         self.position += i64::from(length);
         length
     }
