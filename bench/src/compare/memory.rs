@@ -11,20 +11,28 @@ use std::{
     path::Path,
 };
 
-/// What a measurement fills: recordings, and new logs.
-const BYTES_MAX: usize = 3 << 29;
+use super::rows::Stage;
+
+/// What a measurement fills: new logs, and with an archive recordings.
+const OF_LOGS: usize = 1 << 28;
+const OF_RECORDINGS: usize = 3 << 29;
 const PIECE: usize = 1 << 20;
 
 /// Has the system take as much memory as a measurement may need, if it can spare that, and free it again: by a file in that folder, for
 /// only pages that were a file's are the first ones to become that again.
-pub(super) fn touch(folder: &Path) -> io::Result<()> {
+pub(super) fn touch(folder: &Path, stage: Stage) -> io::Result<()> {
     let text = fs::read_to_string("/proc/meminfo")?;
     let bytes = available(&text).unwrap_or(0) / 4;
+    let most = if stage == Stage::Drivers {
+        OF_LOGS
+    } else {
+        OF_RECORDINGS
+    };
     let path = folder.join("touched");
     let mut file = File::create(&path)?;
     fs::remove_file(&path)?;
     let piece = vec![1; PIECE];
-    (0..bytes.min(BYTES_MAX) / PIECE).try_for_each(|_| file.write_all(&piece))
+    (0..bytes.min(most) / PIECE).try_for_each(|_| file.write_all(&piece))
 }
 
 fn available(meminfo: &str) -> Option<usize> {

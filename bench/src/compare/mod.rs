@@ -222,7 +222,7 @@ impl Session<'_> {
                     };
                     rig::check(self.options.signals.as_ref())?;
                     let entry = outcome.entry(contender);
-                    memory::touch(&env::temp_dir()).map_err(BenchError::system("memory"))?;
+                    memory::touch(&env::temp_dir(), stage).map_err(BenchError::system("memory"))?;
                     if round < self.options.rounds {
                         entry
                             .samples
