@@ -45,6 +45,9 @@ settings! {
         /// How recorded bytes travel: through the page cache, or past it into allocated segment files.
         pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "buffered or direct";
+        /// How many of a recording's last segment files a power cut may take bytes of at level 0. With 1 a full one is synced before the next is begun.
+        pub unsynced_segments: usize = "16", env "TARANIS_ARCHIVE_UNSYNCED_SEGMENTS",
+            allowed "1 to 16" if |count: &usize| (1..=crate::recorder::UNSYNCED_SEGMENTS).contains(count);
         /// What to do at start with a last frame that may be torn and that nothing proves whole.
         pub torn_tail: TornTail = "refuse", env "TARANIS_ARCHIVE_TORN_TAIL",
             allowed "refuse (do not start, as Aeron's archive) or cut (off that frame)";

@@ -32,8 +32,6 @@ pub const BYTES_PER_TURN: usize = 128 * 1024;
 /// the full ones before it that are on their way to the disk.
 pub const UNSYNCED_SEGMENTS: usize = 16;
 
-/// Full files that wait with their sync until the stream pauses: a disk that is flushed holds up what is written next.
-const FULL_AT_LEISURE: usize = UNSYNCED_SEGMENTS / 2;
 /// Turns without a byte that are a pause. A publisher that is scheduled out for a moment makes none.
 const TURNS_OF_A_PAUSE: u32 = 64;
 
@@ -89,6 +87,8 @@ pub struct Writer {
     geometry: Geometry,
     segment: SegmentOpener,
     full: VecDeque<FullSegment>,
+    /// Files that may lack bytes, with the open one.
+    unsynced_max: usize,
     /// Everything before was taken.
     taken: i64,
     /// Where it was a turn ago, and how many turns it has been there.
@@ -178,6 +178,7 @@ impl Writer {
                 opening,
             ),
             full: VecDeque::with_capacity(UNSYNCED_SEGMENTS),
+            unsynced_max: UNSYNCED_SEGMENTS,
             taken: position,
             paused: (position, 0),
             recorded: position,
@@ -189,6 +190,13 @@ impl Writer {
             failed: None,
             settings,
         }
+    }
+
+    /// Fewer files than [`UNSYNCED_SEGMENTS`] may lack bytes. With 1, a full one is on the disk before the next gets any.
+    #[must_use]
+    pub fn with_unsynced_segments(mut self, count: usize) -> Self {
+        self.unsynced_max = count.clamp(1, UNSYNCED_SEGMENTS);
+        self
     }
 
     /// A new turn, with its share of bytes.
@@ -218,6 +226,8 @@ impl Writer {
             && self.loading == Loading::Done
             && self.bytes_left > 0
             && left_in_segment > 0
+            && self.full.len() < self.unsynced_max
+            && self.segment.unsynced_names() <= self.unsynced_max
             && self.flight.room() >= writes
             && !self.flight.has_open_page();
         is_possible.then_some(self.bytes_left)
@@ -317,7 +327,8 @@ impl Writer {
     fn sync_full(&mut self, files: &mut FileOps) -> usize {
         let (_, turns) = self.paused;
         let at_leisure = if turns < TURNS_OF_A_PAUSE {
-            FULL_AT_LEISURE
+            // They wait for a pause: a disk that is flushed holds up what is written next.
+            self.unsynced_max / 2
         } else {
             0
         };
@@ -377,8 +388,12 @@ impl Writer {
 
     /// Closes the file. Only when it [is settled](Self::is_settled).
     pub fn close(&mut self, files: &mut FileOps) {
-        // Behind their syncs, if those are under way.
+        // Behind their syncs: who extends the recording knows nothing of these files.
         for full in self.full.drain(..) {
+            if full.sync.is_none() {
+                // Where the queue is full, the system writes them in its own time.
+                let _ = files.sync(full.file);
+            }
             files.release(full.file);
         }
         self.segment.close(files);

@@ -131,6 +131,27 @@ fn a_longer_channel_costs_no_recording() {
     }
 }
 
+#[test]
+fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recording_ends() {
+    for (seed, unsynced) in (0..8).zip([1, 16].into_iter().cycle()) {
+        let mut segment = 0;
+        let mut world = World::on_disk(seed, 0, |storage| {
+            storage.unsynced_segments = unsynced;
+            segment = storage.segment_file_length.0 as i64;
+        });
+        let mut recorded = world.begin_recording();
+        world.send(&mut recorded, [1_300; 300]);
+        world.until_recorded(recorded.id, recorded.end());
+        if unsynced > 1 {
+            world.end_recording(&mut recorded);
+            world.run_for(WRITEBACK_NS / 10);
+        }
+        world.lose_power();
+        let full = recorded.end() / segment * segment;
+        assert!(full > 0 && world.check(&recorded) >= full, "seed {seed}");
+    }
+}
+
 /// Any page may be missing, not only the last: a recording ends before it, at the next start and not at a replay.
 #[test]
 fn a_hole_before_the_end_is_found_at_the_start() {
