@@ -102,10 +102,11 @@ fn a_groups_receivers_and_a_revocation_are_logged() {
 fn each_state_of_an_untethered_reader_is_logged() {
     let event = "UNTETHERED_SUBSCRIPTION_STATE_CHANGE";
     let mut world = World::of_two(&[("event_log", event), ("timer_interval", "10ms")]);
-    let idle = "aeron:ipc?tether=false|untethered-window-limit-timeout=20ms|untethered-resting-timeout=20ms";
-    let _idler = subscribe(&mut world, 0, idle);
+    // The time-outs are the publication's.
+    let impatient = "aeron:ipc?term-length=64k|untethered-window-limit-timeout=20ms|untethered-resting-timeout=20ms";
+    let _idler = subscribe(&mut world, 0, "aeron:ipc?tether=false");
     let mut reader = subscribe(&mut world, 0, "aeron:ipc");
-    let mut publication = publish(&mut world, 0, "aeron:ipc?term-length=64k");
+    let mut publication = publish(&mut world, 0, impatient);
     world.run_for(MS);
     while publication.offer(&[0; 992]).is_ok() {}
     reader.poll(64, |_| {});

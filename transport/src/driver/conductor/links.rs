@@ -13,6 +13,7 @@ use crate::{
     command::{AvailableImage, Event},
     counters::{StreamKey, SystemCounter, type_id},
     driver::event_log::Code,
+    uri::UntetheredTimeouts,
 };
 
 /// Where a stream comes from.
@@ -287,7 +288,7 @@ impl Core {
             subscription_id,
             position,
             switches,
-            params.untethered,
+            self.patience_with(source, params.untethered),
             now_ns,
         );
         if let Some(subscribers) = self.subscribers_mut(source) {
@@ -296,6 +297,26 @@ impl Core {
         self.mark_connected(source);
         self.tell_available(source, subscription_id, position_id);
         Ok(())
+    }
+
+    /// Readers of a publication's own log have its time-outs, unless they ask for others than the driver's.
+    fn patience_with(&self, source: Source, asked: UntetheredTimeouts) -> UntetheredTimeouts {
+        let published = match source {
+            Source::Ipc(id) => self.ipc.get(id).map(|it| it.params.untethered),
+            Source::Spied(id) => self.network.get(id).map(|it| it.params.untethered),
+            Source::Image(_) => None,
+        };
+        let usual = self.settings.subscription_defaults().untethered;
+        let all = |of: UntetheredTimeouts| {
+            (
+                of.window_limit_ns,
+                of.linger_ns.unwrap_or(of.window_limit_ns),
+                of.resting_ns,
+            )
+        };
+        published
+            .filter(|_| all(asked) == all(usual))
+            .unwrap_or(asked)
     }
 
     /// An IPC publication is connected as soon as somebody reads it, not only at the next timer.
