@@ -4,7 +4,7 @@
 //! something looks at the page, and writes only if somebody waits: one load otherwise. Aeron's clients know nothing of it; as long as
 //! there are some, threads look for their work by themselves, and wait for less long.
 //!
-//! The pipe has no name unless that is asked for: a program that copies the directory would wait at it for ever. Clients open the
+//! The pipe may go without a name, at which a program that copies the directory would wait for ever. Then clients open the
 //! driver's descriptor under `/proc`; one that may not is like Aeron's.
 //!
 //! | offset | word | written by | read by |

@@ -148,11 +148,11 @@ impl Bells {
     /// # Errors
     /// As the system reports it. Without a gate threads look for such clients' work by themselves.
     pub fn open_gate(&self, directory: &Path) -> io::Result<()> {
-        self.open_gate_with(directory, false)
+        self.open_gate_with(directory, true)
     }
 
-    /// The same, with `named_pipe` also for clients of other users and in other containers. A program that reads every file of the
-    /// directory waits at that pipe for ever.
+    /// The same; without `named_pipe` not for clients of other users, nor in other containers. A program that reads every file of the
+    /// directory waits at a named pipe for ever.
     ///
     /// # Errors
     /// As [`Self::open_gate`].
