@@ -18,7 +18,7 @@ const MANY: u64 = 20_000;
     clippy::disallowed_methods,
     reason = "a test's switch, read nowhere else"
 )]
-fn walks() -> u64 {
+pub(crate) fn walks() -> u64 {
     std::env::var("TARANIS_WALKS").map_or(MANY / 100, |walks| walks.parse().unwrap())
 }
 
