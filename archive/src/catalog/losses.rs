@@ -1,7 +1,8 @@
 //! What a power cut took of files that were not synced: looked for at start, so that no replay comes to it.
 //!
 //! The system writes the pages of files when it likes, within half a minute or so: any page may be the one that is missing, not only
-//! the last. What was never written reads as zeros; file systems that tell one from the other ([`Disk::next_unwritten`]) leave no doubt.
+//! the last. What was never written reads as zeros; file systems that tell one from the other ([`Disk::next_unwritten`]) leave no doubt of
+//! it. But a page that was written when it was half full may lack the rest, which only its frames tell.
 
 use std::{
     io,
@@ -12,14 +13,19 @@ use std::{
 use taranis_runtime::io::Disk;
 
 use super::{
+    index::Catalog,
     recording::Recording,
     recover::first_frame,
     walk::{Frames, frames},
 };
 use crate::{
+    checksum::Checksum,
     recorder::UNSYNCED_SEGMENTS,
     segment::{Geometry, SegmentFiles, SegmentName},
 };
+
+/// Twice as long as Linux keeps a page.
+const WRITTEN_WITHIN_MS: i64 = 60_000;
 
 /// The parts of a file that nothing was ever written to.
 #[derive(Debug, Default)]
@@ -75,7 +81,7 @@ pub(super) fn end_before(
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
-    before: i64,
+    (before, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     // With the file that begins at `before`.
@@ -89,11 +95,17 @@ pub(super) fn end_before(
         let length = u64::from(geometry.segment_length().unsigned_abs());
         let unwritten = Unwritten::of_short(disk, &path, there, length)?;
         let lacks_some = unwritten.has_some_of(&(from.offset..length));
-        let is_suspect = lacks_some || !unwritten.is_known && base >= synced;
+        let is_suspect = lacks_some || base >= synced;
         if !is_suspect {
             continue;
         }
-        let Frames { end, .. } = frames(disk, &path, geometry, (from, length), &unwritten)?;
+        let Frames { end, .. } = frames(
+            disk,
+            &path,
+            geometry,
+            (from, length),
+            (&unwritten, checksum),
+        )?;
         if end < length {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
         }
@@ -102,13 +114,13 @@ pub(super) fn end_before(
 }
 
 /// The same for a recording that had stopped, of the files that may not have been synced by then. Files that are not there were taken
-/// away by hand.
+/// away by hand. Those without a hole are read only if it `is_recent`.
 pub(super) fn end_of_stopped(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
-    stop: i64,
+    (stop, is_recent, checksum): (i64, bool, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let back = length_of(geometry, UNSYNCED_SEGMENTS - 1);
@@ -122,15 +134,25 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = Unwritten::of_short(disk, &path, there, limit)?;
-        if !unwritten.has_some_of(&(from.offset..limit)) {
+        if !is_recent && !unwritten.has_some_of(&(from.offset..limit)) {
             continue;
         }
-        let Frames { end, .. } = frames(disk, &path, geometry, (from, limit), &unwritten)?;
+        let Frames { end, .. } =
+            frames(disk, &path, geometry, (from, limit), (&unwritten, checksum))?;
         if end < limit {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
         }
     }
     Ok(None)
+}
+
+/// Recordings that stopped before then were on the disk when the power failed, which was after all that the catalog knows of.
+pub(super) fn written_until_ms(catalog: &Catalog) -> i64 {
+    let latest = catalog.from(i64::MIN).map(|it| {
+        it.stop
+            .map_or(it.start_timestamp_ms, |stop| stop.timestamp_ms)
+    });
+    latest.max().unwrap_or(0).saturating_sub(WRITTEN_WITHIN_MS)
 }
 
 /// Bytes of a recording's file, if it is there.

@@ -10,7 +10,7 @@ use taranis_runtime::io::Disk;
 use super::{
     index::Catalog,
     layout::FILE_NAME,
-    losses::{end_before, end_of_stopped, path_of},
+    losses::{end_before, end_of_stopped, path_of, written_until_ms},
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
     setup,
@@ -107,12 +107,18 @@ pub fn repair(
         problem,
     })?;
     let mut repairs = Vec::new();
+    let written_ms = written_until_ms(catalog);
     for recording in catalog.from(i64::MIN) {
         match recording.stop {
             None => repairs.push(plan(disk, directory, recording, &files, evidence, rules)?),
             Some(_) if evidence.is_of_this_boot() => {}
             Some(stop) => {
-                let end = end_of_stopped(disk, directory, recording, &files, stop.position);
+                let how = (
+                    stop.position,
+                    stop.timestamp_ms >= written_ms,
+                    rules.checksum,
+                );
+                let end = end_of_stopped(disk, directory, recording, &files, how);
                 repairs.extend(
                     end.map_err(failed(directory))?
                         .map(|end| lacking(recording, end)),
@@ -215,7 +221,13 @@ pub(crate) fn plan(
         }
         Verdict::Walk { from } => {
             if !evidence.is_of_this_boot() {
-                let end = end_before(disk, directory, recording, files, from.base);
+                let end = end_before(
+                    disk,
+                    directory,
+                    recording,
+                    files,
+                    (from.base, rules.checksum),
+                );
                 let end = end.map_err(|error| RepairError::Io {
                     path: directory.to_owned(),
                     error,

@@ -77,9 +77,9 @@ pub(super) fn frames(
     path: &Path,
     geometry: &Geometry,
     (from, limit): (SegmentPlace, u64),
-    unwritten: &Unwritten,
+    (unwritten, checksum): (&Unwritten, Option<Checksum>),
 ) -> io::Result<Frames> {
-    Window::new(disk, path).frames(geometry, (from, limit), (unwritten, None))
+    Window::new(disk, path).frames(geometry, (from, limit), (unwritten, checksum))
 }
 
 /// Whether there are frames from `from` on, one behind the other, of which one ends at byte `end` of the file.
@@ -93,7 +93,13 @@ pub fn has_frames_up_to(
     from: SegmentPlace,
     end: u64,
 ) -> io::Result<bool> {
-    let found = frames(disk, path, geometry, (from, end), &Unwritten::default())?;
+    let found = frames(
+        disk,
+        path,
+        geometry,
+        (from, end),
+        (&Unwritten::default(), None),
+    )?;
     Ok(found.end == end)
 }
 

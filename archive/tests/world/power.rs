@@ -152,6 +152,27 @@ fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recordin
     }
 }
 
+/// It is no hole to the file system, and lies in a file before the last.
+#[test]
+fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
+    for is_stopped in [false, true] {
+        let mut world = World::on_disk(1, 0, |_| {});
+        let mut recorded = world.begin_recording();
+        world.send(&mut recorded, [992; 300]);
+        world.until_recorded(recorded.id, recorded.end());
+        if is_stopped {
+            world.end_recording(&mut recorded);
+        }
+        world.run_for(2 * WRITEBACK_NS);
+        let (names, mut first) = world.files(recorded.id);
+        first.truncate(first.len() / names.len());
+        first[6_144..8_192].fill(0);
+        world.put_file(names[0].as_ref(), &first);
+        world.lose_power();
+        assert_eq!(world.check(&recorded), 6_144);
+    }
+}
+
 /// Any page may be missing, not only the last: a recording ends before it, at the next start and not at a replay.
 #[test]
 fn a_hole_before_the_end_is_found_at_the_start() {
