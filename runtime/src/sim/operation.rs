@@ -4,7 +4,7 @@ use std::{io, net::IpAddr, path::Path};
 
 use super::{
     HostId, ProcessId,
-    disk::{Inode, SimFile},
+    disk::{Inode, PAGE_BYTES, SimFile},
     errno,
     random::happens,
     world::Inner,
@@ -126,7 +126,7 @@ impl Inner {
                 let len = match self.random.disk.u8(0..3) {
                     0 => return,
                     1 => write.span.len(),
-                    _ => self.prefix(&write),
+                    _ => self.prefix_left(host, &write),
                 };
                 // What was taken in part was synced by nobody.
                 write.through &= len == write.span.len();
@@ -155,6 +155,16 @@ impl Inner {
             }
             Work::Told(_) | Work::Read { .. } | Work::Chore(_) => {}
         }
+    }
+
+    /// A disk that tears no page is left no part of one.
+    fn prefix_left(&mut self, host: HostId, write: &Write) -> usize {
+        let prefix = self.prefix(write);
+        if self.host(host).tree.faults.torn_ppm > 0 {
+            return prefix;
+        }
+        let past_page = write.at.saturating_add(prefix as u64) % PAGE_BYTES as u64;
+        prefix.saturating_sub(past_page as usize)
     }
 
     fn length_taken(&mut self, write: &Write) -> usize {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, rc::Rc};
 
 /// Bytes of a page.
-pub(super) const PAGE_BYTES: usize = 4096;
+pub(in crate::sim) const PAGE_BYTES: usize = 4096;
 /// Bytes that a device writes whole or not at all.
 pub(super) const SECTOR_BYTES: usize = 512;
 

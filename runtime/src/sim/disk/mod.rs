@@ -8,6 +8,7 @@ mod tree;
 pub use self::faults::DiskFaults;
 pub(crate) use self::inode::SimFile;
 pub(super) use self::{
+    content::PAGE_BYTES,
     faults::{Device, Moment},
     inode::Inode,
     tree::Tree,
