@@ -12,7 +12,7 @@ use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     node_state::{self, NodeState},
     proposed::TermProposed,
-    recording_log::{RecordingLog, Stamp, cut_torn, layout},
+    recording_log::{RecordingLog, Stamp, layout},
     term_ladder::{Change, Planned},
 };
 
@@ -28,7 +28,7 @@ pub struct ModuleFiles {
 }
 
 impl ModuleFiles {
-    /// Reads the files of a cluster directory; makes the directory where there is none. They count as written when the system has taken them (level 0),
+    /// Reads the files of a cluster directory; makes the directory where there is none. Votes count as written when the system has taken them (level 0),
     /// or when they survive a power cut (1 and 2): give the archive's level, as Aeron does. Blocks: for start-up code.
     ///
     /// # Errors
@@ -51,10 +51,8 @@ impl ModuleFiles {
             .map_err(|error| failed("")(error.into()))?;
         let state = NodeState::open(disk, directory, durability)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
-        if state.has_forgotten() {
-            cut_torn(disk, directory).map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
-        }
-        let log = RecordingLog::open(disk, directory, durability)
+        // At every level: bytes of a term must not outlive a power cut without its TERM, nor an entry without those before it.
+        let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
         let healing = NoteFile::open(disk, directory, &log);
         Ok(Self {

@@ -236,29 +236,3 @@ fn terms_whose_sync_had_failed_are_on_the_disk_once_they_are_read() {
     let log = RecordingLog::open(&mut after, Path::new(DIRECTORY), Durability::OnDisk).unwrap();
     assert_eq!(shown(&open(&mut after.device).planned), shown(&log.planned));
 }
-
-/// The terms that are left of four, after a power cut that has done something to their file.
-fn left_after(power_cut: fn(&mut [u8])) -> Option<Vec<i64>> {
-    let mut disk = disk(&[(0, 0), (1, 96), (2, 192), (3, 288)]);
-    let directory = Path::new(DIRECTORY);
-    let mut file = disk.read(&directory.join(FILE_NAME)).unwrap();
-    power_cut(&mut file);
-    disk.write_at(&directory.join(FILE_NAME), 0, &file).unwrap();
-    cut_torn(&mut disk, directory).unwrap();
-    let log = RecordingLog::open(&mut disk, directory, Durability::Taken).ok()?;
-    Some(shown(&log.planned).iter().map(|(term, ..)| *term).collect())
-}
-
-#[test]
-fn a_file_that_was_not_forced_ends_where_a_write_is_missing() {
-    assert_eq!(left_after(|_| {}), Some(vec![0, 1, 2, 3]));
-    assert_eq!(left_after(|file| file[128..192].fill(0)), Some(vec![0, 1]));
-    assert_eq!(left_after(|file| file[..64].fill(0)), Some(vec![]));
-    let twice = left_after(|file| file.copy_within(128..192, 192));
-    assert_eq!(twice, Some(vec![0, 1, 2]));
-    assert_eq!(
-        left_after(|file| file[64..128].fill(7)),
-        None,
-        "no power cut does that"
-    );
-}

@@ -8,7 +8,6 @@ pub mod layout;
 mod retention;
 mod snapshots;
 mod standby;
-mod torn;
 
 use std::{
     cmp::Reverse,
@@ -25,7 +24,6 @@ use crate::{
     term_ladder::{Change, Ladder, LadderWritten, Planned, TermEntry},
 };
 pub(crate) use snapshots::{Part, SnapshotSet};
-pub(crate) use torn::cut_torn;
 
 use layout::{BadRecordingLog, Content, Entry, FILE_NAME, Kind, NO_SERVICE};
 

@@ -7,3 +7,4 @@ mod logins;
 mod responses;
 mod seeds;
 mod stage;
+mod terms;
