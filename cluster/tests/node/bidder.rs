@@ -59,8 +59,14 @@ impl ClientDriver {
     }
 
     pub(crate) fn client(&self) -> Client {
+        self.client_with(|_| {})
+    }
+
+    pub(crate) fn client_with(&self, change: fn(&mut Context)) -> Client {
         until("the client's driver is there", || {
-            Client::launch(Context::new(self.dir.join("driver")), Handlers::default()).ok()
+            let mut context = Context::new(self.dir.join("driver"));
+            change(&mut context);
+            Client::launch(context, Handlers::default()).ok()
         })
     }
 }

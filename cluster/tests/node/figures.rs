@@ -111,7 +111,8 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     }
     nodes.await_first_leader();
     let driver = ClientDriver::start(test);
-    let mut client = driver.client();
+    // It hears of a new leader's stream when its conductor wakes, by default every 16 ms.
+    let mut client = driver.client_with(|context| context.idle_sleep.0 = 500_000);
     let context = ClusterContext {
         new_leader_timeout: None,
         ..context(&nodes.ingress_endpoints)
