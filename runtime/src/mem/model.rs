@@ -64,6 +64,10 @@ impl Region {
         panic!("a model has no mappings")
     }
 
+    pub(crate) fn populate(&self, _offset: usize, _len: usize) -> io::Result<()> {
+        panic!("a model has no pages")
+    }
+
     pub(crate) fn copy_of(_file: File, _len: usize) -> io::Result<Self> {
         panic!("a model has no files")
     }
