@@ -205,6 +205,7 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
         bidder.await_more(&nodes, SOME);
         take_snapshot(&nodes, &ALL, taken(&nodes, 0));
         bidder.hold(&nodes);
+        backup.await_snapshots(1);
         backup.await_position(committed(&nodes));
         backup.terminate();
         if is_first {
@@ -224,10 +225,11 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
         nodes.start_node(id);
     }
     nodes.await_first_leader();
+    // Before any bid, so that it lies before the backup's newest: a later one would be taken without a complaint.
+    take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
     // It sends the same bids, and knows the auction once it has come to all that are in it, however many there was time for.
     bidder.await_more(&nodes, backed_up);
-    take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     backup.start_again();
     backup.await_snapshots(1);
     bidder.await_more(&nodes, SOME);
