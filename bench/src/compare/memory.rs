@@ -28,7 +28,7 @@ pub(super) fn touch(folder: &Path, stage: Stage) -> io::Result<()> {
     } else {
         OF_RECORDINGS
     };
-    let path = folder.join("touched");
+    let path = folder.join(format!("taranis-touched-{}", std::process::id()));
     let mut file = File::create(&path)?;
     fs::remove_file(&path)?;
     let piece = vec![1; PIECE];
