@@ -280,7 +280,7 @@ fn damaged_files_are_refused() {
         file[at..at + bytes.len()].copy_from_slice(bytes);
         read(&file)
     };
-    let old = Err("incompatible catalog file version 2.0.0, archive software is 3.1.0".to_owned());
+    let old = Err("incompatible catalog file version 2.0.0, archive software is 3.1.0; `taranis archive migrate DIR --yes` converts it".to_owned());
     assert_eq!(changed(0, &[0, 0, 2, 0]), old);
     let ids =
         Err("invalid nextRecordingId: expected value greater or equal to 3, was 2".to_owned());
