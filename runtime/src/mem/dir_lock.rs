@@ -150,6 +150,14 @@ impl DirectoryLock {
     }
 }
 
+impl Drop for DirectoryLock {
+    /// Closing is not enough: a process that another thread is just starting has a copy of the descriptor.
+    fn drop(&mut self) {
+        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the lock goes with the last copy.
+        unsafe { libc::flock(self.file.as_raw_fd(), libc::LOCK_UN) };
+    }
+}
+
 fn lock(file: i32) -> io::Result<()> {
     // SAFETY: no memory is passed; a descriptor that was not open would be an error.
     if unsafe { libc::flock(file, libc::LOCK_EX | libc::LOCK_NB) } == 0 {
@@ -229,4 +237,23 @@ fn named(holder: &Option<Owner>) -> String {
         || "a process that has not yet written its id".to_owned(),
         |holder| format!("pid {}", holder.pid),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg_attr(miri, ignore = "locks files")]
+    fn a_copy_of_its_descriptor_does_not_keep_a_lock_that_is_dropped() {
+        let directory = crate::testing::FreshDir::in_shm("lock-copy");
+        let owner = Owner {
+            pid: 1,
+            start_ms: 1,
+        };
+        let lock = DirectoryLock::acquire(directory.path(), owner).unwrap();
+        let _copy = lock.file.try_clone().unwrap();
+        drop(lock);
+        DirectoryLock::acquire(directory.path(), owner).unwrap();
+    }
 }
