@@ -16,7 +16,7 @@ use super::{
     index::Catalog,
     recording::Recording,
     recover::first_frame,
-    walk::{Frames, frames},
+    walk::{Frames, Marks, frames},
 };
 use crate::{
     checksum::Checksum,
@@ -104,7 +104,7 @@ pub(super) fn end_before(
             &path,
             geometry,
             (from, length),
-            (&unwritten, checksum),
+            (&unwritten, Marks::of(recording, checksum)),
         )?;
         if end < length {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
@@ -137,8 +137,13 @@ pub(super) fn end_of_stopped(
         if !is_recent && !unwritten.has_some_of(&(from.offset..limit)) {
             continue;
         }
-        let Frames { end, .. } =
-            frames(disk, &path, geometry, (from, limit), (&unwritten, checksum))?;
+        let Frames { end, .. } = frames(
+            disk,
+            &path,
+            geometry,
+            (from, limit),
+            (&unwritten, Marks::of(recording, checksum)),
+        )?;
         if end < limit {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
         }

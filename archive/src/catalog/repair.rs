@@ -14,7 +14,7 @@ use super::{
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
     setup,
-    walk::{Tail, has_frames_up_to, walk},
+    walk::{Marks, Tail, has_frames_up_to, walk_marked},
 };
 use crate::{
     checksum::Checksum,
@@ -237,7 +237,8 @@ pub(crate) fn plan(
                 }
             }
             let path = path_of(directory, recording.id, from.base);
-            let walked = walk(disk, &path, &facts.geometry, from, rules.checksum);
+            let marks = Marks::of(recording, rules.checksum);
+            let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
             let tail = walked.map_err(|error| RepairError::Io {
                 path: path.clone(),
                 error,

@@ -5,7 +5,7 @@ use std::{io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
 
-use super::losses::Unwritten;
+use super::{losses::Unwritten, recording::Recording};
 use crate::{
     checksum::Checksum,
     frame::{FrameHeader, HEADER},
@@ -14,6 +14,8 @@ use crate::{
 
 /// Pages of the page cache, of which a write that was cut short leaves some.
 pub const PAGE_LENGTH: u64 = 4096;
+/// What a disk writes whole.
+const SECTOR_LENGTH: u64 = 512;
 /// Bytes read at once.
 const CHUNK: usize = 256 * 1024;
 
@@ -37,7 +39,7 @@ pub enum Tail {
 /// Walks from `from` to the end of the frames.
 ///
 /// Where the file system tells what was written, a frame that lacks some of its bytes ends them, and there is no doubt; nor is there where
-/// frames have checksums, and one that is wrong follows one that is right. Elsewhere the last
+/// frames have checksums, and one that is torn follows one that is right. Elsewhere the last
 /// frame is doubtful if it straddles a page of the file, and a page that it reaches into has nothing but zeros of
 /// it, unless its checksum is right. A padding frame never is: its header is all that is ever written, and lies in one page.
 ///
@@ -50,13 +52,46 @@ pub fn walk(
     from: SegmentPlace,
     checksum: Option<Checksum>,
 ) -> io::Result<Tail> {
+    let marks = Marks {
+        checksum,
+        session_id: None,
+    };
+    walk_marked(disk, path, geometry, from, marks)
+}
+
+/// What a recording's frames are expected to have in the place of the session id.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Marks {
+    /// Today's setting. No file says which one a frame was recorded under.
+    checksum: Option<Checksum>,
+    /// Of the last run.
+    session_id: Option<i32>,
+}
+
+impl Marks {
+    pub(super) fn of(recording: &Recording, checksum: Option<Checksum>) -> Self {
+        Self {
+            checksum,
+            session_id: Some(recording.session_id),
+        }
+    }
+}
+
+/// As [`walk`].
+pub(super) fn walk_marked(
+    disk: &dyn Disk,
+    path: &Path,
+    geometry: &Geometry,
+    from: SegmentPlace,
+    marks: Marks,
+) -> io::Result<Tail> {
     let limit = u64::from(geometry.segment_length().unsigned_abs());
     let unwritten = Unwritten::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
-    let Frames { end, last } = file.frames(geometry, (from, limit), (&unwritten, checksum))?;
+    let Frames { end, last } = file.frames(geometry, (from, limit), (&unwritten, marks))?;
     let doubtful = last.filter(|frame| frame.may_be_torn() && !unwritten.is_known);
     match doubtful {
-        Some(frame) if !file.is_whole(&frame, checksum)? => Ok(Tail::Doubtful {
+        Some(frame) if !file.is_whole(&frame, marks.checksum)? => Ok(Tail::Doubtful {
             begin: frame.begin,
             end,
         }),
@@ -77,9 +112,9 @@ pub(super) fn frames(
     path: &Path,
     geometry: &Geometry,
     (from, limit): (SegmentPlace, u64),
-    (unwritten, checksum): (&Unwritten, Option<Checksum>),
+    (unwritten, marks): (&Unwritten, Marks),
 ) -> io::Result<Frames> {
-    Window::new(disk, path).frames(geometry, (from, limit), (unwritten, checksum))
+    Window::new(disk, path).frames(geometry, (from, limit), (unwritten, marks))
 }
 
 /// Whether there are frames from `from` on, one behind the other, of which one ends at byte `end` of the file.
@@ -98,7 +133,7 @@ pub fn has_frames_up_to(
         path,
         geometry,
         (from, end),
-        (&Unwritten::default(), None),
+        (&Unwritten::default(), Marks::default()),
     )?;
     Ok(found.end == end)
 }
@@ -127,17 +162,14 @@ impl FrameAt {
         !self.is_padding && self.begin / PAGE_LENGTH != last_byte / PAGE_LENGTH
     }
 
-    /// The parts of it in pages behind its first: first byte and length.
-    fn parts_in_later_pages(&self) -> impl Iterator<Item = (u64, usize)> {
+    /// The parts of it in blocks of that length behind its first: first byte and length.
+    fn later_parts(&self, block: u64) -> impl Iterator<Item = (u64, usize)> {
         let end = self.begin + u64::from(self.frame_length);
-        let mut at = (self.begin / PAGE_LENGTH + 1) * PAGE_LENGTH;
+        let mut at = (self.begin / block + 1) * block;
         std::iter::from_fn(move || {
-            let length = end
-                .checked_sub(at)
-                .filter(|left| *left > 0)?
-                .min(PAGE_LENGTH);
+            let length = end.checked_sub(at).filter(|left| *left > 0)?.min(block);
             let part = (at, length as usize);
-            at += PAGE_LENGTH;
+            at += block;
             Some(part)
         })
     }
@@ -180,25 +212,32 @@ impl<'a> Window<'a> {
         &mut self,
         geometry: &Geometry,
         (from, limit): (SegmentPlace, u64),
-        (unwritten, checksum): (&Unwritten, Option<Checksum>),
+        (unwritten, marks): (&Unwritten, Marks),
     ) -> io::Result<Frames> {
         let (mut end, mut last) = (from.offset, None);
         // Frames may be from before there were checksums.
-        let mut have_checksums = false;
+        let mut last_checksum = None;
         while end < limit {
             let position = from.base.saturating_add_unsigned(end);
             let Some(frame) = self.frame(end, position, geometry)? else {
                 break;
             };
             if !frame.is_padding {
-                let is_right = match checksum {
+                let is_right = match marks.checksum {
                     Some(checksum) => self.has_checksum(&frame, checksum)?,
                     None => false,
                 };
-                if unwritten.has_some_of(&frame.bytes()) || have_checksums && !is_right {
+                if unwritten.has_some_of(&frame.bytes()) {
                     break;
                 }
-                have_checksums = is_right;
+                if let Some(before) = last_checksum
+                    && !is_right
+                    && marks.session_id != Some(frame.session_id)
+                    && self.is_torn(&frame, before, (from.base, geometry))?
+                {
+                    break;
+                }
+                last_checksum = is_right.then_some(frame.session_id);
             }
             end = frame.end();
             last = Some(frame);
@@ -245,11 +284,48 @@ impl<'a> Window<'a> {
         {
             return Ok(true);
         }
-        for (at, length) in frame.parts_in_later_pages() {
+        Ok(!self.has_empty_part(frame, PAGE_LENGTH)?)
+    }
+
+    /// Of a frame without the expected checksum, behind one that had `before`. It may be the first of an extension under another
+    /// setting, or have rotted: neither is a reason to give up what is behind it.
+    fn is_torn(
+        &mut self,
+        frame: &FrameAt,
+        before: i32,
+        (base, geometry): (i64, &Geometry),
+    ) -> io::Result<bool> {
+        if self.has_any_checksum(frame)? {
+            return Ok(false);
+        }
+        let behind = base.saturating_add_unsigned(frame.end());
+        match self.frame(frame.end(), behind, geometry)? {
+            None if behind < geometry.next_base(base) => Ok(true),
+            Some(next) if self.share_a_session(frame, &next)? && frame.session_id != before => {
+                Ok(false)
+            }
+            _ => self.has_empty_part(frame, SECTOR_LENGTH),
+        }
+    }
+
+    /// Equal messages share a checksum instead.
+    fn share_a_session(&mut self, frame: &FrameAt, next: &FrameAt) -> io::Result<bool> {
+        Ok(next.session_id == frame.session_id
+            && (next.is_padding || !self.has_any_checksum(next)?))
+    }
+
+    fn has_any_checksum(&mut self, frame: &FrameAt) -> io::Result<bool> {
+        Ok(self.has_checksum(frame, Checksum::Crc32)?
+            || self.has_checksum(frame, Checksum::Crc32c)?)
+    }
+
+    /// Whether a block that it reaches into has nothing but zeros of it.
+    fn has_empty_part(&mut self, frame: &FrameAt, block: u64) -> io::Result<bool> {
+        for (at, length) in frame.later_parts(block) {
             if self.get(at, length)?.iter().all(|byte| *byte == 0) {
-                return Ok(false);
+                return Ok(true);
             }
         }
-        Ok(true)
+        Ok(false)
     }
 }

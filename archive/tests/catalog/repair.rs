@@ -299,6 +299,71 @@ fn a_checksum_proves_a_frame_of_zeros_whole() {
     }
 }
 
+/// What a frame has in the place of its session id.
+#[derive(Clone, Copy, Debug)]
+enum Mark {
+    Sum(Checksum),
+    Session(i32),
+    /// A checksum of bytes that it no longer has: these are zero.
+    Lost(usize, usize),
+}
+
+/// How many of such frames a recording has after a boot, whether it had stopped or not.
+fn kept_of(marks: &[Mark], byte: u8) -> [i64; 2] {
+    let mut bytes = Vec::new();
+    for mark in marks {
+        let mut frame = frame(bytes.len() as i64, &[byte; 992]);
+        let mut value = Checksum::Crc32.of(&frame[32..]);
+        match *mark {
+            Mark::Sum(checksum) => value = checksum.of(&frame[32..]),
+            Mark::Session(id) => value = id,
+            Mark::Lost(from, to) => frame[from..to].fill(0),
+        }
+        frame[12..16].copy_from_slice(&value.to_le_bytes());
+        bytes.extend(frame);
+    }
+    [false, true].map(|has_stopped| {
+        let mut case = Case::new(0);
+        case.segment(0, &bytes);
+        if has_stopped {
+            case.repair(TornTail::Refuse).unwrap();
+        }
+        let rules = Rules {
+            torn_tail: TornTail::Refuse,
+            checksum: Some(Checksum::Crc32),
+            now_ms: 55,
+        };
+        let (root, nothing) = (Path::new(ROOT), Evidence::default());
+        repair(&mut case.disk, root, &mut case.catalog, &nothing, rules).unwrap();
+        case.catalog.get(0).unwrap().stop.unwrap().position / 1024
+    })
+}
+
+#[test]
+fn frames_that_were_recorded_under_another_setting_are_not_torn() {
+    let (ours, other) = (Mark::Sum(Checksum::Crc32), Mark::Sum(Checksum::Crc32c));
+    let (last, earlier) = (Mark::Session(7), Mark::Session(6));
+    for byte in [0, 3] {
+        for marks in [
+            [ours, other, ours, other],
+            [ours, ours, ours, last],
+            [ours, earlier, earlier, ours],
+        ] {
+            assert_eq!(kept_of(&marks, byte), [4; 2], "{marks:?} of {byte}");
+        }
+    }
+    assert_eq!(kept_of(&[ours, earlier, ours], 3), [3; 2]);
+}
+
+#[test]
+fn a_checksum_cuts_what_is_torn_and_leaves_other_damage_to_a_replay() {
+    let (ours, torn) = (Mark::Sum(Checksum::Crc32), Mark::Lost(512, 1024));
+    assert_eq!(kept_of(&[ours, torn, ours], 3), [1; 2]);
+    assert_eq!(kept_of(&[ours, torn, torn], 3), [1; 2]);
+    assert_eq!(kept_of(&[ours, Mark::Lost(1000, 1024)], 3), [1; 2]);
+    assert_eq!(kept_of(&[ours, Mark::Lost(600, 601), ours], 3), [3; 2]);
+}
+
 /// 07 §9: bytes that are no frame of this position of the stream end the recording, whatever length they claim.
 #[test]
 fn bytes_that_are_no_frame_end_it() {
