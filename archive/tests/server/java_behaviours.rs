@@ -15,7 +15,7 @@ use crate::{
     logins::guards,
 };
 
-const BEHAVIOURS: usize = 37;
+const BEHAVIOURS: usize = 51;
 
 /// Streams end soon, and clients may be slow.
 fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings)) -> OurNode {
@@ -46,6 +46,9 @@ fn java_clients_find_the_behaviours_of_aerons_system_tests() {
         driver.loss_args = Some("rate=0.05|seed=1|recv-msg-mask=0x2".to_owned());
     });
     lossy.guard(guards());
+    let hasty = node("behaviours-hasty", |_, archive| {
+        archive.connect_timeout = ArchiveSettings::default().connect_timeout;
+    });
     let java = java
         .option("--add-opens=java.base/java.util.zip=ALL-UNNAMED")
         .argument(main.driver_dir.to_str().unwrap())
@@ -53,8 +56,9 @@ fn java_clients_find_the_behaviours_of_aerons_system_tests() {
         .argument(main.archive_dir().to_str().unwrap())
         .argument(second.driver_dir.to_str().unwrap())
         .argument(lossy.driver_dir.to_str().unwrap())
-        .argument(&lossy.control_channel);
-    let ports = free_ports(16).into_iter().map(|port| port.to_string());
+        .argument(&lossy.control_channel)
+        .argument(hasty.driver_dir.to_str().unwrap());
+    let ports = free_ports(20).into_iter().map(|port| port.to_string());
     let mut peer = ports.fold(java, Java::argument).start().unwrap();
     let mut held = 0;
     loop {

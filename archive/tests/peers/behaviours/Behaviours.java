@@ -1,10 +1,12 @@
-// The behaviours of 07 §15, with Aeron's clients on three nodes of ours. A static method without modifiers or parameters is one.
+// The behaviours of 07 §15, with Aeron's clients on four nodes of ours. A static method without modifiers or parameters is one.
 //
 // Arguments: driver's directory, control channel and archive's directory of the main node; the driver's directory of a node that is
-// controlled by IPC alone; driver's directory and control channel of one that is guarded and loses datagrams; free ports.
+// controlled by IPC alone; driver's directory and control channel of one that is guarded and loses datagrams; the driver's
+// directory of one with a short connect time-out; free ports.
 // Prints OK or FAILED for each, then DONE. STOP and START ask for that of the main archive, and wait for a line.
 
 import io.aeron.Aeron;
+import io.aeron.archive.ArchiveCounters;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.archive.client.ArchiveException;
 import java.io.File;
@@ -13,6 +15,7 @@ import java.util.*;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import org.agrona.concurrent.SleepingIdleStrategy;
+import org.agrona.concurrent.status.CountersReader;
 
 public class Behaviours
 {
@@ -20,7 +23,7 @@ public class Behaviours
     static final int FRAME = 1024, TERM = 64 * FRAME, SEGMENT = 2 * TERM;
     static final long PATIENCE_NS = 30_000_000_000L;
 
-    static Aeron aeron, second, lossy;
+    static Aeron aeron, second, lossy, hasty;
     static String control, guarded;
     static File directory;
     /// Each behaviour has a session of its own, and hears the signals of all that it has connected.
@@ -41,8 +44,9 @@ public class Behaviours
         second = client(args[3]);
         lossy = client(args[4]);
         guarded = args[5];
-        ports = Arrays.asList(args).listIterator(6);
-        for (final Class<?> group : List.of(Recordings.class, Replays.class, Segments.class, Replications.class, Followers.class))
+        hasty = client(args[6]);
+        ports = Arrays.asList(args).listIterator(7);
+        for (final Class<?> group : List.of(Recordings.class, Replays.class, Segments.class, Replications.class, Followers.class, Reconnections.class))
         {
             final Method[] methods = group.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
@@ -159,6 +163,12 @@ public class Behaviours
         from.listRecording(id, (a, b, c, d, e, start, stop, termId, segment, term, mtu, session, stream, stripped, original, source) ->
             text.append(List.of(start, stop, termId, segment, term, mtu, stream, stripped, source)).append(original));
         return text.toString();
+    }
+
+    static long counted(final AeronArchive of, final int type)
+    {
+        final CountersReader counters = of.context().aeron().countersReader();
+        return counters.getCounterValue(ArchiveCounters.find(counters, type, of.archiveId()));
     }
 
     static void refused(final int code, final String words, final Runnable request)

@@ -11,7 +11,14 @@ class Followers extends Behaviours
 
     static void twoReplaysMergeWithTheirStreamsSideBySide()
     {
-        final BooleanSupplier one = merging(), other = merging();
+        final BooleanSupplier one = merging(newCast()), other = merging(newCast());
+        await("merged", () -> one.getAsBoolean() & other.getAsBoolean());
+    }
+
+    static void twoReplaysMergeWithTheirStreamsInOneMulticastGroup()
+    {
+        final String group = "aeron:udp?interface=127.0.0.1|ttl=0|fc=min|endpoint=" + newEndpoint().replace("127.0.0.1", "239.255.7.1");
+        final BooleanSupplier one = merging(group), other = merging(group);
         await("merged", () -> one.getAsBoolean() & other.getAsBoolean());
     }
 
@@ -59,6 +66,77 @@ class Followers extends Behaviours
         new Follower(of(live, TERM).liveStreamId(1), 0).fails("STREAM_ID_MISMATCH");
     }
 
+    static void itGivesUpItsSessionWhenItHasFailed()
+    {
+        final Follower follower = new Follower(of(Source.stopped(0, FRAME), TERM), 0);
+        follower.fails("INVALID_START_POSITION");
+        await("one session is left", () -> follower.subscription.poll(follower, 1) >= 0 && counted(archive, 102) == 1);
+    }
+
+    static void itMakesAClientOfItsOwnIfItIsGivenNone()
+    {
+        final Source source = Source.on(IPC, 0).fill(TERM);
+        final PersistentSubscription.Context context = of(source, 0).aeron(null).aeronArchiveContext(context(null, IPC, IPC))
+            .aeronDirectoryName(aeron.context().aeronDirectoryName());
+        new Follower(context, 0).joins(source).close();
+        equal(true, context.aeron().isClosed());
+    }
+
+    static void itStaysOnTheReplayWhereThereIsNoLiveStream()
+    {
+        final Source source = Source.on(IPC, 0);
+        final Follower follower = new Follower(of(source, 0).liveChannel(ANY_PORT), 0);
+        for (final long end : new long[]{ FRAME, TERM, SEGMENT })
+        {
+            source.fill(end);
+            equal(true, follower.until(() -> follower.position == end).subscription.isReplaying());
+        }
+    }
+
+    static void itBeginsAtTheEndOfARecordingThatHasStopped()
+    {
+        final Source source = Source.on(IPC, 0).fill(TERM).stopRecording();
+        new Follower(of(source, TERM), TERM).joins(source).close();
+        new Follower(of(source, PersistentSubscription.FROM_LIVE), source.end).joins(source);
+    }
+
+    static void itWaitsForTheStreamThatItBeginsWith()
+    {
+        for (final long start : new long[]{ TERM, PersistentSubscription.FROM_LIVE })
+        {
+            final Source source = Source.stopped(0, TERM);
+            final Follower follower = new Follower(of(source, start), TERM);
+            follower.until(() -> counted(archive, 102) > 1).joins(source.resume(TERM)).close();
+            new Follower(of(source.recorded(), TERM), TERM).joins(source).close();
+        }
+    }
+
+    static void itFallsBackFromTheLiveStreamThatItBeganWith()
+    {
+        final Source source = Source.on("aeron:ipc?" + IMPATIENT, 0).fill(FRAME);
+        final Follower follower = new Follower(of(source, PersistentSubscription.FROM_LIVE).liveChannel(source.base + "|" + UNTETHERED), FRAME);
+        // Before it has read anything, and then behind the first fragment of a message.
+        follower.until(follower.subscription::isLive).joins(source.publish(50, 3000).recorded());
+        source.publish(1, 3000);
+        follower.subscription.poll(follower, 1);
+        follower.joins(source.publish(50, 3000).recorded());
+    }
+
+    static void itCannotFallBackOnWhatWasNotRecorded()
+    {
+        final Source source = Source.on(IPC, 0);
+        final Follower follower = new Follower(of(source, 0), 0).joins(source).joins(source.stopRecording());
+        source.publication.close();
+        follower.fails("INVALID_START_POSITION");
+    }
+
+    static void itsPublisherMayRestartDuringTheReplay()
+    {
+        final Source source = Source.on(IPC, 0).fill(4 * TERM);
+        final Follower follower = new Follower(of(source, 0), 0);
+        follower.until(() -> follower.position > 0).joins(source.stop().resume(source.end).fill(5 * TERM));
+    }
+
     static void whoFallsBehindReplaysAsLongAsThereIsARecording()
     {
         final Source source = Source.on("aeron:ipc?" + IMPATIENT, 0);
@@ -101,13 +179,14 @@ class Followers extends Behaviours
 
     static String destinationOf(final Source cast)
     {
-        return ANY_PORT + "|control=" + ChannelUri.parse(cast.base).get("control");
+        final String control = ChannelUri.parse(cast.base).get("control");
+        return control == null ? cast.base : ANY_PORT + "|control=" + control;
     }
 
     /// One turn of a merge and of its publisher; true once all has come, and the last of it live.
-    private static BooleanSupplier merging()
+    private static BooleanSupplier merging(final String channel)
     {
-        final Source source = Source.on(newCast(), 0).fill(SEGMENT);
+        final Source source = Source.on(channel, 0).fill(SEGMENT);
         final String session = "aeron:udp?session-id=" + source.publication.sessionId();
         final Subscription both = own(second.addSubscription(session + "|control-mode=manual", source.stream));
         final ReplayMerge merge = own(new ReplayMerge(both, connect(second, control, ANY_PORT), session, ANY_PORT, destinationOf(source),

@@ -1,5 +1,4 @@
 import io.aeron.*;
-import io.aeron.archive.ArchiveCounters;
 import io.aeron.archive.client.*;
 import java.io.*;
 
@@ -55,7 +54,7 @@ class Replays extends Behaviours
         archive.truncateRecording(id, 0);
         reader.isRevoked();
         equal(0, archive.getStopPosition(id));
-        await("no replay is counted", () -> counted(112) == 0);
+        await("no replay is counted", () -> counted(archive, 112) == 0);
     }
 
     static void readsAreNoShorterThanTheMtu()
@@ -101,20 +100,40 @@ class Replays extends Behaviours
 
     static void aTokenEndsWithItsSession()
     {
-        final long id = Source.stopped(0, FRAME).id, errors = counted(101);
+        final long id = Source.stopped(0, FRAME).id, errors = counted(archive, 101);
         final AeronArchive other = connect(aeron, IPC, IPC);
-        final ControlResponsePoller answers = other.controlResponsePoller();
-        await("asked", () -> other.archiveProxy().requestReplayToken(7, other.controlSessionId(), id));
-        await("the token", () -> answers.poll() > 0 && answers.isPollComplete() && answers.correlationId() == 7);
-        final ReplayParams params = new ReplayParams().replayToken(answers.relevantId());
+        final ReplayParams params = token(other, id);
         other.close();
-        await("one session is left", () -> counted(102) == 1);
+        await("one session is left", () -> counted(archive, 102) == 1);
         final String channel = newResponseChannel();
         await("asked", () -> archive.archiveProxy().replay(id, channel, 1, params, 8, other.controlSessionId()));
-        await("an error", () -> counted(101) > errors);
+        await("an error", () -> counted(archive, 101) > errors);
         final ByteArrayOutputStream log = new ByteArrayOutputStream();
         io.aeron.archive.ArchiveTool.printErrors(new PrintStream(log), directory);
         contains("token", log.toString());
+    }
+
+    static void aTokenEndsWithTheConnectTimeOut()
+    {
+        final AeronArchive from = connect(hasty, IPC, IPC);
+        final Publication publication = own(from.addRecordedExclusivePublication(IPC, newStream()));
+        hear(from, "START");
+        final long id = signalledId;
+        final ReplayParams params = token(from, id);
+        // The archive's own clock: a replay that nobody takes has as long.
+        from.startReplay(id, 0, -1, IPC, newStream());
+        refused(0, "no connection established", () -> hear(from, "nothing"));
+        await("no replay is counted", () -> counted(from, 112) == 0);
+        final long errors = counted(from, 101);
+        final String channel = newResponseChannel();
+        await("asked", () -> from.archiveProxy().replay(id, channel, 1, params, 8, from.controlSessionId()));
+        await("asked", () -> from.archiveProxy().getStartPosition(id, 9, from.controlSessionId()));
+        final ControlResponsePoller answers = from.controlResponsePoller();
+        await("an answer", () -> answers.poll() > 0 && answers.isPollComplete());
+        equal(9, answers.correlationId());
+        await("an error", () -> counted(from, 101) > errors);
+        equal(0, counted(from, 112));
+        from.stopRecording(publication);
     }
 
     private static void read(final Subscription replay, final long end)
@@ -124,8 +143,11 @@ class Replays extends Behaviours
         equal(end, reader.position);
     }
 
-    private static long counted(final int type)
+    private static ReplayParams token(final AeronArchive from, final long id)
     {
-        return aeron.countersReader().getCounterValue(ArchiveCounters.find(aeron.countersReader(), type, archive.archiveId()));
+        final ControlResponsePoller answers = from.controlResponsePoller();
+        await("asked", () -> from.archiveProxy().requestReplayToken(7, from.controlSessionId(), id));
+        await("the token", () -> answers.poll() > 0 && answers.isPollComplete() && answers.correlationId() == 7);
+        return new ReplayParams().replayToken(answers.relevantId());
     }
 }

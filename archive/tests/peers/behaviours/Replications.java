@@ -1,6 +1,8 @@
 import io.aeron.Subscription;
 import io.aeron.archive.client.*;
+import io.aeron.archive.codecs.*;
 import java.util.*;
+import org.agrona.concurrent.UnsafeBuffer;
 
 /// From the main archive into the one that is controlled by IPC alone.
 class Replications extends Behaviours
@@ -23,6 +25,24 @@ class Replications extends Behaviours
         equal(signalledId, to.findLastMatchingRecording(0, IPC, source.stream, 4711));
         to.replicate(source.id, 10, control, params().dstRecordingId(signalledId));
         copied(source, to, "SYNC REPLICATE_END");
+    }
+
+    static void theRequestsOfOlderClientsAreServed()
+    {
+        final AeronArchive to = destination();
+        final Source source = Source.stopped(0, TERM);
+        final UnsafeBuffer plain = new UnsafeBuffer(new byte[256]), tagged = new UnsafeBuffer(new byte[256]);
+        plain.wrap(plain, 0, new ReplicateRequestEncoder().wrapAndApplyHeader(plain, 0, new MessageHeaderEncoder())
+            .controlSessionId(to.controlSessionId()).correlationId(1).srcRecordingId(source.id).dstRecordingId(-1)
+            .srcControlStreamId(10).srcControlChannel(control).liveDestination("").limit());
+        tagged.wrap(tagged, 0, new TaggedReplicateRequestEncoder().wrapAndApplyHeader(tagged, 0, new MessageHeaderEncoder())
+            .controlSessionId(to.controlSessionId()).correlationId(2).srcRecordingId(source.id).dstRecordingId(-1)
+            .channelTagId(-1).subscriptionTagId(-1).srcControlStreamId(10).srcControlChannel(control).liveDestination("").limit());
+        for (final UnsafeBuffer request : List.of(plain, tagged))
+        {
+            await("asked", () -> to.archiveProxy().publication().offer(request) > 0);
+            copied(source, to, WHOLE);
+        }
     }
 
     static void aLiveRecordingIsCopiedUpToAPositionAndThenToItsEnd()

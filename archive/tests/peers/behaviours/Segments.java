@@ -65,6 +65,24 @@ class Segments extends Behaviours
         hear(archive, "DELETE");
     }
 
+    static void anExtensionThatWasGrantedDoesNotBeginInARecordingThatIsCutMeanwhile()
+    {
+        final Source source = Source.on(IPC, 0).fill(5 * SEGMENT).stopRecording();
+        final ArchiveProxy requests = archive.archiveProxy();
+        final long session = archive.controlSessionId();
+        final BufferClaim claim = new BufferClaim();
+        await("claim", () -> requests.publication().tryClaim(32, claim) > 0);
+        await("extend", () -> requests.extendRecording(IPC, source.stream, SourceLocation.LOCAL, true, source.id, 1, session));
+        await("truncate", () -> requests.truncateRecording(source.id, FRAME, 2, session));
+        claim.abort();
+        // Its image meets the deletion, or the stop that this has left.
+        final String[] error = new String[1];
+        await("an error", () -> (error[0] = archive.pollForErrorResponse()) != null);
+        contains("cannot extend recording " + source.id, error[0]);
+        hear(archive, "DELETE");
+        equal(List.of((long)FRAME, 1), List.of(archive.getStopPosition(source.id), source.files()));
+    }
+
     static void segmentsMigrateToEitherEnd()
     {
         final Source live = Source.on(IPC, 2 * SEGMENT).fill(3 * SEGMENT);
