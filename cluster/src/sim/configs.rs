@@ -6,6 +6,7 @@ use taranis_runtime::{
     config::{Bytes, Nanos},
     sim::Settings,
 };
+use taranis_transport::cnc::Lengths;
 
 use crate::{
     client::ClusterContext,
@@ -18,6 +19,10 @@ pub(super) const AERON_DIR: &str = "/dev/shm/aeron";
 pub(super) const DATA_DIR: &str = "/data";
 /// Number of the client's machine; members are 1, 2 and 3.
 pub(super) const CLIENT: u8 = 9;
+/// Where members take what clients send.
+pub(super) const INGRESS_PORT: u16 = 20_110;
+/// Where they hear each other.
+pub(super) const CONSENSUS_PORT: u16 = 20_220;
 /// Where followers take the log.
 pub(super) const LOG_PORT: u16 = 20_330;
 
@@ -35,6 +40,15 @@ pub(super) fn world(seed: u64) -> Settings {
     settings.bells = true;
     settings.longest_idle_ns = 10_000_000;
     settings
+}
+
+/// The layout of every driver's CnC file, which says so itself only after it was created.
+pub(super) fn cnc_lengths() -> Lengths {
+    let values = driver().driver.counters_buffer_length.0;
+    Lengths {
+        counters_values: usize::try_from(values).unwrap_or(usize::MAX),
+        ..Lengths::default()
+    }
 }
 
 /// The address of a machine.
@@ -57,8 +71,8 @@ pub(super) fn members(count: usize) -> Members {
         let machine = machine_of(member);
         Member {
             id: i32::from(machine) - 1,
-            ingress: endpoint(machine, 20_110),
-            consensus: endpoint(machine, 20_220),
+            ingress: endpoint(machine, INGRESS_PORT),
+            consensus: endpoint(machine, CONSENSUS_PORT),
             log: endpoint(machine, LOG_PORT),
             catchup: endpoint(machine, 0),
             archive: endpoint(machine, 8_010),

@@ -128,6 +128,7 @@ fn found_in_the_world(bug: Bug, seed: u64, expected: &str) {
         seed,
         ..options(3, || Box::new(Auction::new()))
     };
+    assert_eq!(bug.to_string().parse(), Ok(bug));
     let found = sim::run_planted(&options, Some(bug), None).unwrap_err();
     assert!(found.to_string().contains(expected), "{found}");
 }
@@ -150,6 +151,30 @@ fn disks_that_do_not_sync_are_found() {
 #[test]
 fn a_network_that_changes_bids_is_found() {
     found_in_the_world(Bug::FlippedBits, 4, "where another had");
+}
+
+#[test]
+fn a_network_that_changes_them_for_all_members_is_found() {
+    found_in_the_world(Bug::FlippedBids, 2, "the answers' is");
+}
+
+#[test]
+fn a_network_that_changes_errands_is_found() {
+    found_in_the_world(Bug::FlippedTimers, 2, "twice or too early");
+    found_in_the_world(Bug::FlippedTimes, 2, "errands, where another had");
+    found_in_the_world(Bug::FlippedErrands, 2, "the message of errand");
+}
+
+#[test]
+fn a_network_that_deposes_a_healthy_leader_is_found() {
+    found_in_the_world(Bug::MutedFollowers, 2, "and was healthy");
+}
+
+#[test]
+fn memory_that_loses_terms_or_positions_is_found() {
+    found_in_the_world(Bug::StuckTerms, 2, "both led term");
+    found_in_the_world(Bug::WipedCommits, 2, "the commit position went back");
+    found_in_the_world(Bug::LostCommits, 2, "its service is at position");
 }
 
 #[test]

@@ -85,13 +85,13 @@ mod world;
 pub use self::{
     act::Act,
     disk::DiskFaults,
-    network::{Fate, OnWire, Wire},
+    network::{CutBug, Fate, OnWire, Wire},
     place::Place,
     random::{Delay, MILLION},
     settings::Settings,
     simulation::{NotReached, Simulation},
     trace::{Line, Sink},
-    words::Words,
+    words::{InMemory, Memory, Words},
     world::Watch,
 };
 pub(crate) use self::{disk::SimFile, network::SocketHandle};

@@ -8,13 +8,13 @@ use super::{
     agenda::Event,
     disk::DiskFaults,
     names::HostNames,
-    network::Wire,
+    network::{CutBug, Wire},
     one_thread::OneThread,
     place::Place,
     schedule::{self, Schedule},
     settings::{Link, Settings},
     trace::Sink,
-    words::Words,
+    words::{Memory, Words},
     world::{Watch, World},
 };
 use crate::{
@@ -194,6 +194,16 @@ impl Simulation {
     pub fn let_disk_lie(&mut self, host: HostId) {
         self.world
             .with(|world| world.host_mut(host).device.lies = true);
+    }
+
+    /// Plants a bug, for a checker to find: links are not cut or healed as they are told.
+    pub fn let_cuts_fail(&mut self, bug: CutBug) {
+        self.world.with(|world| world.network.cut_bug = Some(bug));
+    }
+
+    /// Plants a bug, for a checker to find: `memory` says what becomes of stores to watched words. It must not use the simulation.
+    pub fn let_memory_fail(&mut self, memory: Memory) {
+        self.world.with(|world| world.memory = Some(memory));
     }
 
     /// Lets `wire` see every datagram that leaves its host; it must not use the simulation.

@@ -17,8 +17,23 @@ pub struct Words {
     pub count: usize,
 }
 
+/// Sees each store to a watched word, and says what the word holds from then on.
+pub type Memory = Box<dyn FnMut(&InMemory<'_>) -> i64>;
+
+/// A store to a watched word, once the agents of its host have had their turns.
+#[non_exhaustive]
+pub struct InMemory<'a> {
+    /// What the word lies in.
+    pub region: &'a Region,
+    /// Which of its [`Words`] it is.
+    pub index: usize,
+    /// What was stored.
+    pub value: i64,
+}
+
 /// One word and what it held when it was last looked at.
 pub(super) struct Watched {
+    region: Region,
     words: Vec<(Word64, i64)>,
 }
 
@@ -37,15 +52,26 @@ impl Watched {
             let value = word.load_relaxed();
             watched.push((word, value));
         }
-        Ok(Self { words: watched })
+        Ok(Self {
+            region: region.clone(),
+            words: watched,
+        })
     }
 
     /// Gives every word that changed to `told`.
-    pub(super) fn look(&mut self, mut told: impl FnMut(Stored)) {
+    pub(super) fn look(&mut self, memory: &mut Option<Memory>, mut told: impl FnMut(Stored)) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
             // Relaxed: the whole world runs on this thread.
-            let value = word.load_relaxed();
+            let mut value = word.load_relaxed();
             if value != *before {
+                if let Some(memory) = memory {
+                    value = memory(&InMemory {
+                        region: &self.region,
+                        index,
+                        value,
+                    });
+                    word.store_release(value);
+                }
                 *before = value;
                 told(Stored {
                     index: index as u64,

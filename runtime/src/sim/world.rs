@@ -19,7 +19,7 @@ use super::{
     settings::Settings,
     thread_io::ThreadIo,
     trace::{Line, Trace},
-    words::{Watched, Words},
+    words::{Memory, Watched, Words},
 };
 use crate::{
     bells::Bells,
@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Lends the world, which must not be asked for again meanwhile: hooks (sink, wire, watch) run in here.
+    /// Lends the world, which must not be asked for again meanwhile: hooks (sink, wire, watch, memory) run in here.
     #[track_caller]
     pub(super) fn with<R>(&self, use_it: impl FnOnce(&mut Inner) -> R) -> R {
         self.inner.with(use_it)
@@ -62,6 +62,7 @@ pub(super) struct Inner {
     /// Host names, and where they lead.
     pub(super) names: BTreeMap<String, Vec<IpAddr>>,
     pub(super) watch: Option<Watch>,
+    pub(super) memory: Option<Memory>,
     /// Virtual nanoseconds since the start.
     pub(super) now_ns: u64,
     /// Faults that agents had and nobody took yet.
@@ -116,6 +117,7 @@ impl Inner {
             threads: BTreeMap::new(),
             names: BTreeMap::from([("localhost".to_owned(), localhost)]),
             watch: None,
+            memory: None,
             now_ns: 0,
             faults: Vec::new(),
             next_thread: 0,
@@ -380,7 +382,7 @@ impl Inner {
             .range_mut(from..)
             .take_while(|((owner, _), _)| *owner == host)
         {
-            watched.look(|stored| {
+            watched.look(&mut self.memory, |stored| {
                 let line = Line {
                     at_ns,
                     process: &hosts[usize::from(host.0)].name,

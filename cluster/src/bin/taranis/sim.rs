@@ -48,7 +48,7 @@ pub(crate) struct Sim {
     /// Turn over one bit of the payload of the bid with this index, from 0.
     #[arg(long, value_name = "INDEX")]
     flip: Option<usize>,
-    /// Plant a bug in the simulated world, to see it found: lying-disks, flipped-bits, leaky-cuts or lasting-cuts.
+    /// Plant a bug in the simulated world, to see it found, such as lying-disks or leaky-cuts. An unknown name lists all.
     #[arg(long, value_name = "BUG")]
     plant: Option<Bug>,
 }

@@ -6,7 +6,7 @@ use taranis_runtime::{
 };
 
 use super::Story;
-use crate::sim::{bug::Bug, error::SimError};
+use crate::sim::error::SimError;
 
 /// Longer than every time-out of the cluster, or shorter.
 const LASTS_NS: std::ops::Range<u64> = 300_000_000..20_000_000_000;
@@ -66,9 +66,8 @@ impl Story<'_> {
     pub(super) fn cut_links(&mut self, cut: Cut, bids: usize) -> Result<(), SimError> {
         let (leader, follower) = self.leader_and_follower()?;
         let directions = cut.directions(leader, follower, self.machines.len());
-        if self.bug != Some(Bug::LeakyCuts) {
-            self.act_on(&directions, Act::Cut);
-        }
+        self.observer.rules.release_leader();
+        self.act_on(&directions, Act::Cut);
         if matches!(cut, Cut::Leader | Cut::Deposed) {
             self.observer.rules.depose(Some((leader, self.allowed)));
         }
@@ -76,9 +75,7 @@ impl Story<'_> {
         self.serve("bids answered while links are cut", bids)?;
         self.pass_until(until_ns)?;
         self.observer.rules.depose(None);
-        if self.bug != Some(Bug::LastingCuts) {
-            self.act_on(&directions, Act::Heal);
-        }
+        self.act_on(&directions, Act::Heal);
         self.wait_for_all("all members to be back after links were cut")
     }
 

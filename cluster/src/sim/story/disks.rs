@@ -63,6 +63,7 @@ impl Story<'_> {
             member,
             restart_ns: None,
         });
+        self.observer.rules.release_leader();
         self.begin_trouble(trouble, member, lasts_ns);
         self.let_send(bids);
         self.observer.order_snapshot();

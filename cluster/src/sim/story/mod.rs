@@ -18,7 +18,7 @@ use taranis_runtime::{
     sim::{NotReached, Simulation, Sink, Words},
 };
 use taranis_transport::cnc::{
-    CNC_FILE, Lengths,
+    CNC_FILE,
     layout::{COUNTER_VALUE_LENGTH, Section},
 };
 
@@ -110,8 +110,6 @@ fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
     let failover_ns = (members > 1).then(|| story.kill_one_by_one()).transpose()?;
     let [_, sent] = plan.sent_before;
     story.serve("the bids from before the kills", sent)?;
-    // Who leads now may not be able to.
-    story.observer.rules.release_leader();
     // Each fault has a share of the bids that are left, and so has the calm. A disk's fills a segment.
     let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
     if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
@@ -121,6 +119,7 @@ fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
         story.cut_links(cut, shares(6))?;
     }
     if let Some(blackout) = plan.blackout {
+        story.observer.rules.release_leader();
         story.black_out(blackout, shares(7))?;
     }
     story.let_send(bids);
@@ -141,7 +140,6 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
 struct Story<'o> {
     options: &'o Options,
     plan: Plan,
-    bug: Option<Bug>,
     simulation: Simulation,
     rng: Rng,
     members: Members,
@@ -191,7 +189,6 @@ impl<'o> Story<'o> {
         let mut story = Self {
             options,
             plan,
-            bug,
             simulation,
             rng: Rng::with_seed(options.seed ^ KILLS),
             members: configs::members(options.members),
@@ -448,13 +445,7 @@ impl<'o> Story<'o> {
 
 /// Makes the stores to all counters of all drivers events.
 fn watch_counters(simulation: &mut Simulation) {
-    // All drivers have one layout: that of the file is written only after it was created.
-    let driver = configs::driver().driver;
-    let lengths = Lengths {
-        counters_values: usize::try_from(driver.counters_buffer_length.0).unwrap_or(usize::MAX),
-        ..Lengths::default()
-    };
-    let values = lengths.section(Section::CountersValues);
+    let values = configs::cnc_lengths().section(Section::CountersValues);
     simulation.watch_created(Box::new(move |_, path, _| {
         path.ends_with(CNC_FILE).then_some(Words {
             first: values.start,

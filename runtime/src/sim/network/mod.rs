@@ -39,6 +39,7 @@ pub(super) struct Network {
     next_id: u64,
     links: BTreeMap<(HostId, HostId), Link>,
     cut: BTreeSet<(HostId, HostId)>,
+    pub(super) cut_bug: Option<CutBug>,
     /// When the last in-order datagram arrives, per direction.
     last_arrival: BTreeMap<(HostId, HostId), u64>,
     default_link: Link,
@@ -69,6 +70,16 @@ pub enum Fate {
     Pass,
     /// It is lost.
     Lose,
+}
+
+/// What a network may get wrong about a link that is cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CutBug {
+    /// It carries on.
+    Leaks,
+    /// It stays cut when it is healed.
+    Lasts,
 }
 
 /// A datagram under way.
@@ -110,6 +121,7 @@ impl Network {
             next_id: 0,
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
+            cut_bug: None,
             last_arrival: BTreeMap::new(),
             default_link: settings.link.clone(),
             loopback: settings.loopback.clone(),
@@ -162,9 +174,9 @@ impl Network {
     }
 
     pub(super) fn set_cut(&mut self, from: HostId, to: HostId, is_cut: bool) {
-        if is_cut {
+        if is_cut && self.cut_bug != Some(CutBug::Leaks) {
             self.cut.insert((from, to));
-        } else {
+        } else if self.cut_bug != Some(CutBug::Lasts) {
             self.cut.remove(&(from, to));
         }
     }
