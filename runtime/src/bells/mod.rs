@@ -19,6 +19,7 @@
 mod door;
 mod gate;
 mod household;
+mod seat;
 mod waiting;
 
 use std::{
@@ -32,6 +33,7 @@ use std::{
     },
 };
 
+pub(crate) use self::seat::Seat;
 use self::{door::Doors, gate::Gate, household::Clients};
 pub use self::{
     gate::{GATE_FILES, Knocker},

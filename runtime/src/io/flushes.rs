@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     agent::{Agent, Fault, Turn},
-    bells::Bell,
+    bells::{Bell, Seat},
     cycle::Cycle,
 };
 
@@ -26,6 +26,7 @@ use crate::{
 #[derive(Debug)]
 pub struct FlushDesk {
     requests: Receiver<Request>,
+    seat: Seat,
     said: bool,
 }
 
@@ -53,6 +54,7 @@ impl FlushDesk {
         let (sender, requests) = unbounded();
         let desk = Self {
             requests,
+            seat: Seat::default(),
             said: false,
         };
         (desk, sender)
@@ -75,7 +77,7 @@ impl ChoreCounter {
     #[must_use]
     pub fn with_flushes(mut self) -> (FlushDesk, Self) {
         let (desk, requests) = FlushDesk::new();
-        self.flushes = Some(requests);
+        self.flushes = Some((requests, desk.seat.clone()));
         (desk, self)
     }
 }
@@ -83,6 +85,11 @@ impl ChoreCounter {
 impl Agent for FlushDesk {
     fn name(&self) -> &str {
         "flushes"
+    }
+
+    fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
+        self.seat.take(cycle.household);
+        Ok(())
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
@@ -132,7 +139,7 @@ impl Drop for Request {
 #[derive(Debug)]
 pub(super) struct FlushLink {
     /// `None` when calls are made inline.
-    desk: Option<Sender<Request>>,
+    desk: Option<(Sender<Request>, Seat)>,
     /// To be handed over.
     waiting: VecDeque<Request>,
     /// Handed over, and not heard of since.
@@ -233,7 +240,7 @@ impl FlushLink {
 
     fn hand_over(&mut self) {
         while let Some(request) = self.waiting.pop_front() {
-            if let Some(desk) = &self.desk
+            if let Some((desk, _)) = &self.desk
                 && let Err(refused) = desk.send(request)
             {
                 // The desk is gone. What it had is being done, and goes first; the rest is done here, as it is dropped.
@@ -245,8 +252,8 @@ impl FlushLink {
                 self.desk = None;
             }
             self.under_way += 1;
-            if let Some(bell) = &self.bell {
-                bell.ring_helpers();
+            if let (Some((_, seat)), Some(bell)) = (&self.desk, &self.bell) {
+                seat.ring(bell);
             }
         }
     }

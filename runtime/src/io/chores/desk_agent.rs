@@ -7,6 +7,7 @@ use crossbeam_channel::{Receiver, Sender, never, unbounded};
 use super::{Chore, filling::Filling, perform};
 use crate::{
     agent::{Agent, Fault, Turn},
+    bells::Seat,
     cycle::Cycle,
     io::{flushes::Request as FlushRequest, mail::Outcome, socket::IoFailure, ticket::Ticket},
 };
@@ -30,6 +31,7 @@ pub struct ChoreDesk {
     is_resolver: bool,
     is_spare: bool,
     requests: Arc<Receiver<Request>>,
+    seat: Seat,
     binds: Vec<PendingBind>,
     fillings: Vec<(Request, Filling)>,
 }
@@ -37,13 +39,20 @@ pub struct ChoreDesk {
 /// What a thread's backend needs to reach a [`ChoreDesk`], or two.
 #[derive(Clone, Debug)]
 pub struct ChoreCounter {
-    pub(super) chores: Sender<Request>,
+    pub(super) chores: Address,
     /// For names to be resolved.
-    pub(super) lookups: Sender<Request>,
+    pub(super) lookups: Address,
     /// Where those lie, if they have a desk of their own. Weak: who asks must learn when the last desk is gone.
     resolver: Weak<Receiver<Request>>,
     /// Where what waits for a disk is done, if anywhere.
-    pub(in crate::io) flushes: Option<Sender<FlushRequest>>,
+    pub(in crate::io) flushes: Option<(Sender<FlushRequest>, Seat)>,
+}
+
+/// Where a desk takes requests, and where it is woken.
+#[derive(Clone, Debug)]
+pub(super) struct Address {
+    pub(super) requests: Sender<Request>,
+    pub(super) seat: Seat,
 }
 
 /// A chore on its way. Dropped undone, it goes back.
@@ -83,7 +92,7 @@ impl ChoreDesk {
         (desk, counter)
     }
 
-    pub(super) fn named(name: &'static str) -> (Self, Sender<Request>) {
+    pub(super) fn named(name: &'static str) -> (Self, Address) {
         // Bounded by what each agent may have under way, as the replies are.
         let (sender, requests) = unbounded();
         let desk = Self {
@@ -91,10 +100,15 @@ impl ChoreDesk {
             is_resolver: false,
             is_spare: false,
             requests: Arc::new(requests),
+            seat: Seat::default(),
             binds: Vec::new(),
             fillings: Vec::new(),
         };
-        (desk, sender)
+        let address = Address {
+            requests: sender,
+            seat: desk.seat.clone(),
+        };
+        (desk, address)
     }
 
     /// Does the next chore, and looks at addresses that were in use; returns how much was done.
@@ -172,6 +186,11 @@ impl ChoreCounter {
 impl Agent for ChoreDesk {
     fn name(&self) -> &str {
         self.name
+    }
+
+    fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
+        self.seat.take(cycle.household);
+        Ok(())
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
@@ -292,11 +311,12 @@ mod tests {
     };
 
     /// Leaves chores at a desk; where its replies come.
-    fn ask<const N: usize>(desk: &Sender<Request>, chores: [Chore; N]) -> Receiver<Reply> {
+    fn ask<const N: usize>(desk: &Address, chores: [Chore; N]) -> Receiver<Reply> {
         let (reply, replies) = unbounded();
         let mut tickets = Tickets::of(AGENT, Lane::Chores);
         for chore in chores {
-            desk.send(Request::new(tickets.issue(), chore, &reply))
+            desk.requests
+                .send(Request::new(tickets.issue(), chore, &reply))
                 .unwrap();
         }
         replies

@@ -6,7 +6,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use super::{
     Chore,
-    desk_agent::{ChoreCounter, ChoreDesk, Reply, Request},
+    desk_agent::{Address, ChoreCounter, ChoreDesk, Reply, Request},
 };
 use crate::{
     bells::Bell,
@@ -24,7 +24,7 @@ pub(crate) struct ChoreLink {
 /// The way to one desk.
 #[derive(Debug)]
 struct DeskLink {
-    requests: Sender<Request>,
+    address: Address,
     /// The desk behind it, if its chores are done on this thread.
     own: Option<ChoreDesk>,
     /// To be handed over.
@@ -75,14 +75,14 @@ impl ChoreLink {
 }
 
 impl DeskLink {
-    fn new(requests: Option<Sender<Request>>) -> Self {
-        let (own, requests) = match requests {
-            Some(requests) => (None, requests),
+    fn new(address: Option<Address>) -> Self {
+        let (own, address) = match address {
+            Some(address) => (None, address),
             None => own_desk(),
         };
         let (reply, replies) = unbounded();
         Self {
-            requests,
+            address,
             own,
             waiting: VecDeque::new(),
             under_way: 0,
@@ -126,10 +126,10 @@ impl DeskLink {
 
     fn hand_over(&mut self) {
         while let Some(request) = self.waiting.pop_front() {
-            let Err(refused) = self.requests.send(request) else {
+            let Err(refused) = self.address.requests.send(request) else {
                 self.under_way += 1;
                 if let Some(bell) = &self.bell {
-                    bell.ring_helpers();
+                    self.address.seat.ring(bell);
                 }
                 continue;
             };
@@ -138,12 +138,12 @@ impl DeskLink {
             if self.under_way > 0 {
                 return;
             }
-            (self.own, self.requests) = own_desk();
+            (self.own, self.address) = own_desk();
         }
     }
 }
 
-fn own_desk() -> (Option<ChoreDesk>, Sender<Request>) {
-    let (desk, requests) = ChoreDesk::named("inline");
-    (Some(desk), requests)
+fn own_desk() -> (Option<ChoreDesk>, Address) {
+    let (desk, address) = ChoreDesk::named("inline");
+    (Some(desk), address)
 }
