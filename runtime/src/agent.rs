@@ -62,6 +62,12 @@ pub trait Agent: Send {
     fn only_serves(&self) -> bool {
         false
     }
+
+    /// Whether it sends what other agents write. On one thread with an agent that [may idle](Self::may_idle), which is a whole node's,
+    /// it has the last turn of each cycle: what came in is answered in the same one.
+    fn sends_for_others(&self) -> bool {
+        false
+    }
 }
 
 /// What a turn came to.

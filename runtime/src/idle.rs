@@ -234,6 +234,13 @@ impl Patience {
         has_worked && ran_out
     }
 
+    /// The work that was just done is likely the last: unless it is rung briskly, the next cycle is the look before a wait.
+    pub(crate) fn expect_no_more(&mut self) {
+        if self.tries == 0 {
+            self.next = Next::Wait;
+        }
+    }
+
     /// Whether the next cycle follows one without work: others may need the core.
     pub(crate) fn is_trying(&self) -> bool {
         self.next == Next::Cycle && (1..TRIES).contains(&self.tries)
@@ -319,6 +326,17 @@ mod tests {
             }
             patience.note(Cycled::Worked(0));
             assert!(patience.may_wait());
+        }
+    }
+
+    #[test]
+    fn who_expects_no_more_spares_the_cycle_before_its_look_unless_it_is_rung_soon() {
+        for (took_ns, may_wait) in [(BRISK_NS - 1, false), (BRISK_NS, true)] {
+            let mut patience = Patience::default();
+            patience.waited(LONGEST_NS, Woken::Rung, took_ns);
+            patience.note(Cycled::Worked(1));
+            patience.expect_no_more();
+            assert_eq!(patience.may_wait(), may_wait);
         }
     }
 

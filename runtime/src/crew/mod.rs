@@ -36,6 +36,8 @@ pub(crate) struct Crew {
     slots: Vec<Slot>,
     /// The slots in the order of this cycle's turns.
     order: Vec<u16>,
+    /// From sender to service: its cycles are long, and it is rarely rung.
+    is_whole_node: bool,
     pub(crate) backend: Box<dyn Backend>,
     now: Now,
     /// Agents at or above this slot are being closed or gone; counts down once the node halts.
@@ -91,14 +93,22 @@ impl Crew {
         mut rng: Rng,
         clock: TurnClock,
     ) -> Self {
+        let sends: Vec<bool> = agents
+            .iter()
+            .map(|agent| agent.sends_for_others())
+            .collect();
+        let is_whole_node = sends.contains(&true) && agents.iter().any(|agent| agent.may_idle());
         let mut slots = Vec::with_capacity(agents.len());
         for (at, agent) in agents.into_iter().enumerate() {
             slots.push(Slot::new(at, agent, backend.names().clone(), rng.fork()));
         }
+        let mut order: Vec<u16> = slots.iter().map(|slot| slot.at).collect();
+        order.sort_by_key(|at| is_whole_node && sends[usize::from(*at)]);
         let now = backend.now();
         Self {
             closing_from: slots.len(),
-            order: slots.iter().map(|slot| slot.at).collect(),
+            order,
+            is_whole_node,
             slots,
             backend,
             now,

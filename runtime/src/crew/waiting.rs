@@ -57,6 +57,9 @@ impl Crew {
 
     /// One cycle of a thread that others wake, and a wait after cycles without work.
     pub(crate) fn go_on(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> Cycled {
+        if self.is_whole_node && self.stir == Stir::Work {
+            self.patience.expect_no_more();
+        }
         if !self.patience.may_wait() {
             if self.patience.is_trying() {
                 thread::yield_now();

@@ -471,3 +471,43 @@ fn is_open(file: &Path) -> bool {
     // A descriptor may be closed meanwhile.
     open.any(|entry| fs::read_link(entry.unwrap().path()).is_ok_and(|path| path == file))
 }
+
+/// Says when it has its turn.
+struct Named(&'static str, Sender<&'static str>);
+
+impl Agent for Named {
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        self.1.send(self.0).unwrap();
+        Ok(Turn::Worked(0))
+    }
+
+    fn may_idle(&self) -> bool {
+        self.0 == "service"
+    }
+
+    fn sends_for_others(&self) -> bool {
+        self.0 == "sender"
+    }
+}
+
+#[test]
+fn a_sender_has_the_last_turn_only_beside_a_service() {
+    for (third, expected) in [
+        ("service", ["receiver", "service", "sender"]),
+        ("conductor", ["sender", "receiver", "conductor"]),
+    ] {
+        let (tell, turns) = unbounded();
+        let agents =
+            ["sender", "receiver", third].map(|name| Box::new(Named(name, tell.clone())) as _);
+        let mut invoker = invoker(agents.into(), &Halt::new());
+        // The first cycle starts them.
+        for _ in 0..2 {
+            invoker.cycle().unwrap();
+        }
+        assert_eq!(turns.try_iter().collect::<Vec<_>>(), expected);
+    }
+}

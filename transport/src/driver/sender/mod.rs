@@ -358,6 +358,10 @@ impl Sender {
 }
 
 impl Agent for Sender {
+    fn sends_for_others(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &str {
         "sender"
     }
