@@ -202,6 +202,8 @@ impl ClusterSession {
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }
+        // A new leader comes with a new image.
+        self.aeron.wake_for_events();
         let mut news = News::default();
         let known = self.opened;
         let polled = self.egress.controlled_poll(FRAGMENT_LIMIT, |message| {

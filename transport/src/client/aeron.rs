@@ -263,6 +263,16 @@ impl Aeron {
     /// Asks the conductor to close the client, and with it everything it gave out. It needs a few turns for it.
     pub fn close(&self) {
         self.link().signals.ask_to_close();
+        self.link().wake();
+    }
+
+    /// Wakes the conductor if it sleeps on the thread of [`Client::launch`](super::Client::launch) and the driver has said something new:
+    /// for loops that wait for an image. Two loads otherwise.
+    #[inline]
+    pub fn wake_for_events(&self) {
+        if let Some(alarm) = self.link().alarm.get() {
+            alarm.ring_for_events();
+        }
     }
 
     fn link(&self) -> &Link {

@@ -61,7 +61,7 @@ struct Owned {
 
 impl Client {
     /// Connects, waiting for a driver up to the driver timeout, and starts a thread for the conductor. It looks for work
-    /// every [`Context::idle_sleep`].
+    /// every [`Context::idle_sleep`], and at once for who asks for something or waits for an answer.
     ///
     /// # Errors
     /// When there is no driver, the settings can't be used, or the system refuses the thread.

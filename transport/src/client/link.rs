@@ -1,11 +1,15 @@
 //! The handles' way to their conductor: a bounded queue of requests, and the driver's counter of ids.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
 use taranis_runtime::{bells::Knocker, mem::counters::CountersReader};
 
 use super::{
+    alarm::Alarm,
     counter::{Counter, CounterListener},
     error::ClientError,
     exclusive::ExclusivePublication,
@@ -31,6 +35,8 @@ pub(super) struct Link {
     pub(super) signals: Signals,
     /// Wakes a driver of ours in another process.
     pub(super) knocker: Option<Arc<Knocker>>,
+    /// Where the conductor sleeps on a thread of its own.
+    pub(super) alarm: OnceLock<Arc<Alarm>>,
     requests: Sender<Request>,
 }
 
@@ -48,6 +54,7 @@ impl Link {
             counters,
             signals: Signals::new(),
             knocker,
+            alarm: OnceLock::new(),
             requests,
         };
         (Arc::new(link), receiver)
@@ -59,7 +66,7 @@ impl Link {
         ask: impl FnOnce(Reply<T>) -> Ask,
     ) -> Result<Pending<T>, ClientError> {
         let correlation_id = self.cnc.next_correlation_id();
-        let (reply, pending) = Pending::new(correlation_id);
+        let (reply, pending) = Pending::new(correlation_id, self.alarm.get());
         self.send(correlation_id, ask(reply))?;
         Ok(pending)
     }
@@ -72,6 +79,13 @@ impl Link {
     /// Has the conductor remove what a handle stands for, after all that was asked for before.
     pub(super) fn give_back(&self, lifeline: &Lifeline, revoke: bool) {
         lifeline.give_back(&self.signals, revoke, || self.cnc.next_correlation_id());
+    }
+
+    /// The conductor has something to do that somebody waits for.
+    pub(super) fn wake(&self) {
+        if let Some(alarm) = self.alarm.get() {
+            alarm.ring();
+        }
     }
 
     fn send(&self, correlation_id: i64, ask: Ask) -> Result<(), ClientError> {
@@ -92,6 +106,7 @@ impl Link {
                 },
                 TrySendError::Disconnected(_) => ClientError::Closed,
             })?;
+        self.wake();
         if self.signals.was_closed() {
             return Err(ClientError::Closed);
         }

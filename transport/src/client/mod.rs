@@ -17,6 +17,7 @@
 //! as long as the handle. A closed handle answers that it is closed; it never leads to memory that is gone.
 
 mod aeron;
+mod alarm;
 mod application;
 mod conductor;
 mod context;

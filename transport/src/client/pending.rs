@@ -1,8 +1,10 @@
 //! An answer that is still to come.
 
+use std::sync::{Arc, Weak};
+
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 
-use super::{conductor, error::ClientError};
+use super::{alarm::Alarm, conductor, error::ClientError};
 
 /// What was asked of the driver and is not answered yet: polled, once per turn, until it is.
 ///
@@ -15,16 +17,19 @@ use super::{conductor, error::ClientError};
 pub struct Pending<T> {
     registration_id: i64,
     answer: Receiver<Result<T, ClientError>>,
+    /// Weak: an answer that nobody takes keeps no file mapped.
+    alarm: Weak<Alarm>,
 }
 
 impl<T> Pending<T> {
-    pub(super) fn new(registration_id: i64) -> (Reply<T>, Self) {
+    pub(super) fn new(registration_id: i64, alarm: Option<&Arc<Alarm>>) -> (Reply<T>, Self) {
         let (reply, answer) = bounded(1);
         (
             Reply(reply),
             Self {
                 registration_id,
                 answer,
+                alarm: alarm.map(Arc::downgrade).unwrap_or_default(),
             },
         )
     }
@@ -42,7 +47,12 @@ impl<T> Pending<T> {
     pub fn poll(&mut self) -> Result<Option<T>, ClientError> {
         match self.answer.try_recv() {
             Ok(answer) => answer.map(Some),
-            Err(TryRecvError::Empty) => Ok(None),
+            Err(TryRecvError::Empty) => {
+                if let Some(alarm) = self.alarm.upgrade() {
+                    alarm.ring_for_events();
+                }
+                Ok(None)
+            }
             Err(TryRecvError::Disconnected) => Err(ClientError::Closed),
         }
     }

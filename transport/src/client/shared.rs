@@ -3,9 +3,10 @@
 use std::{mem, sync::Arc};
 
 use taranis_runtime::{
+    bells::Bells,
     config::system_environment,
     halt::Halt,
-    idle::IdleStrategy,
+    idle::{Backoff, IdleStrategy},
     invoker::Invoker,
     io::plain::PlainBackend,
     mem::Names,
@@ -13,8 +14,8 @@ use taranis_runtime::{
 };
 
 use super::{
-    Aeron, Client, ClientError, Context, Counter, ExclusivePublication, Handlers, ImageHandlers,
-    Publication, Subscription, application::connect,
+    Aeron, Client, ClientConductor, ClientError, Context, Counter, ExclusivePublication, Handlers,
+    ImageHandlers, Publication, Subscription, application::connect,
 };
 
 /// A [`Client`] with a thread of its own that can be cloned, and called from any thread. It closes, with everything it gave out, when
@@ -43,14 +44,13 @@ impl SharedClient {
     /// # Errors
     /// As [`Client::launch`].
     pub fn launch(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
+        let sleep_ns = context.idle_sleep.0.unsigned_abs();
         let plan = ThreadPlan {
             name: "aeron-client".into(),
             core: None,
-            idle: IdleStrategy::Sleeping {
-                park_ns: context.idle_sleep.0.unsigned_abs(),
-            },
+            idle: IdleStrategy::Backoff(Backoff::new(0, 0, sleep_ns, sleep_ns)),
         };
-        Self::launch_on(plan, context, handlers)
+        Self::start(plan, context, handlers, ClientConductor::hang_bells)
     }
 
     /// The same on a thread of that name, core and idle strategy.
@@ -62,9 +62,18 @@ impl SharedClient {
         context: Context,
         handlers: Handlers,
     ) -> Result<Self, ClientError> {
+        Self::start(plan, context, handlers, |_| Bells::none())
+    }
+
+    fn start(
+        plan: ThreadPlan,
+        context: Context,
+        handlers: Handlers,
+        bells: fn(&ClientConductor) -> Bells,
+    ) -> Result<Self, ClientError> {
         let names = Names::of_files();
         let (aeron, conductor) = connect(context, handlers, &names)?;
-        let halt = Halt::new();
+        let halt = Halt::with_bells(&bells(&conductor));
         let invoker = Invoker::new(
             vec![Box::new(conductor)],
             Box::new(move || Box::new(PlainBackend::new(names, None))),

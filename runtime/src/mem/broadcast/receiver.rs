@@ -53,6 +53,11 @@ impl Receiver {
         self.capacity
     }
 
+    /// The word that grows with each message: for another thread to see that there is one. Only the transmitter stores to it.
+    pub fn tail(&self) -> Word64 {
+        self.tail.clone()
+    }
+
     /// How often messages were lost because this receiver was too slow.
     pub fn lapped_count(&self) -> u64 {
         self.lapped

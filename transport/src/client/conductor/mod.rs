@@ -28,7 +28,7 @@ use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
-    bells::{Household, Knocker},
+    bells::{Bells, Household, Knocker},
     clock::Now,
     cycle::Cycle,
     mem::{
@@ -52,6 +52,7 @@ use self::{
     resources::Resources,
 };
 use super::{
+    alarm::Alarm,
     context::Context,
     counter::CounterEvent,
     error::ClientError,
@@ -174,6 +175,15 @@ impl ClientConductor {
         Ok((Self { events, core }, link))
     }
 
+    /// The bells of a thread that it has for itself, which its handles ring from now on.
+    pub(super) fn hang_bells(&self) -> Bells {
+        let bells = Bells::new();
+        bells.household().expect_strangers(false);
+        let alarm = || Arc::new(Alarm::new(bells.clone(), self.events.tail()));
+        self.core.link.alarm.get_or_init(alarm);
+        bells
+    }
+
     /// One turn: for who has no cycle to give. It maps and unmaps log buffers by itself, which takes a moment; as an agent the
     /// conductor asks for chores.
     pub fn turn(&mut self, now: Now, names: &Names) -> Turn {
@@ -269,7 +279,12 @@ impl Agent for ClientConductor {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
         let turn = self.turn_in(cycle);
-        cycle.wake.tick_from(self.core.liveness.next_look_ns());
+        let next_ns = self.core.liveness.next_look_ns();
+        match self.core.link.alarm.get() {
+            // Its thread has no other reason to wake.
+            Some(_) => cycle.wake.at(next_ns),
+            None => cycle.wake.tick_from(next_ns),
+        }
         Ok(turn)
     }
 

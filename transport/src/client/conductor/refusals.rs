@@ -88,7 +88,7 @@ mod tests {
     const MS: i64 = 1_000_000;
 
     fn request() -> (Request, Pending<i32>) {
-        let (reply, pending) = Pending::new(7);
+        let (reply, pending) = Pending::new(7, None);
         let ask = Ask::NextSessionId {
             stream_id: 1,
             reply,

@@ -1,0 +1,65 @@
+//! Waking a conductor that sleeps on a thread of its own.
+//!
+//! No driver wakes a client. So the application's threads do: when they ask for something, and when they wait for something and see
+//! that the driver has spoken. Whatever else there is, the conductor finds after its sleep.
+
+use taranis_runtime::{bells::Bells, mem::Word64};
+
+#[derive(Debug)]
+pub(super) struct Alarm {
+    bells: Bells,
+    /// How far the driver's events go, and how far they went at the last ring for them.
+    tail: Word64,
+    rung_at: Word64,
+}
+
+impl Alarm {
+    pub(super) fn new(bells: Bells, tail: Word64) -> Self {
+        let rung_at = Word64::alone(tail.load_acquire());
+        Self {
+            bells,
+            tail,
+            rung_at,
+        }
+    }
+
+    pub(super) fn ring(&self) {
+        self.bells.ring();
+    }
+
+    /// Two loads, unless there are new events.
+    #[inline]
+    pub(super) fn ring_for_events(&self) {
+        let tail = self.tail.load_acquire();
+        // Relaxed: of two threads that both ring, one does so in vain.
+        if tail != self.rung_at.load_relaxed() {
+            self.rung_at.store_relaxed(tail);
+            self.ring();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use taranis_runtime::bells::Listener;
+
+    use super::*;
+    use crate::client::Pending;
+
+    #[test]
+    fn who_polls_for_an_answer_wakes_the_conductor_once_when_the_driver_has_spoken() {
+        let (bells, tail) = (Bells::new(), Word64::alone(64));
+        let conductor = bells.hang(Listener::Worker).unwrap();
+        let alarm = Arc::new(Alarm::new(bells, tail.clone()));
+        let (_reply, mut pending) = Pending::<()>::new(7, Some(&alarm));
+        let woken = [64, 128, 128].map(|position| {
+            conductor.announce();
+            tail.store_release(position);
+            assert!(matches!(pending.poll(), Ok(None)));
+            conductor.is_rung()
+        });
+        assert_eq!(woken, [false, true, false]);
+    }
+}
