@@ -118,7 +118,7 @@ impl Bench {
         }
     }
 
-    /// Bytes inside a sector that the file already has change together.
+    /// Bytes inside a sector that the file already has change together; what a write adds behind them may end anywhere.
     fn tear(&mut self, op: &HeldOp, torn: usize) -> usize {
         let HeldOp::Write { span, at, .. } = op else {
             return 0;
@@ -127,7 +127,8 @@ impl Bench {
         span.read(&mut bytes);
         let there = self.disk.read(&self.target).unwrap().len() as u64;
         let end = at + bytes.len() as u64;
-        let is_in_place = end <= there && at / SECTOR == (end - 1) / SECTOR;
+        let is_in_place =
+            end.min(at + torn as u64 + 1) <= there && at / SECTOR == (end - 1) / SECTOR;
         if !is_in_place {
             let torn = torn.min(bytes.len());
             self.disk

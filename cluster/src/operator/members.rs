@@ -1,9 +1,13 @@
 //! Who the members of a cluster are, asked of one of them as Aeron's tool does (08 §7.3).
 
-use std::{path::Path, thread, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
-use taranis_transport::client::{Client, Context, Handlers};
+use taranis_transport::client::{Client, Context, Handlers, Publication, Subscription};
 
 use super::{
     LOOK,
@@ -69,20 +73,32 @@ impl Default for Control {
     }
 }
 
-impl Members {
-    /// Asks the member on the driver in `aeron_dir`.
-    ///
-    /// # Errors
-    /// [`OperatorError::Client`]; [`OperatorError::Silent`] if nobody answers within `patience`.
-    pub fn ask(
-        aeron_dir: &Path,
-        control: &Control,
-        patience: Duration,
-    ) -> Result<Self, OperatorError> {
-        let context = Context::new(aeron_dir);
-        let mut client = Client::launch(context, Handlers::default())?;
-        let mut answers = client.add_subscription(&control.channel, control.service_stream_id)?;
-        let questions = client.add_publication(&control.channel, control.module_stream_id)?;
+/// The way to a member, for one question after the other.
+pub(super) struct Asker {
+    aeron_dir: PathBuf,
+    answers: Subscription,
+    questions: Publication,
+    client: Client,
+}
+
+impl Asker {
+    pub(super) fn connect(aeron_dir: &Path, control: &Control) -> Result<Self, OperatorError> {
+        let mut client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
+        Ok(Self {
+            aeron_dir: aeron_dir.to_owned(),
+            answers: client.add_subscription(&control.channel, control.service_stream_id)?,
+            questions: client.add_publication(&control.channel, control.module_stream_id)?,
+            client,
+        })
+    }
+
+    pub(super) fn ask(&mut self, patience: Duration) -> Result<Members, OperatorError> {
+        let Self {
+            aeron_dir,
+            answers,
+            questions,
+            client,
+        } = self;
         let correlation_id = client.aeron().next_correlation_id();
         let question = ClusterMembersQuery {
             correlation_id,
@@ -101,7 +117,7 @@ impl Members {
                     ServiceControl::decode(message.payload)
                     && answer.correlation_id == correlation_id
                 {
-                    found = Some(Self::of(&answer));
+                    found = Some(Members::of(&answer));
                 }
             });
             if let Some(found) = found {
@@ -110,12 +126,26 @@ impl Members {
             let waited_ns = now_ns - began_ns;
             if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
                 return Err(OperatorError::Silent {
-                    aeron_dir: aeron_dir.to_owned(),
+                    aeron_dir: aeron_dir.clone(),
                     waited_ms: waited_ns / 1_000_000,
                 });
             }
             thread::park_timeout(LOOK);
         }
+    }
+}
+
+impl Members {
+    /// Asks the member on the driver in `aeron_dir`.
+    ///
+    /// # Errors
+    /// [`OperatorError::Client`]; [`OperatorError::Silent`] if nobody answers within `patience`.
+    pub fn ask(
+        aeron_dir: &Path,
+        control: &Control,
+        patience: Duration,
+    ) -> Result<Self, OperatorError> {
+        Asker::connect(aeron_dir, control)?.ask(patience)
     }
 
     /// Why the leadership can't go from the member that was asked to that one.

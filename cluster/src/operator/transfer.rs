@@ -7,7 +7,7 @@ use taranis_runtime::clock::Now;
 use super::{
     ACTIVE, Member, NEUTRAL,
     error::OperatorError,
-    members::{Control, Members},
+    members::{Asker, Control},
     wait,
 };
 use crate::module::transfer_toggle;
@@ -30,7 +30,9 @@ impl Member {
             return Err(OperatorError::NotLeader { aeron_dir });
         }
         self.check_state(ORDER, ACTIVE)?;
-        let members = self.ask(control, patience)?;
+        // Once: a client that connects takes processor time from the members, and they are in a hurry.
+        let mut asker = Asker::connect(&self.view.aeron_dir, control)?;
+        let members = asker.ask(patience)?;
         if let Some(why) = members.objection(to) {
             return Err(OperatorError::NotTransferred { to, why });
         }
@@ -45,13 +47,13 @@ impl Member {
         while self.leads() {
             if self.view.toggle() == NEUTRAL {
                 // Between the two looks it may have stepped aside, and another order come.
-                let why = self.ask(control, patience)?.standing(to);
+                let why = asker.ask(patience)?.standing(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }
             wait(ORDER, began_ns, patience)?;
         }
         loop {
-            let leader = self.ask(control, patience)?.leader;
+            let leader = asker.ask(patience)?.leader;
             match (leader, to) {
                 (Some(leader), Some(wanted)) if leader != wanted => {
                     let why = format!("member {leader} was elected");
@@ -61,9 +63,5 @@ impl Member {
                 (None, _) => wait(ORDER, began_ns, patience)?,
             }
         }
-    }
-
-    fn ask(&self, control: &Control, patience: Duration) -> Result<Members, OperatorError> {
-        Members::ask(&self.view.aeron_dir, control, patience)
     }
 }

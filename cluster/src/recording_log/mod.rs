@@ -277,13 +277,32 @@ impl RecordingLog {
             let bytes = entry.encode();
             self.content.end += bytes.len();
             self.content.count += 1;
-            steps.push(write(self.durability, entry.at, bytes));
+            match (steps.last_mut(), self.content.entries.last()) {
+                // The end of a term and the next one: an election waits for one flush, not for two.
+                (
+                    Some(Step::Write {
+                        at, bytes: both, ..
+                    }),
+                    Some(before),
+                ) if *at == (before.at + layout::BASE_AT) as u64
+                    && share_a_sector(before, &entry) =>
+                {
+                    *both = [&before.encode()[layout::BASE_AT..], &bytes].concat();
+                }
+                _ => steps.push(write(self.durability, entry.at, bytes)),
+            }
             self.content.entries.push(entry);
         }
         invalid.sort_by_key(|(term, _)| Reverse(*term));
         steps.extend(invalid.into_iter().map(|(_, step)| step));
         steps
     }
+}
+
+/// Whether two entries lie side by side in what a disk writes whole.
+fn share_a_sector(first: &Entry, second: &Entry) -> bool {
+    const SECTOR: usize = 512;
+    first.at + layout::ALIGNMENT == second.at && first.at / SECTOR == second.at / SECTOR
 }
 
 fn write(durability: Durability, at: usize, bytes: Vec<u8>) -> Step {

@@ -214,12 +214,11 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_ladder_or_of_the_new_one() 
             let after = shown(&bench.log.planned);
             let mut file = bench.file.clone();
             for step in &steps {
-                let Step::Write { bytes, .. } = step else {
+                let Step::Write { at, bytes, .. } = step else {
                     panic!("{change:?} replaces the file");
                 };
                 // Entries are appended with a growing file; what is there already is overwritten in one sector at once.
-                let appends = bytes.len() == layout::ALIGNMENT;
-                for most in (0..bytes.len()).filter(|_| appends) {
+                for most in file.len() - *at as usize..bytes.len() {
                     let mut cut = file.clone();
                     apply(&mut cut, step, most);
                     assert_between(&before, &after, &ladder_of(&cut));
@@ -330,4 +329,20 @@ fn a_file_that_is_none_is_refused_with_path_and_place() {
         text.contains("recording.log: byte 108: entry type is 9; expected is 0, 1 or 2"),
         "{text}"
     );
+}
+
+#[test]
+fn a_term_is_ended_and_the_next_begun_by_one_write_within_a_sector() {
+    let mut bench = Bench::of(Vec::new());
+    for term in 0..10 {
+        let steps = bench.steps(Change::Term {
+            term,
+            base: term * 96,
+        });
+        assert_eq!(steps.len(), if term == 8 { 2 } else { 1 }, "{term}");
+        for step in &steps {
+            apply(&mut bench.file, step, usize::MAX);
+        }
+        assert_eq!(bench.file, layout::image(&bench.log.content.entries));
+    }
 }
