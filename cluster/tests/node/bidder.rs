@@ -59,13 +59,8 @@ impl ClientDriver {
     }
 
     pub(crate) fn client(&self) -> Client {
-        self.client_with(|_| {})
-    }
-
-    pub(crate) fn client_with(&self, change: fn(&mut Context)) -> Client {
         until("the client's driver is there", || {
-            let mut context = Context::new(self.dir.join("driver"));
-            change(&mut context);
+            let context = Context::new(self.dir.join("driver"));
             Client::launch(context, Handlers::default()).ok()
         })
     }

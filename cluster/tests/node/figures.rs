@@ -2,6 +2,8 @@
 
 use std::{
     env,
+    fs::File,
+    io::Write as _,
     process::Command,
     sync::Arc,
     thread,
@@ -15,7 +17,7 @@ use taranis_cluster::{
     operator::{Control, Member, Order},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
 };
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, testing::FreshDir};
 
 use crate::{
     bidder::{ClientDriver, context},
@@ -24,8 +26,11 @@ use crate::{
 };
 
 const PIECE: usize = 4096;
+/// By which a sleep ends late.
+const SLACK_NS: i64 = 60_000;
 /// Of a run in which nothing happens.
-const QUIET: Duration = Duration::from_secs(5);
+const QUIET: Duration = Duration::from_secs(20);
+const WARM_UP: Duration = Duration::from_secs(1);
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(600);
 
 fn number(variable: &str, default: usize) -> usize {
@@ -34,7 +39,7 @@ fn number(variable: &str, default: usize) -> usize {
 
 /// Between two bids.
 fn pace_ns() -> i64 {
-    1_000_000_000 / number("RATE", 2_000) as i64
+    1_000_000_000 / number("RATE", 1_000) as i64
 }
 
 /// Gives each message back. It shares its state with a snapshot, as a service does that copies on write.
@@ -111,14 +116,13 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     }
     nodes.await_first_leader();
     let driver = ClientDriver::start(test);
-    // It hears of a new leader's stream when its conductor wakes, by default every 16 ms.
-    let mut client = driver.client_with(|context| context.idle_sleep.0 = 500_000);
+    let mut client = driver.client();
     let context = ClusterContext {
         new_leader_timeout: None,
         ..context(&nodes.ingress_endpoints)
     };
     let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
-    bid_while(cluster.session(), || thread::sleep(QUIET / 5));
+    bid_while(cluster.session(), || thread::sleep(WARM_UP));
     with(&nodes, cluster.session());
 }
 
@@ -145,7 +149,14 @@ fn bid_while(session: &mut ClusterSession, happening: impl FnOnce() + Send) -> V
                 }
             });
             if polled.unwrap() == 0 {
-                thread::sleep(Duration::from_micros(20));
+                // The nodes need the cores.
+                let has_all = answers.last().is_some_and(|(of, _)| of + pace_ns == due_ns);
+                let left_ns = if has_all {
+                    due_ns - now.mono_ns - SLACK_NS
+                } else {
+                    0
+                };
+                thread::sleep(Duration::from_nanos(left_ns.max(20_000).unsigned_abs()));
             }
         }
         answers.retain(|(of, _)| *of >= began_ns);
@@ -178,6 +189,7 @@ fn of_a_snapshot() {
     measure("figures-snapshot", state_mib, |nodes, session| {
         let took = |(due_ns, at_ns): (i64, i64)| at_ns - due_ns;
         let quiet = bid_while(session, || thread::sleep(QUIET));
+        let began = Instant::now();
         let saving = bid_while(session, || {
             let leader = member(nodes, nodes.await_leader());
             println!(
@@ -188,13 +200,36 @@ fn of_a_snapshot() {
                 (0..3).all(|id| taken(nodes, id) == 1).then_some(())
             });
         });
+        let rate = (3 * state_mib) as f64 / began.elapsed().as_secs_f64();
+        let beside = bid_while(session, || write_plainly(rate));
         let without = show("bids without a snapshot", quiet.into_iter().map(took));
         let with = show(
             &format!("bids while {state_mib} MiB are saved"),
             saving.into_iter().map(took),
         );
-        println!("p99 is {:.1} times as long", with / without);
+        let floor = show(
+            "bids while a plain file takes as much",
+            beside.into_iter().map(took),
+        );
+        println!(
+            "p99 is {:.1} times as long; beside the plain file {:.1} times",
+            with / without,
+            floor / without
+        );
     });
+}
+
+/// What so many MiB a second cost the machine, whoever writes them.
+fn write_plainly(rate: f64) {
+    let directory = FreshDir::on_disk("figures-plain");
+    let mut file = File::create(directory.join("file")).unwrap();
+    let (began, piece) = (Instant::now(), vec![7; 1 << 16]);
+    let mut due = Duration::ZERO;
+    while due < QUIET {
+        file.write_all(&piece).unwrap();
+        due += Duration::from_secs_f64(piece.len() as f64 / f64::from(1 << 20) / rate);
+        thread::sleep(due.saturating_sub(began.elapsed()));
+    }
 }
 
 #[test]
@@ -205,7 +240,7 @@ fn of_a_transfer() {
         for _ in 0..number("TRANSFERS", 20) {
             let answers = bid_while(session, || {
                 let leader = nodes.await_first_leader();
-                thread::sleep(QUIET / 5);
+                thread::sleep(WARM_UP);
                 unled.push(hand_over(nodes, leader, (leader + 1) % 3).as_nanos() as i64);
             });
             silences.extend(answers.windows(2).map(|two| two[1].1 - two[0].1).max());

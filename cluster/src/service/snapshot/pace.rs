@@ -3,7 +3,8 @@
 const SECOND_NS: u64 = 1_000_000_000;
 /// A log that has not moved for so long has nobody who waits.
 const QUIET_NS: i64 = 100_000_000;
-/// Time that was not used is made up for, up to so much.
+/// Pieces go so much time's worth at once: each on its own would cost a write, and keep the node's threads from ever waiting. Time that
+/// was not used is made up for, up to as much.
 const BURST_NS: i64 = 1_000_000;
 /// The rate doubles that often, so that a state of any size is saved before the snapshot is given up.
 const DOUBLES_NS: i64 = 60_000_000_000;
@@ -14,6 +15,8 @@ pub(super) struct Pace {
     rate: u64,
     doubles_ns: i64,
     next_ns: i64,
+    /// When the last burst was written.
+    burst_ns: i64,
     log_position: i64,
     quiet_from_ns: i64,
 }
@@ -24,6 +27,7 @@ impl Pace {
             rate,
             doubles_ns: now_ns.saturating_add(DOUBLES_NS),
             next_ns: now_ns,
+            burst_ns: now_ns,
             log_position,
             quiet_from_ns: now_ns,
         }
@@ -38,7 +42,10 @@ impl Pace {
         if now_ns >= self.quiet_from_ns {
             self.next_ns = now_ns;
         }
-        self.next_ns <= now_ns
+        if self.next_ns <= now_ns {
+            self.burst_ns = now_ns;
+        }
+        self.next_ns < self.burst_ns.saturating_add(BURST_NS)
     }
 
     pub(super) fn on_written(&mut self, length: usize, now_ns: i64) {
@@ -81,6 +88,20 @@ mod tests {
     fn beside_a_log_that_moves_the_rate_is_kept_and_doubles_each_minute() {
         let megabytes = written(1_000_000, |ms| ms).map(|written| (written + 500) / 1_000);
         assert_eq!(megabytes, [60, 120, 240]);
+    }
+
+    #[test]
+    fn pieces_go_in_few_turns() {
+        let mut pace = Pace::new(16_000_000, 0, 0);
+        let turns_with_pieces = (1..=10_000).filter(|turn| {
+            let (now_ns, mut has_some) = (turn * 10_000, false);
+            while pace.is_due(*turn, now_ns) {
+                pace.on_written(1_000, now_ns);
+                has_some = true;
+            }
+            has_some
+        });
+        assert!((90..=100).contains(&turns_with_pieces.count()));
     }
 
     #[test]
