@@ -8,7 +8,7 @@ use crate::quorum::{Question, Quorum, quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
 use crate::term_ladder::Next;
 
-/// Followers of ours are told of what is committed at most this often: they answer nobody, so under load one message says it of many
+/// Followers of ours are told of what is committed at most this often, unless set: they answer nobody, so under load one message says it of many
 /// bids, and nothing that is answered waits for it.
 pub(crate) const COMMIT_GAP_NS: i64 = 1_000_000;
 

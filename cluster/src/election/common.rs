@@ -1,5 +1,6 @@
 //! What all states share: this member's and the others' terms and positions.
 
+use super::announce::COMMIT_GAP_NS;
 use super::effect::{NodeStateEntry, Ticket};
 use super::facts::Settings;
 use super::impaired::Impaired;
@@ -127,6 +128,8 @@ pub struct Common {
     pub(crate) kept_vote: Option<RequestVote>,
     /// Its leader has handed over to this node, which is to stand, or has stood in that term.
     pub(crate) called: Option<Called>,
+    /// Between two commit positions that a leader tells.
+    pub(crate) commit_gap_ns: i64,
     pub(crate) gracefully_closed_leader: Option<usize>,
     /// This node has handed over, and does not stand before.
     pub(crate) yields_until_ns: Option<i64>,
@@ -209,6 +212,7 @@ impl Common {
             unreached_reported: None,
             kept_vote: None,
             called: None,
+            commit_gap_ns: COMMIT_GAP_NS,
             gracefully_closed_leader: None,
             yields_until_ns: None,
             leader_update_ns: None,

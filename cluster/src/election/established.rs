@@ -1,6 +1,5 @@
 //! CLOSED: the term runs (spec 09 §5, §19.4 C and G 5).
 
-use super::announce::COMMIT_GAP_NS;
 use super::edges::Code;
 use super::effect::Effect;
 use super::facts::Settings;
@@ -63,7 +62,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut Turn<'_>) -> State {
     turn.commit(&count);
     let gap_ns = match turn.rules() {
         Rules::Aeron => 0,
-        Rules::Mixed | Rules::Strict => COMMIT_GAP_NS,
+        Rules::Mixed | Rules::Strict => turn.common.commit_gap_ns,
     };
     turn.announce_commit(&mut leading, &count, gap_ns);
     turn.heal(leading.term, turn.common.commit);

@@ -69,6 +69,9 @@ settings! {
         /// Fragments of the log taken in one turn.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
+        /// Followers hear at most that often what is committed; their services are behind by as much. 0: each time, as with Aeron.
+        pub commit_position_interval: Nanos = "1ms", env "TARANIS_CLUSTER_COMMIT_POSITION_INTERVAL",
+            allowed "0 to 100ms" if |interval: &Nanos| (0..=100_000_000).contains(&interval.0);
         /// Channel of replays of the own log.
         pub replay_channel: String = "aeron:ipc", env "AERON_CLUSTER_REPLAY_CHANNEL", allowed "a channel";
         /// Its stream.

@@ -117,6 +117,7 @@ impl Member {
         let members = parts.settings.members.len();
         let (mut common, state) = Common::start(&parts.settings, parts.recovered, now_ns);
         common.seed_term = parts.files.log.seed_term();
+        common.commit_gap_ns = parts.node.context.commit_position_interval.0;
         parts.counters.on_election();
         let recorded = parts.node.recording.recorded();
         let control = Control::new(parts.archive, parts.node.applied, now_ns);

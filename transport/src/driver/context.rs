@@ -97,6 +97,9 @@ settings! {
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
         /// Whether the kernel cuts and joins datagrams (GSO, GRO). Without, each is sent and received by itself, as in Aeron.
         pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
+        /// How often a receiver tells of room while a window is used up; Aeron's do it 4 times.
+        pub status_messages_per_window: i32 = "8", env "TARANIS_STATUS_MESSAGES_PER_WINDOW",
+            allowed "4 to 64" if |count: &i32| (4..=64).contains(count);
         /// Hops that multicast may take, where a channel has no `ttl`; 0 leaves the system's default.
         pub socket_multicast_ttl: u8 = "0", env "AERON_SOCKET_MULTICAST_TTL", allowed "0 to 255";
         /// Longest time between two status messages of an image.

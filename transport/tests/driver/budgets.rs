@@ -105,3 +105,26 @@ fn without_offload_each_datagram_leaves_and_arrives_by_itself() {
         assert!(work.system_calls + work.ring_entries >= 2_000, "{work:?}");
     }
 }
+
+#[test]
+fn fewer_status_messages_are_sent_where_that_is_set() {
+    let [few, many] = [4, 64].map(|status_messages_per_window| {
+        let settings = DriverSettings {
+            status_messages_per_window,
+            ..Turns::settings(TERM_LENGTH)
+        };
+        let mut turns = Turns::with("budgets", settings, BackendChoice::Plain);
+        let (mut publication, mut subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
+        let before = turns.work().datagrams_sent;
+        for _ in 0..1_000 {
+            while publication.offer(&[7; 1_344]).is_err() {
+                turns.turn();
+            }
+            while subscription.poll(1, |_| {}) == 0 {
+                turns.turn();
+            }
+        }
+        turns.work().datagrams_sent - before - 1_000
+    });
+    assert!(2 * few < many, "{few} {many}");
+}

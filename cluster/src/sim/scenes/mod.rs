@@ -2,6 +2,7 @@
 
 mod actors;
 mod breaks;
+mod commits;
 mod handovers;
 mod logins;
 mod responses;

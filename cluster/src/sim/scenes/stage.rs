@@ -36,6 +36,8 @@ pub(super) struct Stage {
     pub(super) pieces: usize,
     /// What a program does to its parts before it adds any.
     pub(super) prepare: fn(&mut Parts),
+    /// The same for its settings.
+    pub(super) set: fn(&mut NodeSettings),
     pub(super) calls: Calls,
     client: Machine,
     counts: [Shared; 3],
@@ -60,6 +62,7 @@ impl Stage {
             log_channel: "aeron:udp?term-length=64k|fc=min,t:100ms",
             pieces: 1,
             prepare: |_| {},
+            set: |_| {},
             calls: Calls::default(),
             counts: Default::default(),
         }
@@ -78,6 +81,7 @@ impl Stage {
         cluster.snapshots_kept = 2;
         cluster.purge_delay = Nanos(0);
         cluster.purge_patience = Nanos(0);
+        (self.set)(&mut settings);
         settings
     }
 

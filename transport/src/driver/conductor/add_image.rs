@@ -120,6 +120,7 @@ impl Core {
         let settings = RebuildSettings {
             join_position: join,
             congestion,
+            promises_per_window: self.settings.status_messages_per_window,
         };
         let rebuild = Rebuild::new(log.gap_scanner(), settings);
         let nak_delay = self.nak_delay(request.endpoint, params.is_reliable, is_group)?;

@@ -10,15 +10,14 @@ use crate::{
     log::{GapScanner, Rebuilt},
 };
 
-/// How often a window is promised anew while it is used up. Aeron does it four times; datagrams that leave together fill a whole
-/// window at once, and a sender that hears of room earlier stands still for less time.
-const PROMISES_PER_WINDOW: i32 = 8;
-
 /// What an image starts with.
 #[derive(Clone, Debug)]
 pub(crate) struct RebuildSettings {
     pub(crate) join_position: i64,
     pub(crate) congestion: Congestion,
+    /// How often a window is promised anew while it is used up. Datagrams that leave together fill a whole window at once, and a sender
+    /// that hears of room earlier stands still for less time.
+    pub(crate) promises_per_window: i32,
 }
 
 /// The conductor's side of an image's flow.
@@ -26,6 +25,7 @@ pub(crate) struct RebuildSettings {
 pub(crate) struct Rebuild {
     scanner: GapScanner,
     promised: Promise,
+    promises_per_window: i32,
     congestion: Congestion,
     /// The sender is to hear of the next promise, however little is new.
     is_urgent: bool,
@@ -40,6 +40,7 @@ impl Rebuild {
         Self {
             scanner,
             promised,
+            promises_per_window: settings.promises_per_window.max(1),
             congestion: settings.congestion,
             is_urgent: true,
         }
@@ -61,7 +62,7 @@ impl Rebuild {
         let window = self.congestion.window();
         // A window that has grown is news, too: what was left of the old one may be too short for the next datagram.
         let before = self.promised.position + i64::from(self.promised.window);
-        let step = i64::from(self.promised.window / PROMISES_PER_WINDOW);
+        let step = i64::from(self.promised.window / self.promises_per_window);
         if !self.is_urgent && slowest + i64::from(window) <= before + step {
             return None;
         }
