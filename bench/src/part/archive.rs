@@ -6,7 +6,7 @@ use taranis_archive::{
     client::{Archive, ArchiveContext, Replay},
     codecs::SourceLocation,
 };
-use taranis_cluster::node::{NodeSettings, Parts, ThreadingMode};
+use taranis_cluster::node::{Parts, ThreadingMode};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
@@ -34,7 +34,7 @@ const PATIENCE_NS: u64 = 20_000_000_000;
 
 /// Runs a driver and an archive until the standard input ends; the archive listens on `channel` and writes into `dir`.
 pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(), BenchError> {
-    let mut settings = NodeSettings::default();
+    let mut settings = super::settings()?;
     settings.process.threading_mode = ThreadingMode::Shared;
     settings.driver.dir = Some(aeron_dir.to_owned());
     dir.clone_into(&mut settings.archive.storage.dir);

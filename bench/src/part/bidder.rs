@@ -10,7 +10,7 @@ use std::{
 
 use taranis_cluster::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
-    node::{NodeSettings, Parts, Running, ThreadingMode},
+    node::{Parts, Running, ThreadingMode},
 };
 use taranis_runtime::{
     clock::Now,
@@ -92,7 +92,7 @@ fn lines() -> Result<Receiver<String>, BenchError> {
 
 impl Bidder {
     fn connect(aeron_dir: &Path, endpoints: &str) -> Result<Self, BenchError> {
-        let mut settings = NodeSettings::default();
+        let mut settings = super::settings()?;
         settings.process.threading_mode = ThreadingMode::Shared;
         settings.driver.dir = Some(aeron_dir.to_owned());
         settings.driver.term_buffer_length = TERM;

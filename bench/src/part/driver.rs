@@ -2,14 +2,14 @@
 
 use std::{io, path::Path};
 
-use taranis_cluster::node::{NodeSettings, Parts, ThreadingMode};
+use taranis_cluster::node::{Parts, ThreadingMode};
 
 use super::say;
 use crate::error::BenchError;
 
 /// Runs a driver in that directory until the standard input ends.
 pub(super) fn driver(dir: &Path) -> Result<(), BenchError> {
-    let mut settings = NodeSettings::default();
+    let mut settings = super::settings()?;
     settings.driver.dir = Some(dir.to_owned());
     settings.process.threading_mode = ThreadingMode::Shared;
     let mut parts = Parts::without_signals();

@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::mpsc, time::Duration};
 
-use taranis_cluster::node::{Invoked, NodeSettings, Parts, ThreadingMode};
+use taranis_cluster::node::{Invoked, Parts, ThreadingMode};
 use taranis_runtime::invoker::Cycled;
 use taranis_transport::client::{Client, Context, Handlers, ImageHandlers, Pending};
 
@@ -60,7 +60,7 @@ impl Side {
         (listens, speaks): (i32, i32),
         (tell, told): (mpsc::Sender<String>, mpsc::Receiver<String>),
     ) -> Result<Self, BenchError> {
-        let mut settings = NodeSettings::default();
+        let mut settings = super::settings()?;
         settings.driver.dir = Some(dir.to_owned());
         settings.process.threading_mode = ThreadingMode::Shared;
         let mut parts = Parts::without_signals();

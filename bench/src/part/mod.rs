@@ -23,9 +23,16 @@ mod timed;
 
 use std::{io, path::Path};
 
-use taranis_cluster::command_line::tell;
+use taranis_cluster::{command_line::tell, node::NodeSettings};
+use taranis_runtime::config::system_environment;
 
 use crate::error::BenchError;
+
+/// The defaults, and what `TARANIS_*` variables say: to measure what a setting costs. Aeron's variables would reach only some of the peers.
+fn settings() -> Result<NodeSettings, BenchError> {
+    let own = |name: &str| system_environment(name).filter(|_| name.starts_with("TARANIS_"));
+    Ok(NodeSettings::load(&[], own, &[])?)
+}
 
 /// Takes a part until the standard input ends. Directories and channels are those that whoever started this process has chosen.
 ///

@@ -68,7 +68,7 @@ fn settings(
 ) -> Result<NodeSettings, BenchError> {
     let members = &membership.members;
     let refused = || BenchError::Settings(format!("{members}: no list of members"));
-    let mut settings = NodeSettings::default();
+    let mut settings = super::settings()?;
     settings.process.threading_mode = ThreadingMode::Auto;
     settings.driver.dir = Some(aeron_dir.to_owned());
     settings.driver.term_buffer_length = LOG_TERM;
