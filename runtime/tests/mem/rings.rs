@@ -413,6 +413,7 @@ fn is_a_queue(capacity: usize, steps: &[(bool, usize)]) {
 fn config() -> ProptestConfig {
     ProptestConfig {
         failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::default()
     }
 }

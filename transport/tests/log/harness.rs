@@ -42,6 +42,7 @@ pub(crate) fn cases(cases: u32, miri: u32) -> ProptestConfig {
     ProptestConfig {
         cases: if cfg!(miri) { miri } else { cases },
         failure_persistence: None,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::default()
     }
 }

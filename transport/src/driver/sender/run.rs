@@ -158,6 +158,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
         /// Equal messages leave in the datagrams they would leave in alone, in far fewer sends. But for a term's end: padding may
         /// need a datagram of its own.
         #[test]
