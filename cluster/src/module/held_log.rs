@@ -45,7 +45,8 @@ impl Member {
             let reading = positions(counters).find(its);
             reading.map(|(.., at)| at)
         })?;
-        let is_behind = position.saturating_sub(at) > term_length / PART;
+        // It may read no further than is committed: beyond that the log waits for followers.
+        let is_behind = self.common.commit().saturating_sub(at) > term_length / PART;
         is_behind.then_some((position, service_id, at))
     }
 }

@@ -120,3 +120,10 @@ fn a_bit_of_a_bid_that_is_not_sent_is_refused() {
         "{complaint}"
     );
 }
+
+/// One follower is killed, the other has lost the stream, and the log fills up behind what is committed.
+#[test]
+fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
+    let told = told("--seed 285 --quiet");
+    assert!(told.contains("2000 bids answered"), "{told}");
+}
