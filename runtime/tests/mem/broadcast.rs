@@ -167,7 +167,7 @@ fn a_corrupt_record_is_an_error_and_receiving_goes_on() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(crate::config())]
 
     #[test]
     fn who_keeps_up_gets_everything(sizes in prop::collection::vec(0_usize..33, 1..200)) {

@@ -236,7 +236,7 @@ impl Twin {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(crate::config())]
 
     #[test]
     fn ids_are_given_out_as_by_the_obvious_allocator(

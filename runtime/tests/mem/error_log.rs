@@ -126,7 +126,7 @@ fn regions_without_room_for_a_header_are_refused_and_read_as_empty() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(crate::config())]
 
     #[test]
     fn no_bytes_make_a_reader_panic_or_read_for_ever(

@@ -10,7 +10,17 @@ mod no_allocation;
 mod rings;
 mod stress;
 
+use proptest::test_runner::{Config, RngSeed};
 use taranis_runtime::testing::CountingAllocator;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+/// Of every property: the same cases in each run, and nothing is written to files.
+fn config() -> Config {
+    Config {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
+        ..Config::default()
+    }
+}

@@ -254,7 +254,7 @@ fn a_mark_file_lives_on_a_disk() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(crate::config())]
 
     #[test]
     fn no_bytes_make_a_reader_panic(

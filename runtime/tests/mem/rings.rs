@@ -410,16 +410,8 @@ fn is_a_queue(capacity: usize, steps: &[(bool, usize)]) {
     assert!(queue.is_empty(), "lost: {queue:?}");
 }
 
-fn config() -> ProptestConfig {
-    ProptestConfig {
-        failure_persistence: None,
-        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    }
-}
-
 proptest! {
-    #![proptest_config(config())]
+    #![proptest_config(crate::config())]
 
     #[test]
     fn a_ring_is_a_queue(
