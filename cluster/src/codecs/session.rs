@@ -47,6 +47,7 @@ impl Encode for SessionMessage<'_> {
 }
 
 impl<'a> Decode<'a> for SessionMessage<'a> {
+    #[inline]
     fn read_body(acting: Acting, input: &mut Reader<'a>) -> Result<Self, Malformed> {
         let acting = Acting {
             block_length: acting.block_length.min(Self::BLOCK_LENGTH),

@@ -132,6 +132,7 @@ impl Node {
         self.module.ack(self.log_position, self.time, relevant_id);
     }
 
+    #[inline]
     pub(super) fn send_to(&mut self, session_id: i64, message: &[u8]) -> Result<i64, NotSent> {
         let to = For::Session(session_id);
         let name = self.answers.on_offer(self.log_position, to, message);

@@ -32,6 +32,7 @@ pub trait Nullable: Field {
 impl<T: Nullable> Field for Option<T> {
     const LENGTH: usize = T::LENGTH;
 
+    #[inline]
     fn read_nullable(
         block: &mut Reader<'_>,
         field: &'static str,
@@ -39,10 +40,12 @@ impl<T: Nullable> Field for Option<T> {
         Self::read(block, field).map(Some)
     }
 
+    #[inline]
     fn read(block: &mut Reader<'_>, field: &'static str) -> Result<Self, Malformed> {
         T::read_nullable(block, field)
     }
 
+    #[inline]
     fn write(self, block: &mut Writer<'_>) -> Result<(), TooSmall> {
         match self {
             Some(value) => value.write(block),
@@ -56,15 +59,18 @@ macro_rules! integers {
         impl Field for $integer {
             const LENGTH: usize = size_of::<$integer>();
 
+            #[inline]
             fn read_nullable(block: &mut Reader<'_>, field: &'static str) -> Result<Option<Self>, Malformed> {
                 let value = Self::read(block, field)?;
                 Ok(if value == $null { None } else { Some(value) })
             }
 
+            #[inline]
             fn read(block: &mut Reader<'_>, field: &'static str) -> Result<Self, Malformed> {
                 Ok(Self::from_le_bytes(block.array(field)?))
             }
 
+            #[inline]
             fn write(self, block: &mut Writer<'_>) -> Result<(), TooSmall> {
                 block.put(&self.to_le_bytes())
             }
@@ -90,6 +96,7 @@ integers! {
 impl Field for bool {
     const LENGTH: usize = i32::LENGTH;
 
+    #[inline]
     fn read_nullable(
         block: &mut Reader<'_>,
         field: &'static str,
@@ -101,10 +108,12 @@ impl Field for bool {
         })
     }
 
+    #[inline]
     fn read(block: &mut Reader<'_>, field: &'static str) -> Result<Self, Malformed> {
         Self::read_nullable(block, field)?.ok_or(Malformed::Null { field })
     }
 
+    #[inline]
     fn write(self, block: &mut Writer<'_>) -> Result<(), TooSmall> {
         i32::from(self).write(block)
     }

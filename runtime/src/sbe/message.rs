@@ -37,6 +37,7 @@ impl MessageHeader {
     pub const LENGTH: usize = 8;
 
     /// Splits a message into its header and its body.
+    #[inline]
     pub fn decode(message: &[u8]) -> Result<(Self, &[u8]), Malformed> {
         let mut input = Reader::new(message);
         let header = Self {
@@ -49,6 +50,7 @@ impl MessageHeader {
     }
 
     /// The header as bytes.
+    #[inline]
     pub fn to_bytes(self) -> [u8; Self::LENGTH] {
         let [a, b] = self.block_length.to_le_bytes();
         let [c, d] = self.template_id.to_le_bytes();
@@ -58,6 +60,7 @@ impl MessageHeader {
     }
 
     /// What a decoder of the body has to know.
+    #[inline]
     pub const fn acting(self) -> Acting {
         Acting {
             block_length: self.block_length,
@@ -66,6 +69,7 @@ impl MessageHeader {
     }
 
     /// Refuses a message of another schema.
+    #[inline]
     pub const fn expect_schema(self, expected: Schema) -> Result<Self, Malformed> {
         if self.schema_id == expected.id {
             Ok(self)
@@ -112,11 +116,13 @@ pub trait Decode<'a>: Sized {
     fn read_body(acting: Acting, input: &mut Reader<'a>) -> Result<Self, Malformed>;
 
     /// Reads a body without its message header. Bytes after its end are ignored.
+    #[inline]
     fn decode_body(acting: Acting, body: &'a [u8]) -> Result<Self, Malformed> {
         Self::read_body(acting, &mut Reader::new(body))
     }
 
     /// Reads a message, which must be this one. Bytes after its end are ignored.
+    #[inline]
     fn decode(message: &'a [u8]) -> Result<Self, Malformed>
     where
         Self: Message,
@@ -153,11 +159,13 @@ pub trait Message: Encode {
     };
 
     /// Length in bytes, message header included: what to claim.
+    #[inline]
     fn encoded_len(&self) -> usize {
         self.body_len().saturating_add(MessageHeader::LENGTH)
     }
 
     /// Writes header and body to the start of `buffer`, and returns [`encoded_len`](Self::encoded_len).
+    #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, TooSmall> {
         let length = self.encoded_len();
         let mut out = Writer::new(buffer, length)?;

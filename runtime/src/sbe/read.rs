@@ -13,6 +13,7 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// A reader at the first of `bytes`.
+    #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
@@ -21,6 +22,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes the next `length` bytes.
+    #[inline]
     pub const fn take(
         &mut self,
         length: usize,
@@ -38,6 +40,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes the next `N` bytes as an array.
+    #[inline]
     pub const fn array<const N: usize>(
         &mut self,
         field: &'static str,
@@ -54,6 +57,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips padding, up to `offset` bytes from where this reader began.
+    #[inline]
     pub const fn skip_to(&mut self, offset: usize, field: &'static str) -> Result<(), Malformed> {
         match self.take(offset.saturating_sub(self.consumed()), field) {
             Ok(_) => Ok(()),
@@ -63,6 +67,7 @@ impl<'a> Reader<'a> {
 
     /// Takes the next `length` bytes as a block of fixed fields, with a reader of its own: fields past the end of the block
     /// are missing even where more bytes follow, and bytes of the block that nobody reads are skipped.
+    #[inline]
     pub fn block(&mut self, length: u16) -> Result<Self, Malformed> {
         Ok(Self::new(self.take(usize::from(length), "block")?))
     }
@@ -75,11 +80,13 @@ impl<'a> Reader<'a> {
     }
 
     /// How many bytes have been taken.
+    #[inline]
     pub const fn consumed(&self) -> usize {
         self.length.saturating_sub(self.rest.len())
     }
 
     /// The bytes not yet taken.
+    #[inline]
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
     }

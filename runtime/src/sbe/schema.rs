@@ -204,6 +204,7 @@ macro_rules! __sbe_struct {
                 $block
             };
 
+            #[inline]
             fn body_len(&self) -> usize {
                 let length = usize::from(<Self as $crate::sbe::Encode>::BLOCK_LENGTH);
                 $($(
@@ -212,6 +213,7 @@ macro_rules! __sbe_struct {
                 length
             }
 
+            #[inline]
             fn write_body(&self, out: &mut $crate::sbe::Writer<'_>) -> Result<(), $crate::sbe::TooSmall> {
                 let mut block = out.block(<Self as $crate::sbe::Encode>::BLOCK_LENGTH)?;
                 $(
@@ -227,6 +229,7 @@ macro_rules! __sbe_struct {
         }
 
         impl<$life> $crate::sbe::Decode<$life> for $self {
+            #[inline]
             fn read_body(
                 acting: $crate::sbe::Acting,
                 input: &mut $crate::sbe::Reader<$life>,
@@ -335,12 +338,14 @@ macro_rules! __sbe_dispatch {
             }
 
             /// Decodes a message of this stream. Bytes after its end are ignored.
+            #[inline]
             pub fn decode(message: &$life [u8]) -> Result<Self, $crate::sbe::Malformed> {
                 let (header, body) = $crate::sbe::MessageHeader::decode(message)?;
                 Self::decode_body(header, body)
             }
 
             /// Decodes a message whose header has been read already.
+            #[inline]
             pub fn decode_body(
                 header: $crate::sbe::MessageHeader,
                 body: &$life [u8],

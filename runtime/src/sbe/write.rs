@@ -14,6 +14,7 @@ pub struct Writer<'b> {
 
 impl<'b> Writer<'b> {
     /// A writer of `needed` bytes at the start of `buffer`, or the refusal if they don't fit.
+    #[inline]
     pub fn new(buffer: &'b mut [u8], needed: usize) -> Result<Self, TooSmall> {
         let refusal = TooSmall {
             needed,
@@ -28,6 +29,7 @@ impl<'b> Writer<'b> {
     }
 
     /// Writes `bytes`.
+    #[inline]
     pub fn put(&mut self, bytes: &[u8]) -> Result<(), TooSmall> {
         self.advance(bytes.len())?.copy_from_slice(bytes);
         Ok(())
@@ -53,6 +55,7 @@ impl<'b> Writer<'b> {
     }
 
     /// Writes zeroes up to `offset` bytes from where this writer began.
+    #[inline]
     pub fn zero_to(&mut self, offset: usize) -> Result<(), TooSmall> {
         let written = self.length.saturating_sub(self.rest.len());
         self.advance(offset.saturating_sub(written))?.fill(0);
@@ -60,12 +63,14 @@ impl<'b> Writer<'b> {
     }
 
     /// Writes zeroes to the end.
+    #[inline]
     pub fn zero_rest(&mut self) {
         self.rest.fill(0);
         self.rest = &mut [];
     }
 
     /// Takes the next `length` bytes as a block, with a writer of its own.
+    #[inline]
     pub fn block(&mut self, length: u16) -> Result<Self, TooSmall> {
         let refusal = self.refusal;
         let block = self.advance(usize::from(length))?;
@@ -76,6 +81,7 @@ impl<'b> Writer<'b> {
         })
     }
 
+    #[inline]
     fn advance(&mut self, length: usize) -> Result<&'b mut [u8], TooSmall> {
         let rest = std::mem::take(&mut self.rest);
         let (next, rest) = rest.split_at_mut_checked(length).ok_or(self.refusal)?;
