@@ -7,6 +7,7 @@ use taranis_runtime::{
     io::{Durability, FileAccess},
     settings,
 };
+use taranis_transport::uri::{ChannelUri, keys};
 
 use crate::{
     catalog::layout::{CAPACITY_MAX, CAPACITY_MIN},
@@ -45,6 +46,9 @@ settings! {
         /// How recorded bytes travel: through the page cache, or past it into allocated segment files.
         pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "buffered or direct";
+        /// Whether streams with `alias=snapshot` go past the page cache whatever `write_mode` says, where the file system can do that. They are long
+        /// and not read again soon, and who fills that much memory holds up the log beside them.
+        pub direct_snapshots: bool = "true", env "TARANIS_ARCHIVE_DIRECT_SNAPSHOTS", allowed "true or false";
         /// How many of a recording's last segment files a power cut may take bytes of at level 0. With 1 a full one is synced before the next is begun.
         pub unsynced_segments: usize = "16", env "TARANIS_ARCHIVE_UNSYNCED_SEGMENTS",
             allowed "1 to 16" if |count: &usize| (1..=crate::recorder::UNSYNCED_SEGMENTS).contains(count);
@@ -129,6 +133,14 @@ impl Context {
             )));
         }
         errors
+    }
+
+    /// Whether a stream on that channel is a snapshot that had better go past the page cache, as others don't.
+    pub(crate) fn prefers_direct(&self, channel: &str) -> bool {
+        let is_snapshot = |uri: ChannelUri| uri.get(keys::ALIAS) == Some("snapshot");
+        self.direct_snapshots
+            && self.write_mode == WriteMode::Buffered
+            && ChannelUri::parse(channel).is_ok_and(is_snapshot)
     }
 
     /// When a write of recorded bytes is complete.

@@ -297,7 +297,10 @@ impl Core {
             RecordingSignal::Extend => Writer::extending(settings, recording, join_position),
             _ => Writer::new(settings, recording),
         };
-        let writer = writer.with_unsynced_segments(self.context.unsynced_segments);
+        let mut writer = writer.with_unsynced_segments(self.context.unsynced_segments);
+        if self.context.prefers_direct(&recording.original_channel) {
+            writer.prefer_direct();
+        }
         let asked_for =
             self.aeron
                 .async_add_counter(type_id::RECORDING_POSITION, &key.encode(), &label);

@@ -30,6 +30,7 @@ pub mod progress;
 pub mod rec_pos;
 pub mod recorded;
 mod session;
+mod settings;
 pub mod write;
 
 pub use block::Piece;

@@ -36,6 +36,8 @@ pub(super) struct SegmentOpener {
     recording_id: i64,
     geometry: Geometry,
     access: FileAccess,
+    /// The page cache will do where the file system knows no way past it.
+    may_buffer: bool,
     durability: Durability,
     state: State,
     names: Names,
@@ -77,6 +79,7 @@ impl SegmentOpener {
             recording_id: first.recording_id,
             geometry,
             access,
+            may_buffer: false,
             durability,
             state: State::Opening {
                 base: first.base,
@@ -85,6 +88,11 @@ impl SegmentOpener {
             },
             names: Names::default(),
         }
+    }
+
+    /// Files are opened for direct writes, unless that is refused.
+    pub(super) fn prefer_direct(&mut self) {
+        (self.access, self.may_buffer) = (FileAccess::Direct, true);
     }
 
     /// The open file.
@@ -170,6 +178,15 @@ impl SegmentOpener {
             Outcome::File(token) => return self.adopt(base, opening, token, files).map(Some),
             other => failure_of(&other),
         };
+        if self.may_buffer && failure.kind() == ErrorKind::InvalidInput {
+            (self.access, self.may_buffer) = (FileAccess::Buffered, false);
+            self.state = State::Opening {
+                base,
+                opening,
+                ticket: None,
+            };
+            return Ok(None);
+        }
         let is_optional = opening == (Opening::Existing { has_bytes: false });
         if is_optional && failure.kind() == ErrorKind::NotFound {
             self.state = State::Opening {

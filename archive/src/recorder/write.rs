@@ -1,12 +1,13 @@
 //! The writes of one recording: from pieces of the stream to its segment files (07 §4.2).
 
-use std::{collections::VecDeque, path::PathBuf};
+use std::collections::VecDeque;
 
 use taranis_runtime::{
     io::{Chores, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
     mem::Span,
 };
 
+pub use super::settings::WriterSettings;
 use super::{
     Recorded,
     block::Piece,
@@ -17,8 +18,7 @@ use super::{
 };
 use crate::{
     catalog::Recording,
-    checksum::Checksum,
-    context::{Context, WriteMode},
+    context::WriteMode,
     error::ErrorCode,
     io_failure::{code_of, failure_of},
     segment::{Geometry, SegmentName},
@@ -34,35 +34,6 @@ pub const UNSYNCED_SEGMENTS: usize = 16;
 
 /// Turns without a byte that are a pause. A publisher that is scheduled out for a moment makes none.
 const TURNS_OF_A_PAUSE: u32 = 64;
-
-/// How a recording is written.
-#[derive(Clone, Debug)]
-pub struct WriterSettings {
-    /// The archive's directory.
-    pub directory: PathBuf,
-    /// Through the page cache or past it.
-    pub mode: WriteMode,
-    /// When a write counts as complete.
-    pub durability: Durability,
-    /// What takes the place of data frames' session ids.
-    pub checksum: Option<Checksum>,
-    /// Most bytes of a buffered write.
-    pub io_length_max: usize,
-}
-
-impl WriterSettings {
-    /// What the archive's settings say.
-    pub fn of(context: &Context) -> Self {
-        Self {
-            directory: context.dir.clone(),
-            mode: context.write_mode,
-            durability: context.durability(),
-            checksum: context.record_checksum,
-            // In range by the setting's rule.
-            io_length_max: context.file_io_max_length.0 as usize,
-        }
-    }
-}
 
 /// Writes one recording's frames to its segment files.
 ///
@@ -197,6 +168,13 @@ impl Writer {
     pub fn with_unsynced_segments(mut self, count: usize) -> Self {
         self.unsynced_max = count.clamp(1, UNSYNCED_SEGMENTS);
         self
+    }
+
+    /// Goes past the page cache if the file system lets it. Before the first turn.
+    pub(crate) fn prefer_direct(&mut self) {
+        self.settings.mode = WriteMode::Direct;
+        self.pages = Some(OpenPages::new());
+        self.segment.prefer_direct();
     }
 
     /// A new turn, with its share of bytes.
@@ -570,7 +548,10 @@ impl Writer {
 
     fn opened(&mut self, open: OpenSegment) {
         let block = match open.access {
-            FileAccess::Buffered => 1,
+            FileAccess::Buffered => {
+                (self.settings.mode, self.pages) = (WriteMode::Buffered, None);
+                1
+            }
             FileAccess::Direct => PAGE,
         };
         self.flight.set_block(block);

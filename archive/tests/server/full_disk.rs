@@ -20,7 +20,7 @@ use taranis_transport::client::Client;
 use crate::{
     harness::until,
     killed::{client, context, start},
-    own::{CHANNEL, MESSAGES, record, replay},
+    own::{CHANNEL, MESSAGES, record, record_on, replay},
 };
 
 /// To the child alone: where it has a small disk of its own.
@@ -28,6 +28,7 @@ const MOUNTED_AT: &str = "TARANIS_TEST_SMALL_DISK";
 /// Ends with this status where nothing may be mounted.
 const REFUSED: i32 = 77;
 const SMALL: &str = r#"mount -t tmpfs -o size=8m small "$TARANIS_TEST_SMALL_DISK""#;
+const CACHE_ALONE: &str = r#"mount -t ramfs cache "$TARANIS_TEST_SMALL_DISK""#;
 /// Its image is in a directory that only this process has left there.
 const COPYING: &str = r#"truncate -s 112M "$TARANIS_TEST_SMALL_DISK/image" &&
     mkfs.btrfs -q -m single "$TARANIS_TEST_SMALL_DISK/image" >&2 &&
@@ -47,6 +48,31 @@ fn a_full_disk_ends_recordings_and_nothing_else() {
 #[test]
 fn an_archive_outlives_a_full_disk_that_copies_on_write() {
     run_on(COPYING, &[], "child_on_a_disk_that_copies");
+}
+
+#[test]
+fn a_snapshot_is_recorded_where_nothing_goes_past_the_page_cache() {
+    run_on(
+        CACHE_ALONE,
+        &["--map-root-user"],
+        "child_on_a_disk_that_is_a_cache",
+    );
+}
+
+#[test]
+#[ignore = "run by the test above, with a disk of its own"]
+fn child_on_a_disk_that_is_a_cache() {
+    let shm = FreshDir::in_shm("cache-disk");
+    let _node = start(
+        shm.path(),
+        env::var(MOUNTED_AT).unwrap().as_ref(),
+        "buffered",
+    );
+    let (mut application, mut conversation) = (client(shm.path()), client(shm.path()));
+    let mut archive = Archive::connect(&mut conversation, context()).unwrap();
+    let channel = format!("{CHANNEL}|alias=snapshot");
+    let (snapshot, _, end) = record_on(&channel, &mut archive, &mut application);
+    replay(&mut archive, snapshot, end, MESSAGES);
 }
 
 /// Runs a test in name spaces of its own, which take the mount with them.

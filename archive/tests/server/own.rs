@@ -32,11 +32,19 @@ pub(crate) fn publish(
 
 /// Records all messages; returns recording id, position in the middle, where it ends.
 pub(crate) fn record(archive: &mut Archive<'_>, application: &mut Client) -> (i64, i64, i64) {
+    record_on(CHANNEL, archive, application)
+}
+
+pub(crate) fn record_on(
+    channel: &str,
+    archive: &mut Archive<'_>,
+    application: &mut Client,
+) -> (i64, i64, i64) {
     let subscription_id = archive
-        .start_recording(CHANNEL, STREAM, SourceLocation::Local)
+        .start_recording(channel, STREAM, SourceLocation::Local)
         .unwrap();
     let mut publication = application
-        .add_exclusive_publication(CHANNEL, STREAM)
+        .add_exclusive_publication(channel, STREAM)
         .unwrap();
     let middle = publish(&mut publication, 0..MESSAGES / 2);
     let end = publish(&mut publication, MESSAGES / 2..MESSAGES);

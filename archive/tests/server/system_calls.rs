@@ -41,12 +41,14 @@ fn child_that_records() {
     let directory = PathBuf::from(env::var(DIRECTORY).unwrap());
     let (write_mode, backend): (_, fn() -> BackendMaker) = match env::var(MODE).unwrap().as_str() {
         "direct" => (WriteMode::Direct, ring_or_plain),
+        "snapshot" => (WriteMode::Buffered, ring_or_plain),
         _ => (WriteMode::Buffered, plain),
     };
     let storage = Storage {
         dir: directory.clone(),
         segment_file_length: Bytes(64 << 10),
         write_mode,
+        direct_snapshots: env::var(MODE).unwrap() != "buffered-snapshot",
         ..Storage::default()
     };
     let shm = FreshDir::in_shm("traced");
@@ -69,7 +71,9 @@ fn child_that_records() {
 fn record(driver: &Path, from: Option<i64>) -> i64 {
     let (mut application, mut conversation) = (client(driver), client(driver));
     let mut archive = Archive::connect(&mut conversation, context()).unwrap();
-    let mut channel = ChannelUri::parse("aeron:ipc?term-length=64k").unwrap();
+    let alias = env::var(MODE).unwrap().replace("buffered-", "");
+    let mut channel =
+        ChannelUri::parse(&format!("aeron:ipc?term-length=64k|alias={alias}")).unwrap();
     channel
         .set_initial_position(from.unwrap_or(0), 7, TERM as i32)
         .unwrap();
@@ -188,22 +192,29 @@ fn names_a_segment(line: &str) -> bool {
 /// 06 §3, design.md: a direct recording's bytes reach its segments through the ring, past the page cache, and in no other way.
 #[test]
 fn a_direct_recording_makes_no_plain_write_to_a_segment() {
-    let Some(traced) = record_under_strace("direct") else {
-        return;
-    };
-    assert!(traced.opened_direct >= 3, "{traced:?}");
-    assert_eq!(traced.calls, BTreeMap::new(), "{traced:?}");
+    for mode in ["direct", "snapshot"] {
+        let Some(traced) = record_under_strace(mode) else {
+            return;
+        };
+        assert!(traced.opened_direct >= 3, "{mode}: {traced:?}");
+        assert_eq!(traced.calls, BTreeMap::new(), "{mode}: {traced:?}");
+    }
 }
 
 /// The same look sees the plain writes of a buffered recording with plain calls, and that its segments are not direct.
 #[test]
 fn plain_writes_to_a_segment_are_seen() {
-    let Some(traced) = record_under_strace("buffered") else {
-        return;
-    };
-    assert!(
-        traced.opened >= 3 && traced.opened_direct == 0,
-        "{traced:?}"
-    );
-    assert!(traced.calls.values().sum::<usize>() >= 3, "{traced:?}");
+    for mode in ["buffered", "buffered-snapshot"] {
+        let Some(traced) = record_under_strace(mode) else {
+            return;
+        };
+        assert!(
+            traced.opened >= 3 && traced.opened_direct == 0,
+            "{mode}: {traced:?}"
+        );
+        assert!(
+            traced.calls.values().sum::<usize>() >= 3,
+            "{mode}: {traced:?}"
+        );
+    }
 }

@@ -75,7 +75,13 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
             options.create(true);
         }
     }
-    let file = options.open(path)?;
+    let file = options.open(path).inspect_err(|error| {
+        // A file system that knows no direct access says so when it has made the file.
+        let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
+        if is_new && error.raw_os_error() == Some(libc::EINVAL) {
+            let _ = fs::remove_file(path);
+        }
+    })?;
     if let Opening::New { len } | Opening::NewUnsynced { len } = opening {
         let named = || match opening {
             Opening::NewUnsynced { .. } => Ok(()),
