@@ -11,6 +11,7 @@ pub struct Now {
 
 impl Now {
     /// Reads the system's clocks. Agents don't: their cycle carries the time.
+    #[inline]
     pub fn read() -> Self {
         Self {
             mono_ns: read(libc::CLOCK_MONOTONIC),
@@ -41,6 +42,7 @@ impl Clocks {
         }
     }
 
+    #[inline]
     pub(crate) fn now(&mut self) -> Now {
         let mono_ns = read(libc::CLOCK_MONOTONIC);
         if mono_ns - self.compared.mono_ns > COMPARED_EVERY_NS {
@@ -69,6 +71,7 @@ pub fn cpu_ns_of(pid: u32) -> Option<i64> {
     (refusal == 0).then(|| read(clock))
 }
 
+#[inline]
 fn read(clock: libc::clockid_t) -> i64 {
     let mut time = libc::timespec {
         tv_sec: 0,

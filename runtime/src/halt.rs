@@ -64,11 +64,13 @@ impl Halt {
     }
 
     /// Whether somebody asked.
+    #[inline]
     pub fn is_requested(&self) -> bool {
         self.reason.get().is_some()
     }
 
     /// The first reason.
+    #[inline]
     pub fn reason(&self) -> Option<&HaltReason> {
         self.reason.get()
     }

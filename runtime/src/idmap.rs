@@ -110,6 +110,7 @@ impl<V> IdMap<V> {
     }
 
     /// Keeps the values for which `keep` says so; asks in the order of insertion.
+    #[inline]
     pub fn retain(&mut self, mut keep: impl FnMut(i64, &mut V) -> bool) {
         let mut at = self.first;
         while at != NONE {
@@ -132,6 +133,7 @@ impl<V> IdMap<V> {
     }
 
     /// The value of `key`, for changing it.
+    #[inline]
     pub fn get_mut(&mut self, key: i64) -> Option<&mut V> {
         let (_, index) = self.find(key)?;
         self.entries[index as usize].value.as_mut()
@@ -140,6 +142,7 @@ impl<V> IdMap<V> {
     /// Keys and values, for changing the values, in the order of insertion.
     ///
     /// Constant time per step; needs no look-up.
+    #[inline]
     pub fn for_each_mut(&mut self, mut visit: impl FnMut(i64, &mut V)) {
         self.retain(|key, value| {
             visit(key, value);
@@ -148,6 +151,7 @@ impl<V> IdMap<V> {
     }
 
     /// The value of `key`.
+    #[inline]
     pub fn get(&self, key: i64) -> Option<&V> {
         let (_, index) = self.find(key)?;
         self.entries[index as usize].value.as_ref()
@@ -239,6 +243,7 @@ impl<V> IdMap<V> {
     }
 
     /// Slot in the table and entry of a key.
+    #[inline]
     fn find(&self, key: i64) -> Option<(usize, u32)> {
         if self.table.is_empty() {
             return None;
@@ -331,6 +336,7 @@ pub struct Iter<'a, V> {
 impl<'a, V> Iterator for Iter<'a, V> {
     type Item = (i64, &'a V);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let entry = self.entries.get(self.at as usize)?;
         self.at = entry.next;

@@ -268,6 +268,8 @@ settings! {
             allowed "a number of bytes from 1" if |v: &Option<Bytes>| *v != Some(Bytes(0));
         /// Through io_uring, through plain system calls, or io_uring where the kernel allows it.
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
+        /// Whether a thread asks the system which sockets have something, and receives from those. Without, it tries each in every cycle.
+        pub ask_first: bool = "true", env "TARANIS_ASK_FIRST", allowed "true or false";
         /// Where a process with a driver serves all its counters to Prometheus, over HTTP and to whoever asks; empty: nowhere.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
             allowed "host:port with a port from 1 to 65535, or nothing" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);

@@ -14,7 +14,7 @@ use taranis_runtime::{
     cycle::Rng,
     halt::{Halt, HaltReason},
     invoker::{FaultHandler, Invoker},
-    io::{Backends, ChoreCounter},
+    io::{Asking, Backends, ChoreCounter},
     mem::{Names, dir_lock::DirectoryLock},
     pin,
     pulse::Pulse,
@@ -135,7 +135,11 @@ impl Parts {
             wish: self.halt,
             ending: None,
             unclean: Arc::default(),
-            backends: Backends::choose(process.io.0)?,
+            backends: Backends::choose(process.io.0)?.asking(if process.ask_first {
+                Asking::First
+            } else {
+                Asking::Never
+            }),
             bells,
             chores: self.chores,
             driver_directory: self.driver_directory,

@@ -53,6 +53,8 @@ pub(crate) struct Crew {
     stir: Stir,
     /// This cycle is the last before a wait, unless there is work.
     is_about_to_wait: bool,
+    /// On a whole node's thread: something that was staged in the last turn has ended already.
+    has_ended: bool,
 }
 
 /// What happens in a cycle: others may have work by that, and those who did it, too.
@@ -118,6 +120,7 @@ impl Crew {
             clock,
             stir: Stir::Nothing,
             is_about_to_wait: false,
+            has_ended: false,
         }
     }
 
@@ -177,6 +180,11 @@ impl Crew {
             let at = usize::from(self.order[next]);
             if turns == Turns::All || !self.slots[at].may_idle {
                 work += self.turn(at, halt, on_fault);
+                // A write or a send that is done at once is made known at once: the agents behind go on with it in this cycle.
+                if mem::take(&mut self.has_ended) {
+                    work += self.turn(at, halt, on_fault);
+                    self.has_ended = false;
+                }
             }
         }
         work
@@ -252,6 +260,7 @@ impl Crew {
         let has_staged = !desk.is_empty();
         if has_staged {
             self.backend.submit(&mut desk);
+            self.has_ended = self.is_whole_node && self.backend.has_ended(&desk);
         }
         let stir = match had_mail {
             true => Stir::Mail,

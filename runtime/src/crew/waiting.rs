@@ -57,7 +57,7 @@ impl Crew {
 
     /// One cycle of a thread that others wake, and a wait after cycles without work.
     pub(crate) fn go_on(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> Cycled {
-        if self.is_whole_node && self.stir == Stir::Work {
+        if self.is_whole_node && self.has_stirred() {
             self.patience.expect_no_more();
         }
         if !self.patience.may_wait() {
@@ -124,7 +124,8 @@ impl Crew {
             };
         };
         bell.announce();
-        self.is_about_to_wait = true;
+        // A whole node looks after each cycle, and may not come to a wait for as long as mail keeps coming.
+        self.is_about_to_wait = !self.is_whole_node || self.stir != Stir::Mail;
         let cycled = self.cycle(Turns::All, halt, on_fault);
         Looked {
             cycled,

@@ -34,6 +34,11 @@ pub trait Backend {
     /// Gives an agent what came for it since its last turn, and takes its used mail back.
     fn deliver(&mut self, desk: &mut Desk);
 
+    /// After [`Self::submit`]: whether something of what the agent staged has ended already.
+    fn has_ended(&self, _desk: &Desk) -> bool {
+        false
+    }
+
     /// An agent is gone, and this is its desk: closes what it still held. Nothing of it reaches a later agent in its slot.
     fn retire(&mut self, desk: Desk);
 
@@ -70,6 +75,16 @@ pub trait Backend {
 
     /// What was asked of the system so far.
     fn work(&self) -> IoWork;
+}
+
+/// How a thread that is awake learns which of its sockets have something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Asking {
+    /// One look says it for all, and only those are received from.
+    #[default]
+    First,
+    /// It receives from each in every cycle, but for those that it knows from a wait to be empty.
+    Never,
 }
 
 /// How long a thread parks that may wait for `max_ns`. What ends a park are datagrams, the ring's completions and a bell, so whoever

@@ -1,6 +1,7 @@
 //! Choosing a thread's backend: io_uring where the kernel gives it, plain system calls elsewhere.
 
 use super::{
+    backend::Asking,
     chores::ChoreCounter,
     plain::PlainBackend,
     uring::{DormantRing, RingBackend, RingRefused, RingSizes},
@@ -33,6 +34,7 @@ pub enum BackendChoice {
 pub struct Backends {
     sizes: Option<RingSizes>,
     refusal: Option<RingRefused>,
+    asking: Asking,
 }
 
 impl Backends {
@@ -45,6 +47,7 @@ impl Backends {
         let plain = Self {
             sizes: None,
             refusal: None,
+            asking: Asking::First,
         };
         if choice == BackendChoice::Plain {
             return Ok(plain);
@@ -63,6 +66,12 @@ impl Backends {
             }
             Err(refusal) => Err(refusal),
         }
+    }
+
+    /// How they learn which sockets have something.
+    #[must_use]
+    pub fn asking(self, asking: Asking) -> Self {
+        Self { asking, ..self }
     }
 
     /// `io_uring` or `plain`.
@@ -88,12 +97,15 @@ impl Backends {
         names: Names,
         chores: Option<ChoreCounter>,
     ) -> Result<BackendMaker, RingRefused> {
+        let asking = self.asking;
         let Some(sizes) = self.sizes else {
-            return Ok(Box::new(move || Box::new(PlainBackend::new(names, chores))));
+            return Ok(Box::new(move || {
+                Box::new(PlainBackend::new(names, chores).asking(asking))
+            }));
         };
         let ring = DormantRing::create(sizes)?;
         Ok(Box::new(move || {
-            let backend = RingBackend::new(ring, names, chores);
+            let backend = RingBackend::new(ring, names, chores).map(|it| it.asking(asking));
             Box::new(backend.expect("a ring that was granted and not enabled can be enabled"))
         }))
     }

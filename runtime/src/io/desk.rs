@@ -82,16 +82,19 @@ impl Wake {
     ///
     /// Whoever asks says by that when its clocks have work for it. Where threads wake each other ([`crate::bells`]), one whose agents all
     /// ask may wait for that long; one that has others looks for work every millisecond.
+    #[inline]
     pub fn at(&mut self, mono_ns: i64) {
         self.at_ns = Some(self.at_ns.map_or(mono_ns, |before| before.min(mono_ns)));
     }
 
     /// Asks for a turn within [`TICK_NS`], for what may come a little late. All who ask for no more than that are woken together.
+    #[inline]
     pub fn tick(&mut self, now: Now) {
         self.tick_from(now.mono_ns.saturating_add(1));
     }
 
     /// The same, not before `mono_ns`.
+    #[inline]
     pub fn tick_from(&mut self, mono_ns: i64) {
         let ticks = mono_ns.div_euclid(TICK_NS) + i64::from(mono_ns.rem_euclid(TICK_NS) > 0);
         self.at(ticks.saturating_mul(TICK_NS));

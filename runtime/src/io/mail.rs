@@ -36,6 +36,7 @@ impl Mail {
     }
 
     /// Takes the completions, in order of completion. An operation's ticket comes back exactly once.
+    #[inline]
     pub fn take_completions(&mut self) -> Drain<'_, Completion> {
         self.completions.drain(..)
     }
@@ -50,6 +51,7 @@ impl Mail {
     }
 
     /// Whether there is nothing.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.datagrams.is_empty() && self.completions.is_empty()
     }

@@ -30,7 +30,7 @@ mod table;
 pub mod ticket;
 pub mod uring;
 
-pub use backend::{Backend, IoWork};
+pub use backend::{Asking, Backend, IoWork};
 pub use choose::{BackendChoice, Backends};
 pub use chores::{Chore, ChoreCounter, ChoreDesk, Chores, Entry, Opening};
 pub use desk::{Desk, Wake};

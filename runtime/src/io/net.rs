@@ -182,6 +182,7 @@ impl NetOut {
     }
 
     /// How many sends may still be staged in this turn.
+    #[inline]
     pub fn remaining(&self) -> usize {
         SENDS_PER_TURN - self.sends
     }

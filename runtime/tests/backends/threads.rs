@@ -511,3 +511,50 @@ fn a_sender_has_the_last_turn_only_beside_a_service() {
         assert_eq!(turns.try_iter().collect::<Vec<_>>(), expected);
     }
 }
+
+/// Asks in each turn for something that is done at once, and tells how many ends each turn has found.
+struct Eager {
+    is_whole_node: bool,
+    tell: Sender<usize>,
+}
+
+impl Agent for Eager {
+    fn name(&self) -> &str {
+        "eager"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        self.tell
+            .send(cycle.mail.take_completions().count())
+            .unwrap();
+        let path = PathBuf::from("/nowhere/to/be/found");
+        cycle.chores.ask(Chore::OpenShared { path }).unwrap();
+        Ok(Turn::Worked(1))
+    }
+
+    fn may_idle(&self) -> bool {
+        self.is_whole_node
+    }
+
+    fn sends_for_others(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_that_cycle() {
+    for (is_whole_node, expected) in [(true, &[0, 1][..]), (false, &[0])] {
+        let (tell, told) = unbounded();
+        let mut invoker = invoker(
+            vec![Box::new(Eager {
+                is_whole_node,
+                tell,
+            })],
+            &Halt::new(),
+        );
+        // The first is that of its start.
+        invoker.cycle().unwrap();
+        invoker.cycle().unwrap();
+        assert_eq!(told.try_iter().collect::<Vec<_>>(), expected);
+    }
+}

@@ -16,7 +16,7 @@ use self::{
     watch::{Found, Watch},
 };
 use super::{
-    backend::{Backend, IoWork, park_ns},
+    backend::{Asking, Backend, IoWork, park_ns},
     chores::{ChoreCounter, ChoreLink},
     desk::Desk,
     flushes::FlushLink,
@@ -77,6 +77,13 @@ impl PlainBackend {
             hears: false,
             clocks: Clocks::new(),
         }
+    }
+
+    /// How it learns which sockets have something.
+    #[must_use]
+    pub fn asking(mut self, asking: Asking) -> Self {
+        self.watch.asking = asking;
+        self
     }
 
     fn agent(&mut self, agent: AgentId) -> usize {
@@ -201,6 +208,11 @@ impl Backend for PlainBackend {
         let io = &mut self.agents[at];
         std::mem::swap(&mut desk.mail, &mut io.inbox);
         desk.chores.ended(std::mem::take(&mut io.chores_ended));
+    }
+
+    fn has_ended(&self, desk: &Desk) -> bool {
+        let mut agents = self.agents.iter();
+        agents.any(|io| io.agent == desk.agent && !io.inbox.is_empty())
     }
 
     fn retire(&mut self, mut desk: Desk) {

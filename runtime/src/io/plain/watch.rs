@@ -5,7 +5,7 @@ use std::{
     ptr,
 };
 
-use crate::io::backend::IoWork;
+use crate::io::backend::{Asking, IoWork};
 
 /// The sockets that a thread receives on, and its bell, registered once with epoll.
 pub(super) struct Watch {
@@ -18,6 +18,7 @@ pub(super) struct Watch {
     sockets: usize,
     /// Something is not registered, so that every socket is to be tried.
     is_blind: bool,
+    pub(super) asking: Asking,
 }
 
 /// Whom to receive from.
@@ -46,6 +47,7 @@ impl Watch {
             is_fresh: false,
             sockets: 0,
             is_blind: epoll < 0,
+            asking: Asking::First,
         }
     }
 
@@ -92,7 +94,7 @@ impl Watch {
         if std::mem::take(&mut self.is_fresh) {
             return Found::These(self.found);
         }
-        if self.is_blind || self.sockets < 2 {
+        if self.is_blind || self.sockets < 2 || self.asking == Asking::Never {
             return Found::Anybody;
         }
         work.system_calls += 1;

@@ -33,7 +33,7 @@ use self::{
     send::Sends,
 };
 use super::{
-    backend::{Backend, IoWork, LONGEST_PARK_NS, park_ns},
+    backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
     chores::{ChoreCounter, ChoreLink},
     desk::Desk,
     flushes::FlushLink,
@@ -78,6 +78,7 @@ pub struct RingBackend {
     /// Sockets that were received from are polled, and left alone until the poll says that there is something. Of a single socket a
     /// thread that never parks learns that sooner by receiving.
     asks_first: bool,
+    asking: Asking,
 }
 
 /// Turns after which a thread that has not parked counts as one that does not.
@@ -132,9 +133,18 @@ impl RingBackend {
             clocks: Clocks::new(),
             turns_awake: 0,
             asks_first: false,
+            asking: Asking::First,
         })
     }
 
+    /// How it learns which sockets have something.
+    #[must_use]
+    pub fn asking(mut self, asking: Asking) -> Self {
+        self.asking = asking;
+        self
+    }
+
+    #[inline]
     fn agent(&mut self, agent: AgentId) -> usize {
         if let Some(at) = self.agents.iter().position(|io| io.agent == agent) {
             return at;
@@ -211,7 +221,8 @@ impl RingBackend {
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
         self.turns_awake = self.turns_awake.saturating_add(1);
-        self.asks_first = self.turns_awake < TURNS_AWAKE || self.receiving() > 1;
+        self.asks_first = self.asking == Asking::First
+            && (self.turns_awake < TURNS_AWAKE || self.receiving() > 1);
         for at in (0..count).map(|step| (first + step) % count) {
             let slots = self.agents[at].sockets.slots();
             for slot in (0..slots).map(|step| (first + step) % slots) {
@@ -360,6 +371,11 @@ impl Backend for RingBackend {
         desk.mail.recycle(self.shared.receives.pool());
         mem::swap(&mut desk.mail, &mut io.inbox);
         desk.chores.ended(mem::take(&mut io.chores_ended));
+    }
+
+    fn has_ended(&self, desk: &Desk) -> bool {
+        let mut agents = self.agents.iter();
+        agents.any(|io| io.agent == desk.agent && !io.inbox.is_empty())
     }
 
     fn retire(&mut self, mut desk: Desk) {
