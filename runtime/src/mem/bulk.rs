@@ -8,6 +8,9 @@ use super::atomic::{AtomicI32, Ordering};
 
 const WORD: usize = size_of::<u32>();
 
+/// Bytes that are written while a line comes from memory. The processor's own fetching stops at each page's end.
+const ONWARD: usize = 2048;
+
 /// Whether this is quicker than one atomic after the other. Where it is not, whoever knows which words others look at has a better
 /// way.
 pub const IS_WIDE: bool = wide::UNIT > WORD;
@@ -34,21 +37,46 @@ pub fn load(words: &[AtomicI32], into: &mut [u8]) {
 /// When `from` is not as long as the words.
 #[inline]
 pub fn store(words: &[AtomicI32], from: &[u8]) {
+    store_fetching::<0>(words, from);
+}
+
+/// As [`store`], in memory that is filled from one end to the other: what lies a little behind the words is fetched meanwhile.
+///
+/// # Panics
+/// As [`store`].
+#[inline]
+pub fn store_onward(words: &[AtomicI32], from: &[u8]) {
+    store_fetching::<ONWARD>(words, from);
+}
+
+#[inline]
+fn store_fetching<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
     assert_eq!(from.len(), words.len() * WORD, "as many bytes as words");
     let [first, wide, last] = cut(words);
     let (from_first, rest) = from.split_at(first.len() * WORD);
     let (from_wide, from_last) = rest.split_at(wide.len() * WORD);
     store_each(first, from_first);
-    wide::store(wide, from_wide);
+    wide::store::<AHEAD>(wide, from_wide);
     store_each(last, from_last);
 }
 
 /// Makes words of shared memory zero, as [`store`] would.
 #[inline]
 pub fn clear(words: &[AtomicI32]) {
+    clear_fetching::<0>(words);
+}
+
+/// As [`clear`], for memory like that of [`store_onward`].
+#[inline]
+pub fn clear_onward(words: &[AtomicI32]) {
+    clear_fetching::<ONWARD>(words);
+}
+
+#[inline]
+fn clear_fetching<const AHEAD: usize>(words: &[AtomicI32]) {
     let [first, wide, last] = cut(words);
     clear_each(first);
-    wide::clear(wide);
+    wide::clear::<AHEAD>(wide);
     clear_each(last);
 }
 
@@ -60,6 +88,12 @@ pub fn clear_for_later(words: &[AtomicI32]) {
     clear_each(first);
     wide::clear_for_later(wide);
     clear_each(last);
+}
+
+/// A word is about to be loaded: has its line fetched, and waits for nothing.
+#[inline]
+pub fn prefetch(word: &AtomicI32) {
+    wide::prefetch(word);
 }
 
 /// Words before the first boundary of [`wide::UNIT`], whole units, and what is left.
@@ -99,12 +133,21 @@ fn clear_each(words: &[AtomicI32]) {
 /// Word by word: there is nothing wider.
 #[cfg(not(all(target_arch = "x86_64", not(miri), not(loom))))]
 mod wide {
-    pub(super) use super::{
-        clear_each as clear, clear_each as clear_for_later, load_each as load, store_each as store,
-    };
+    use super::AtomicI32;
+    pub(super) use super::{clear_each as clear_for_later, load_each as load};
 
     /// Bytes of one access.
     pub(super) const UNIT: usize = super::WORD;
+
+    pub(super) fn store<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
+        super::store_each(words, from);
+    }
+
+    pub(super) fn clear<const AHEAD: usize>(words: &[AtomicI32]) {
+        super::clear_each(words);
+    }
+
+    pub(super) fn prefetch(_: &AtomicI32) {}
 }
 
 /// Accesses of 16 bytes at multiples of 16.
@@ -113,10 +156,13 @@ mod wide {
 /// Why no word is torn: the processor does such an access at once, or (older ones) as two aligned ones of 8 bytes, and each of these
 /// at once; a word lies in one of them. Why racing atomics of others are no data race: the compiler sees neither loads nor stores
 /// here, only that memory may have changed, so what counts is what the processor does, and to that these are what relaxed atomics
-/// are.
+/// are. A prefetch is no access: it changes nothing, and faults at no address.
 #[cfg(all(target_arch = "x86_64", not(miri), not(loom)))]
 mod wide {
-    use std::arch::{asm, x86_64::_mm_setzero_ps};
+    use std::arch::{
+        asm,
+        x86_64::{_MM_HINT_T0, _mm_prefetch, _mm_setzero_ps},
+    };
 
     use super::{AtomicI32, WORD};
 
@@ -129,18 +175,24 @@ mod wide {
     pub(super) fn load(words: &[AtomicI32], into: &mut [u8]) {
         debug_assert_eq!(into.len(), size_of_val(words));
         // SAFETY: both are valid for `into.len()` bytes, whole units, and don't overlap: `into` is borrowed exclusively.
-        unsafe { copy(words.as_ptr().cast(), into.as_mut_ptr(), into.len()) }
+        unsafe { copy::<0>(words.as_ptr().cast(), into.as_mut_ptr(), into.len()) }
     }
 
     #[inline]
-    pub(super) fn store(words: &[AtomicI32], from: &[u8]) {
+    pub(super) fn prefetch(word: &AtomicI32) {
+        // SAFETY: every x86-64 has the instruction.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(word.as_ptr().cast()) }
+    }
+
+    #[inline]
+    pub(super) fn store<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
         debug_assert_eq!(from.len(), size_of_val(words));
         // SAFETY: as in `load`; atomics may be written through a shared reference, and nobody writes to `from`.
-        unsafe { copy(from.as_ptr(), words.as_ptr().cast_mut().cast(), from.len()) }
+        unsafe { copy::<AHEAD>(from.as_ptr(), words.as_ptr().cast_mut().cast(), from.len()) }
     }
 
     #[inline]
-    pub(super) fn clear(words: &[AtomicI32]) {
+    pub(super) fn clear<const AHEAD: usize>(words: &[AtomicI32]) {
         let len = words.len() * WORD;
         let long = len / ROUND * ROUND;
         let to = words.as_ptr().cast_mut().cast::<u8>();
@@ -150,6 +202,7 @@ mod wide {
             unsafe {
                 asm!(
                     "2:",
+                    "prefetchw [{to} + {at} + {ahead}]",
                     "movups [{to} + {at}], {zero}",
                     "movups [{to} + {at} + 16], {zero}",
                     "movups [{to} + {at} + 32], {zero}",
@@ -158,6 +211,7 @@ mod wide {
                     "jnz 2b",
                     to = in(reg) to.wrapping_add(long),
                     at = inout(reg) long.wrapping_neg() => _,
+                    ahead = const AHEAD,
                     zero = in(xmm_reg) _mm_setzero_ps(),
                     options(nostack),
                 );
@@ -205,13 +259,14 @@ mod wide {
     /// # Safety
     /// Both are valid for `len` bytes, a multiple of [`UNIT`], and don't overlap.
     #[inline]
-    unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
+    unsafe fn copy<const AHEAD: usize>(from: *const u8, to: *mut u8, len: usize) {
         let long = len / ROUND * ROUND;
         if long > 0 {
             // SAFETY: `at` runs from `-long` to 0 before the end of the first `long` bytes of both.
             unsafe {
                 asm!(
                     "2:",
+                    "prefetchw [{to} + {at} + {ahead}]",
                     "movups {a}, [{from} + {at}]",
                     "movups {b}, [{from} + {at} + 16]",
                     "movups {c}, [{from} + {at} + 32]",
@@ -225,6 +280,7 @@ mod wide {
                     from = in(reg) from.wrapping_add(long),
                     to = in(reg) to.wrapping_add(long),
                     at = inout(reg) long.wrapping_neg() => _,
+                    ahead = const AHEAD,
                     a = out(xmm_reg) _,
                     b = out(xmm_reg) _,
                     c = out(xmm_reg) _,
@@ -280,8 +336,10 @@ mod tests {
                 load(part, &mut out[1..]);
                 assert_eq!(&out[1..], from);
                 expected[begin * WORD..][..count * WORD].fill(0);
-                for clear in [clear, clear_for_later] {
-                    store(part, from);
+                for clear in [clear, clear_onward, clear_for_later] {
+                    store_onward(part, from);
+                    load(part, &mut out[1..]);
+                    assert_eq!(&out[1..], from);
                     clear(part);
                     assert_eq!(bytes(&all), expected);
                 }

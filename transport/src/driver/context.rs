@@ -97,6 +97,9 @@ settings! {
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
         /// Whether the kernel cuts and joins datagrams (GSO, GRO). Without, each is sent and received by itself, as in Aeron.
         pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
+        /// Whether terms are zeroed just ahead of what is written, by who writes it: the receiver, and our clients with an exclusive publication.
+        /// Without, the conductor zeroes all of them behind their readers, as Aeron's does.
+        pub clean_ahead: bool = "true", env "TARANIS_CLEAN_AHEAD", allowed "true or false";
         /// How often a receiver tells of room while a window is used up; Aeron's do it 4 times.
         pub status_messages_per_window: i32 = "8", env "TARANIS_STATUS_MESSAGES_PER_WINDOW",
             allowed "4 to 64" if |count: &i32| (4..=64).contains(count);

@@ -146,12 +146,26 @@ impl Producer {
     /// The room is the caller's alone, and that of this message's frame.
     #[inline]
     pub(super) unsafe fn write_one(&self, room: Room, message: &[u8]) -> i64 {
+        // SAFETY: the caller's promise.
+        unsafe { self.write_parts(room, &[message], message.len()) }
+    }
+
+    /// The same for a message of `length` bytes in parts.
+    ///
+    /// # Safety
+    /// As [`Producer::write_one`], and the parts have that many bytes together.
+    #[inline(always)]
+    pub(super) unsafe fn write_parts(&self, room: Room, parts: &[&[u8]], length: usize) -> i64 {
         let term = self.terms.term(room.partition);
-        let frame_length = HEADER_LENGTH + message.len() as i32;
+        let frame_length = HEADER_LENGTH + length as i32;
         let words = HeaderWords::new(TYPE_DATA, room.offset, room.term_id, self.source);
         term.begin(room.offset, frame_length, words);
-        // SAFETY: claimed, not committed, and nobody has a slice of it (caller); rooms lie inside their term.
-        unsafe { term.fill(room.offset, message) };
+        let mut at = 0;
+        for part in parts {
+            // SAFETY: claimed, not committed, and nobody has a slice of it (caller); rooms lie inside their term.
+            unsafe { term.fill(room.offset, at, part) };
+            at += part.len();
+        }
         term.publish(room.offset, frame_length);
         room.end_position
     }
@@ -296,6 +310,7 @@ impl<'a> Gather<'a> {
 }
 
 /// Length of all parts together, or why it is none of a message.
+#[inline]
 pub(super) fn total_length(parts: &[&[u8]], max: usize) -> Result<usize, Refused> {
     let length = parts
         .iter()

@@ -11,7 +11,7 @@ use super::{
     gap::GapScanner,
     insert::Inserter,
     latch::Latch,
-    layout::{CONSTANTS, METADATA_LENGTH, log_length},
+    layout::{CONSTANTS, METADATA_LENGTH, WHO_CLEANS, log_length},
     metadata::{Constants, Kind, LogError},
     read::Reader,
     scan::Scanner,
@@ -153,6 +153,7 @@ impl LogBuffer {
             tails,
             &self.constants,
             self.status.clone(),
+            &self.metadata.word32(WHO_CLEANS)?,
         )
     }
 
@@ -203,7 +204,8 @@ impl LogBuffer {
     pub fn take_cleaner(&mut self, position: i64) -> Result<Cleaner, LogError> {
         check_position(self.shape(), position)?;
         self.take("cleaner")?;
-        Ok(Cleaner::new(self.terms.clone(), position))
+        let who_cleans = self.metadata.word32(WHO_CLEANS)?;
+        Ok(Cleaner::new(self.terms.clone(), position, who_cleans))
     }
 
     /// The driver's handle for going past what a dead publisher left.

@@ -17,7 +17,7 @@ use taranis_runtime::mem::bulk;
 
 use super::{
     frame::{FRAME_ALIGNMENT, HeaderWords, frame_length, reserved_value},
-    term::Term,
+    term::{Term, Terms},
 };
 
 const STRIPE: usize = FRAME_ALIGNMENT as usize;
@@ -27,7 +27,41 @@ const LONG_TERM: i32 = 4 << 20;
 /// Fewer bytes are not worth a way past the caches.
 const LONG_STRETCH: usize = 4096;
 
+/// When room that is zeroed will be written to.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Needed {
+    /// In a moment, by the same thread.
+    Next,
+    /// When the log has come round.
+    NextRound,
+}
+
+impl Terms {
+    /// Zeroes the room between two positions, of however many terms, for who is about to write there.
+    ///
+    /// # Safety
+    /// As [`Term::zero`].
+    pub(super) unsafe fn zero_ahead(&self, mut from: i64, to: i64) {
+        while from < to {
+            let place = self.shape().place(from);
+            let length = (to - from).min(self.shape().left_in_term(from).into()) as i32;
+            // SAFETY: the caller's promise.
+            unsafe {
+                self.term(place.partition)
+                    .zero(place.offset, length, Needed::Next)
+            };
+            from += i64::from(length);
+        }
+    }
+}
+
 impl<'a> Term<'a> {
+    /// The frame at `offset` is about to be looked at.
+    #[inline]
+    pub(super) fn prefetch(self, offset: i32) {
+        bulk::prefetch(self.word(offset));
+    }
+
     /// Copies whole frames to `offset`: everything behind the first header, then that header backwards, its length last
     /// with Release. What lies beyond the term's end, or behind the last whole 32 bytes, is left out.
     ///
@@ -56,14 +90,14 @@ impl<'a> Term<'a> {
     ///
     /// # Safety
     /// No slice of these bytes is alive, and nobody else writes them.
-    pub(super) unsafe fn zero(self, offset: i32, length: i32) {
+    pub(super) unsafe fn zero(self, offset: i32, length: i32, needed: Needed) {
         let offset = self.masked(offset);
         let length = length.clamp(0, self.length - offset) as usize & !(STRIPE - 1);
         if length == 0 {
             return;
         }
         // SAFETY: as the caller says, and inside the term. The first word, stored last, publishes them.
-        unsafe { self.clear_behind_word(offset, length) };
+        unsafe { self.clear_behind_word(offset, length, needed) };
         self.publish(offset, 0);
     }
 
@@ -74,7 +108,7 @@ impl<'a> Term<'a> {
     unsafe fn copy_frames(self, offset: i32, bytes: &[u8]) {
         if bulk::IS_WIDE {
             // SAFETY: no slice of these bytes is alive (caller).
-            bulk::store(unsafe { self.all_words(offset, bytes.len()) }, bytes);
+            bulk::store_onward(unsafe { self.all_words(offset, bytes.len()) }, bytes);
             return;
         }
         for (at, stripe) in (offset..).step_by(STRIPE).zip(bytes.chunks_exact(STRIPE)) {
@@ -93,15 +127,17 @@ impl<'a> Term<'a> {
     ///
     /// # Safety
     /// As [`Self::zero`]; they end inside the term.
-    unsafe fn clear_behind_word(self, offset: i32, length: usize) {
+    unsafe fn clear_behind_word(self, offset: i32, length: usize, needed: Needed) {
         if bulk::IS_WIDE {
             // SAFETY: no slice of these bytes is alive (caller).
             let words = unsafe { &self.all_words(offset, length)[1..] };
-            if self.length >= LONG_TERM && length >= LONG_STRETCH {
+            match needed {
+                Needed::Next => bulk::clear_onward(words),
                 // The log comes round only when it has gone out of the caches.
-                bulk::clear_for_later(words);
-            } else {
-                bulk::clear(words);
+                Needed::NextRound if self.length >= LONG_TERM && length >= LONG_STRETCH => {
+                    bulk::clear_for_later(words);
+                }
+                Needed::NextRound => bulk::clear(words),
             }
             return;
         }

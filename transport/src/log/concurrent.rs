@@ -67,6 +67,11 @@ impl ConcurrentAppender {
         supplier: Option<ReservedValueSupplier<'_>>,
     ) -> Result<i64, Refused> {
         let length = total_length(parts, self.max_message_length())?;
+        if supplier.is_none() && length <= self.producer.max_payload() {
+            let room = self.reserve(length, Ok(frame_room(length)), limit)?;
+            // SAFETY: as in `offer`.
+            return Ok(unsafe { self.producer.write_parts(room, parts, length) });
+        }
         self.append(parts, length, limit, supplier)
     }
 
@@ -95,6 +100,7 @@ impl ConcurrentAppender {
     }
 
     /// Longest message.
+    #[inline]
     pub fn max_message_length(&self) -> usize {
         self.producer.shape().max_message_length()
     }

@@ -1,8 +1,11 @@
 //! Appending to an exclusive publication: one producer, which knows its own tail (02 §4.8).
 
+use taranis_runtime::mem::Word32;
+
 use super::{
     append::{Producer, ReservedValueSupplier, Room, frame_room, total_length},
     claim::{Claim, Refused},
+    clean::Ahead,
     frame::{
         FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length, type_of,
     },
@@ -16,7 +19,7 @@ use super::{
 /// The only producer of its log.
 ///
 /// The position limit is passed in with each call: the value of the publisher-limit counter, loaded with Acquire, *before*
-/// the call: it is what says that the room ahead was zeroed.
+/// the call: it is what says that the room ahead was zeroed, or may be: where the driver offers it, this producer [cleans](super::clean).
 #[derive(Debug)]
 pub struct Appender {
     producer: Producer,
@@ -25,6 +28,9 @@ pub struct Appender {
     term_count: i32,
     term_begin: i64,
     offset: i32,
+    ahead: Ahead,
+    /// Frames that end at this offset or before lie in this term, and in clean room.
+    free_to: i32,
 }
 
 impl Appender {
@@ -34,6 +40,7 @@ impl Appender {
         tails: Tails,
         constants: &Constants,
         status: Status,
+        who_cleans: &Word32,
     ) -> Result<Self, LogError> {
         let shape = *terms.shape();
         let term_count = tails.active_term_count();
@@ -55,6 +62,8 @@ impl Appender {
             term_count,
             term_begin: shape.position(term_id, 0),
             offset,
+            ahead: Ahead::new(who_cleans, shape.position(term_id, offset)),
+            free_to: 0,
         })
     }
 
@@ -97,6 +106,12 @@ impl Appender {
         supplier: Option<ReservedValueSupplier<'_>>,
     ) -> Result<i64, Refused> {
         let length = total_length(parts, self.max_message_length())?;
+        if supplier.is_none()
+            && let Some(room) = self.reserve_one(length, limit)
+        {
+            // SAFETY: as in `offer`.
+            return Ok(unsafe { self.producer.write_parts(room, parts, length) });
+        }
         self.append(parts, length, limit, supplier)
     }
 
@@ -144,6 +159,7 @@ impl Appender {
             return Err(Refused::ImproperBlock);
         }
         let begin = self.offset;
+        self.clean_for(begin + length as i32);
         self.advance(begin + length as i32);
         // SAFETY: the only producer has just moved its tail past these bytes; the block fits into the term.
         unsafe { self.term().insert(begin, block) };
@@ -164,6 +180,21 @@ impl Appender {
             return Err(Refused::BlockLength { length, left });
         }
         Ok(())
+    }
+
+    /// Frames from the tail on, which is below the limit, are about to end at an offset of this term.
+    #[inline(never)]
+    pub(super) fn clean_for(&mut self, end: i32) {
+        let end = self.term_begin + i64::from(end);
+        // SAFETY: the only producer, within its limit and its term.
+        unsafe { self.ahead.clean(&self.producer.terms, end) };
+        let free_to = self.ahead.free_to() - self.term_begin;
+        self.free_to = free_to.min(self.shape().term_length().into()) as i32;
+    }
+
+    /// All of this term before an offset has been written, or zeroed.
+    pub(super) fn has_filled(&mut self, end: i32) {
+        self.ahead.pass(self.term_begin + i64::from(end));
     }
 
     /// Moves the tail, and what comes next with it, to an offset of this term.
@@ -210,6 +241,7 @@ impl Appender {
     }
 
     /// Longest message.
+    #[inline]
     pub fn max_message_length(&self) -> usize {
         self.shape().max_message_length()
     }
@@ -225,7 +257,7 @@ impl Appender {
         let room = frame_room(length);
         let end = offset + room;
         // What ends inside a term ends before the stream does.
-        if end > self.shape().term_length() || position >= limit {
+        if end > self.free_to || position >= limit {
             return None;
         }
         self.move_tail(end);
@@ -277,6 +309,9 @@ impl Appender {
         let room = room?;
         let offset = self.offset;
         let end = offset + room;
+        if end > self.free_to {
+            self.clean_for(end.min(self.shape().term_length()));
+        }
         // Before the frame is written, and also when it does not fit: the driver sees the tail clamped.
         self.move_tail(end);
         if end > self.shape().term_length() {
@@ -314,6 +349,7 @@ impl Appender {
         self.term_id = self.term_id.wrapping_add(1);
         self.partition = self.partition.next();
         self.offset = 0;
+        self.free_to = 0;
         self.producer
             .tails
             .rotate_exclusive(self.term_count, self.term_id);

@@ -109,15 +109,9 @@ impl Inserter {
         let behind = end.saturating_add(HEADER_LENGTH.into());
         // Whoever leaps further than the log is long comes by the same memory again.
         let log_length = PARTITIONS as i64 * i64::from(self.shape().term_length());
-        let mut at = frontier.max(copied).max(behind.saturating_sub(log_length));
-        while at < behind {
-            let place = self.shape().place(at);
-            let left = self.shape().left_in_term(at);
-            let length = (behind - at).min(left.into()) as i32;
-            // SAFETY: nothing has arrived there, and what stood there a round ago was left by its readers (caller).
-            unsafe { self.terms.term(place.partition).zero(place.offset, length) };
-            at += i64::from(length);
-        }
+        let from = frontier.max(copied).max(behind.saturating_sub(log_length));
+        // SAFETY: nothing has arrived there, and what stood there a round ago was left by its readers (caller).
+        unsafe { self.terms.zero_ahead(from, behind) };
         self.frontier = Some(end);
     }
 

@@ -15,6 +15,7 @@
 //!   448  entity tag (i64)   456  response correlation id (i64)   464  linger   472  window limit   480  resting (ns)
 //!   488  group  response  rejoin  reliable  sparse  signal EOS  spies simulate connection  tether  (u8 each)
 //!   496  revoked (u8)   497  log kind (u8)   500  untethered linger (i64, at a multiple of 4 only)
+//!   2048 who cleans (i32): ours alone, and 0 in Aeron's logs
 //! ```
 //!
 //! Words that change, who writes them and who reads them:
@@ -27,6 +28,7 @@
 //! | is connected | driver | Release | publishers, Acquire |
 //! | active transport count | driver, images only | Release | clients, Acquire |
 //! | revoked (low byte of the word at 496) | driver | Release | clients and sender, Acquire |
+//! | who cleans | driver, before the log is announced; then its one publisher, once | Relaxed | both |
 //! | all others | driver, before the log is announced | the announcement's | everybody |
 
 use super::shape::PARTITIONS;
@@ -86,9 +88,11 @@ pub(super) const TETHER: usize = SPIES_SIMULATE_CONNECTION + 1;
 pub(super) const IS_REVOKED: usize = TETHER + 1;
 pub(super) const LOG_KIND: usize = IS_REVOKED + 1;
 pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
+/// Far from what later versions of Aeron may add.
+pub(super) const WHO_CLEANS: usize = 2048;
 /// First byte of the constant part.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
-/// Length of the constant part; the rest of the section is zero.
+/// Length of the constant part; Aeron leaves the rest of the section zero.
 pub(super) const CONSTANTS_LENGTH: usize = UNTETHERED_LINGER_TIMEOUT_NS + 8 - CONSTANTS;
 
 const _: () = {

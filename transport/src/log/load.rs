@@ -5,6 +5,7 @@
 use taranis_runtime::mem::Span;
 
 use super::{
+    bulk::Needed,
     claim::Refused,
     exclusive::Appender,
     frame::{
@@ -75,10 +76,15 @@ impl Appender {
         let length = adopted.map_or(0, |(length, _)| length);
         if length < filled {
             // SAFETY: behind the tail, where nobody but the only producer writes, and nobody has slices.
-            unsafe { self.term().zero(offset + length, filled - length) };
+            unsafe {
+                self.term()
+                    .zero(offset + length, filled - length, Needed::Next)
+            };
         }
+        self.has_filled(offset + filled);
         let (length, next) = adopted?;
         if length > 0 {
+            self.clean_for(offset + length);
             self.advance(offset + length);
             let term = self.term();
             term.set_reserved(offset, reserved_value(first));

@@ -38,7 +38,8 @@
 //!   Acquire before it says how far to clean (SYNC position-consumed), and lets nobody write to the cleaned room before its own
 //!   Release of the limit (SYNC term-cleaned). So cleaning happens after the last look of every reader that keeps to its
 //!   window, and before the first write of the next claim.
-//!   An image's inserter cleans for itself, just ahead of what it writes, after the same positions came back to it as the window.
+//!   An image's inserter cleans for itself, just ahead of what it writes, after the same positions came back to it as the window; and so does
+//!   the one publisher of a log whose driver has left that to it, to which they come back as its limit.
 //!
 //! These rules are kept by the agents of this process and by every correct peer, but the type system can't see other
 //! processes. Rust has no word for memory that a stranger scribbles on; as in every program that reads a shared mapping, the

@@ -80,6 +80,13 @@ impl Scanner {
         }
     }
 
+    /// A scan from `position` on is about to come: another core has that line, or none.
+    #[inline]
+    pub(crate) fn prefetch(&self, position: i64) {
+        let place = self.shape().place(position);
+        self.terms.term(place.partition).prefetch(place.offset);
+    }
+
     /// The bytes to send by name, cut at the term's end.
     pub fn span(&self, position: i64, length: i32) -> Span {
         self.terms

@@ -253,18 +253,18 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Writes the whole payload of the claimed frame at `offset`.
+    /// Writes the payload of the claimed frame at `offset` from its byte `at` on.
     ///
     /// # Safety
     /// As [`Term::payload_mut`], and the frame, as long as this payload makes it, lies inside the term.
     #[inline]
-    pub(super) unsafe fn fill(self, offset: i32, payload: &[u8]) {
+    pub(super) unsafe fn fill(self, offset: i32, at: usize, payload: &[u8]) {
         debug_assert!(
-            payload.len() <= (self.length - self.masked(offset) - HEADER_LENGTH) as usize
+            at + payload.len() <= (self.length - self.masked(offset) - HEADER_LENGTH) as usize
         );
         // SAFETY: all of it lies inside the term (caller); exclusive by the claim, so `payload` lies elsewhere.
         unsafe {
-            let into = self.frame(offset).add(HEADER_LENGTH as usize);
+            let into = self.frame(offset).add(HEADER_LENGTH as usize + at);
             copy(payload, into);
         }
     }

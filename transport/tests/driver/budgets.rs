@@ -1,7 +1,7 @@
 //! What streams under load ask of the system: counted, so that it holds on any machine.
 
 use taranis_runtime::{
-    io::{BackendChoice, IoWork},
+    io::{Asking, BackendChoice, Backends, IoWork},
     testing::skip::say,
 };
 use taranis_transport::{
@@ -127,4 +127,46 @@ fn fewer_status_messages_are_sent_where_that_is_set() {
         turns.work().datagrams_sent - before - 1_000
     });
     assert!(2 * few < many, "{few} {many}");
+}
+
+#[test]
+fn empty_sockets_are_not_received_from_unless_that_is_set() {
+    for io in [BackendChoice::Plain, BackendChoice::Auto] {
+        let [asking, trying] = [Asking::First, Asking::Never].map(|asking| {
+            let backends = Backends::choose(io).unwrap().asking(asking);
+            let mut turns = Turns::on("budgets", Turns::settings(TERM_LENGTH), &backends);
+            let mut streams = [(); 2].map(|()| turns.stream("aeron:udp?endpoint=127.0.0.1:0"));
+            exchange(&mut turns, &mut streams, (1_000, |_| 32));
+            // Heartbeats go by the clock, and add to some turns.
+            let idle = (0..100).map(|_| {
+                let before = turns.work();
+                turns.turn();
+                let after = turns.work();
+                after.system_calls + after.ring_entries - before.system_calls - before.ring_entries
+            });
+            idle.min().unwrap()
+        });
+        assert!(asking <= 1 && trying >= 4, "{io:?}: {asking}, {trying}");
+    }
+}
+
+/// What was sent two terms ago shows who has been at it.
+#[test]
+fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_that_is_set() {
+    for clean_ahead in [true, false] {
+        let settings = DriverSettings {
+            clean_ahead,
+            ..Turns::settings(TERM_LENGTH)
+        };
+        let mut turns = Turns::with("budgets", settings, BackendChoice::Plain);
+        let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
+        let term = TERM_LENGTH as usize;
+        // Once round, and to the middle of the third term.
+        exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
+        while turns.turn() > 0 {}
+        for folder in ["publications", "images"] {
+            let is_zero = turns.log_in(folder)[..term].iter().all(|byte| *byte == 0);
+            assert_eq!(is_zero, !clean_ahead, "{folder}");
+        }
+    }
 }

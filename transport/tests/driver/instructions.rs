@@ -1,8 +1,12 @@
 //! What a message costs over IPC, in instructions: a budget that no busy machine exceeds.
 
-use taranis_runtime::testing::{instructions, skip::left_out};
+use taranis_runtime::{
+    io::BackendChoice,
+    testing::{instructions, skip::left_out},
+};
+use taranis_transport::driver::DriverSettings;
 
-use super::turns::Turns;
+use super::turns::{TERM_LENGTH, Turns};
 
 const MESSAGE: [u8; 32] = [7; 32];
 const MESSAGES: usize = 32;
@@ -18,7 +22,21 @@ fn budget(optimised: u64) -> u64 {
 
 #[test]
 fn a_message_over_ipc_keeps_its_budget_of_instructions() {
-    let mut turns = Turns::new("instructions");
+    keeps_budget(false, 65);
+}
+
+/// The messages fill what is zeroed at once, so each has its share of that.
+#[test]
+fn a_publisher_that_cleans_keeps_its_budget_of_instructions() {
+    keeps_budget(true, 85);
+}
+
+fn keeps_budget(clean_ahead: bool, of_an_offer: u64) {
+    let settings = DriverSettings {
+        clean_ahead,
+        ..Turns::settings(TERM_LENGTH)
+    };
+    let mut turns = Turns::with("instructions", settings, BackendChoice::Plain);
     let (mut publication, mut subscription) = turns.stream("aeron:ipc");
     for _ in 0..MESSAGES {
         publication.offer(&MESSAGE).unwrap();
@@ -38,6 +56,6 @@ fn a_message_over_ipc_keeps_its_budget_of_instructions() {
     };
     let (polled, offered) = (polled / MESSAGES as u64, offered / MESSAGES as u64);
     println!("instructions per message: {offered} to offer, {polled} to poll");
-    assert!(offered <= budget(65), "{offered}");
+    assert!(offered <= budget(of_an_offer), "{offered}");
     assert!(polled <= budget(80), "{polled}");
 }

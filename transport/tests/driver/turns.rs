@@ -35,7 +35,7 @@ pub(crate) struct Turns {
     pub(crate) allocated: u64,
     turns: u32,
     streams: i32,
-    _fresh: FreshDir,
+    fresh: FreshDir,
 }
 
 impl Turns {
@@ -56,6 +56,10 @@ impl Turns {
     }
 
     pub(crate) fn with(test: &str, settings: DriverSettings, io: BackendChoice) -> Self {
+        Self::on(test, settings, &Backends::choose(io).unwrap())
+    }
+
+    pub(crate) fn on(test: &str, settings: DriverSettings, io: &Backends) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
@@ -71,7 +75,7 @@ impl Turns {
             allocated: 0,
             turns: 0,
             streams: 0,
-            _fresh: fresh,
+            fresh,
         };
         let context = Context::new(&dir);
         let mut connect = Connect::new(context, Handlers::default(), Now::read()).unwrap();
@@ -98,6 +102,12 @@ impl Turns {
             Cycled::Worked(work) => work,
             Cycled::Ended => panic!("the conductor has ended"),
         }
+    }
+
+    /// The bytes of the one log in `publications` or `images`.
+    pub(crate) fn log_in(&self, folder: &str) -> Vec<u8> {
+        let mut logs = std::fs::read_dir(self.fresh.join("driver").join(folder)).unwrap();
+        std::fs::read(logs.next().unwrap().unwrap().path()).unwrap()
     }
 
     /// What sender and receiver asked of the system so far.
@@ -144,8 +154,7 @@ impl Turns {
     }
 }
 
-fn invoker(agents: Vec<Box<dyn Agent>>, io: BackendChoice) -> Invoker {
-    let backends = Backends::choose(io).unwrap();
+fn invoker(agents: Vec<Box<dyn Agent>>, backends: &Backends) -> Invoker {
     let backend = backends.maker(Names::of_files(), None).unwrap();
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     Invoker::new(agents, backend, Rng::new(), Halt::new(), on_fault)

@@ -5,6 +5,7 @@
 mod allocation;
 mod append;
 mod assemble;
+mod clean;
 mod harness;
 mod hostile;
 mod load;

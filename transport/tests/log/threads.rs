@@ -23,7 +23,7 @@ impl Conductor {
     fn turn(&mut self) {
         let slowest = self.readers.iter().map(Word64::load_acquire).min();
         let slowest = slowest.unwrap_or(i64::MAX);
-        while self.cleaner.clean(slowest) > 0 {}
+        while !self.cleaner.is_relieved() && self.cleaner.clean(slowest) > 0 {}
         self.limit.propose_max_release(slowest + WINDOW);
         if let Some(unblocker) = &self.unblocker {
             unblocker.is_possibly_blocked(slowest);
@@ -160,6 +160,16 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
 /// Three readers of one exclusive publication at their own pace, the cleaner behind the slowest; one peeks blocks ahead.
 #[test]
 fn an_exclusive_publisher_and_readers_of_three_kinds() {
+    with_readers_of_three_kinds(|_| {});
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "so few messages never come round to used room")]
+fn an_exclusive_publisher_that_cleans_for_itself() {
+    with_readers_of_three_kinds(Cleaner::offer_to_publisher);
+}
+
+fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
     let (count, pad) = counts();
     let mut log = log(Kind::Exclusive);
     let limit = counter(WINDOW);
@@ -172,6 +182,7 @@ fn an_exclusive_publisher_and_readers_of_three_kinds() {
         readers: positions.to_vec(),
         unblocker: None,
     };
+    prepare(&mut conductor.cleaner);
     let mut appender = log.take_appender().unwrap();
     let [mut polling, mut blocks, mut peeking] =
         positions.map(|position| log.reader(position, Latch::new()));

@@ -111,7 +111,7 @@ impl Core {
                 Refusal::invalid("SETUP of a position before the stream's start or past its end")
             })?;
         let constants = self.image_constants(request, correlation_id, first, is_group);
-        let log = LogBuffer::create(region.clone(), constants, join)?;
+        let mut log = LogBuffer::create(region.clone(), constants, join)?;
         let (shared, state) =
             image_state(join, now_ns).map_err(|error| Refusal::invalid(error.to_string()))?;
         let window = params.initial_window_length.min(request.term_length / 2);
@@ -121,6 +121,9 @@ impl Core {
             join_position: join,
             congestion,
             promises_per_window: self.settings.status_messages_per_window,
+            cleaner: (!self.settings.clean_ahead)
+                .then(|| log.take_cleaner(join))
+                .transpose()?,
         };
         let rebuild = Rebuild::new(log.gap_scanner(), settings);
         let nak_delay = self.nak_delay(request.endpoint, params.is_reliable, is_group)?;

@@ -208,7 +208,8 @@ impl Core {
         let mut batch = self.counters.batch(self.now.epoch_ms());
         let shown = new.log_counters(&mut batch, start)?;
         let begin = (start, new.add.is_exclusive);
-        let log = PublicationLog::new(path, log, shown, begin, self.now.mono_ns)?;
+        let log = PublicationLog::new(path, log, shown, begin, self.now.mono_ns)?
+            .cleaned_ahead(self.settings.clean_ahead);
         batch.keep();
         Ok(log)
     }
@@ -376,7 +377,8 @@ impl Core {
         let shown = new.log_counters(&mut batch, start)?;
         let counters = new.sender_counters(&mut batch, start, receivers)?;
         let begin = (start, add.is_exclusive);
-        let log = PublicationLog::new(path, log, shown, begin, self.now.mono_ns)?;
+        let log = PublicationLog::new(path, log, shown, begin, self.now.mono_ns)?
+            .cleaned_ahead(self.settings.clean_ahead);
         batch.keep();
         let seed = SenderSeed {
             endpoint,

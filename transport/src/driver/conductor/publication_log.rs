@@ -60,6 +60,14 @@ impl PublicationLog {
         })
     }
 
+    /// Leaves the cleaning of an exclusive publication to its publisher, if that can do it.
+    pub(crate) fn cleaned_ahead(mut self, is_wanted: bool) -> Self {
+        if is_wanted && self.is_exclusive {
+            self.cleaner.offer_to_publisher();
+        }
+        self
+    }
+
     /// What a client that added the publication is told.
     pub(super) fn ready(
         &self,
@@ -130,7 +138,8 @@ impl PublicationLog {
     /// Lets publishers go on up to `limit`, by steps: each costs them the line they read it from. Whoever waits at the old one
     /// is always a step away. Never over a partition that is still dirty (03 §2.9.3). Returns whether it did.
     pub(crate) fn raise_limit(&mut self, limit: i64, window: i64) -> bool {
-        let raises = limit - self.limit > step(window) && self.is_clean_for(limit);
+        let raises = limit - self.limit > step(window)
+            && (self.cleaner.is_relieved() || self.is_clean_for(limit));
         if raises {
             self.set_limit(limit);
         }
@@ -152,7 +161,7 @@ impl PublicationLog {
     pub(crate) fn clean(&mut self, position: i64, window: i64) -> bool {
         let piece = step(window).min(CLEANED_PER_TURN);
         let end = self.cleaner.position().saturating_add(piece);
-        end <= position && self.cleaner.clean(end) > 0
+        end <= position && !self.cleaner.is_relieved() && self.cleaner.clean(end) > 0
     }
 
     /// Turns a claim that stands open at `position` into padding, now: for a publication whose clients are gone.

@@ -1,23 +1,25 @@
 //! Following what arrived, and promising the space behind the readers (spec 03 §4.7). Pure but for the log: the conductor runs it,
 //! once per cycle and image.
 //!
-//! Nothing is cleaned before it is promised: what arrives finds its own way through what was there a round ago
+//! Nothing has to be cleaned before it is promised: what arrives finds its own way through what was there a round ago
 //! ([`Inserter`](crate::log::Inserter)).
 
 use super::congestion::{Congestion, Seen};
 use crate::{
     driver::image_state::Promise,
-    log::{GapScanner, Rebuilt},
+    log::{Cleaner, GapScanner, Rebuilt},
 };
 
 /// What an image starts with.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct RebuildSettings {
     pub(crate) join_position: i64,
     pub(crate) congestion: Congestion,
     /// How often a window is promised anew while it is used up. Datagrams that leave together fill a whole window at once, and a sender
     /// that hears of room earlier stands still for less time.
     pub(crate) promises_per_window: i32,
+    /// Where old terms are to be zero all the same, as Aeron's are.
+    pub(crate) cleaner: Option<Cleaner>,
 }
 
 /// The conductor's side of an image's flow.
@@ -27,6 +29,7 @@ pub(crate) struct Rebuild {
     promised: Promise,
     promises_per_window: i32,
     congestion: Congestion,
+    cleaner: Option<Cleaner>,
     /// The sender is to hear of the next promise, however little is new.
     is_urgent: bool,
 }
@@ -42,6 +45,7 @@ impl Rebuild {
             promised,
             promises_per_window: settings.promises_per_window.max(1),
             congestion: settings.congestion,
+            cleaner: settings.cleaner,
             is_urgent: true,
         }
     }
@@ -67,6 +71,10 @@ impl Rebuild {
             return None;
         }
         self.is_urgent = false;
+        if let Some(cleaner) = &mut self.cleaner {
+            let spent = slowest - i64::from(cleaner.term_length());
+            while cleaner.clean(spent) > 0 {}
+        }
         self.promised = Promise {
             position: self.promised.position.max(slowest),
             window,

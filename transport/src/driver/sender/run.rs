@@ -10,6 +10,8 @@ use crate::log::{Available, Scanner};
 const SEGMENTS_MAX: i32 = 64;
 /// Bytes that one send takes: what an IPv4 datagram may hold, and a little less.
 const BYTES_MAX: i32 = 65_000;
+/// Datagrams that are cut while the first line of a later one is fetched.
+const DATAGRAMS_AHEAD: i32 = 4;
 
 /// The datagrams of one send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +78,7 @@ pub(super) fn cut(
         && run.datagrams() < datagrams_max
     {
         let at = position + i64::from(run.length);
+        scanner.prefetch(at + i64::from(DATAGRAMS_AHEAD * length));
         let limit = length.min(bytes_max - run.length);
         let Available::Bytes {
             length: next,
