@@ -64,8 +64,14 @@ pub trait Agent: Send {
     }
 
     /// Whether it sends what other agents write. On one thread with an agent that [may idle](Self::may_idle), which is a whole node's,
-    /// it has the last turn of each cycle: what came in is answered in the same one.
+    /// it has its turn behind those who write: what came in is answered in the same cycle.
     fn sends_for_others(&self) -> bool {
+        false
+    }
+
+    /// Whether no message goes through it: it looks after streams, as conductors do. On a whole node's thread it has its turn when
+    /// the cycle's messages have left.
+    fn keeps_house(&self) -> bool {
         false
     }
 }

@@ -67,7 +67,7 @@ pub enum Cycled {
 }
 
 impl Invoker {
-    /// Agents in the order of their turns, but for [`Agent::sends_for_others`]; the first is the last to be closed. `halt` is shared by the threads of a node.
+    /// Agents in the order of their turns, but for [`Agent::sends_for_others`] and [`Agent::keeps_house`]; the first is the last to be closed. `halt` is shared by the threads of a node.
     pub fn new(
         agents: Vec<Box<dyn Agent>>,
         backend: BackendMaker,

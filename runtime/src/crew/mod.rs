@@ -95,17 +95,20 @@ impl Crew {
         mut rng: Rng,
         clock: TurnClock,
     ) -> Self {
-        let sends: Vec<bool> = agents
+        let is_whole_node = agents.iter().any(|agent| agent.sends_for_others())
+            && agents.iter().any(|agent| agent.may_idle());
+        let lateness: Vec<_> = agents
             .iter()
-            .map(|agent| agent.sends_for_others())
+            .map(|agent| (agent.keeps_house(), agent.sends_for_others()))
             .collect();
-        let is_whole_node = sends.contains(&true) && agents.iter().any(|agent| agent.may_idle());
         let mut slots = Vec::with_capacity(agents.len());
         for (at, agent) in agents.into_iter().enumerate() {
             slots.push(Slot::new(at, agent, backend.names().clone(), rng.fork()));
         }
         let mut order: Vec<u16> = slots.iter().map(|slot| slot.at).collect();
-        order.sort_by_key(|at| is_whole_node && sends[usize::from(*at)]);
+        if is_whole_node {
+            order.sort_by_key(|at| lateness[usize::from(*at)]);
+        }
         let now = backend.now();
         Self {
             closing_from: slots.len(),

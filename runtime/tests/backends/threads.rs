@@ -492,17 +492,21 @@ impl Agent for Named {
     fn sends_for_others(&self) -> bool {
         self.0 == "sender"
     }
+
+    fn keeps_house(&self) -> bool {
+        self.0 == "client"
+    }
 }
 
 #[test]
-fn a_sender_has_the_last_turn_only_beside_a_service() {
+fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
     for (third, expected) in [
-        ("service", ["receiver", "service", "sender"]),
-        ("conductor", ["sender", "receiver", "conductor"]),
+        ("service", ["receiver", "service", "sender", "client"]),
+        ("archive", ["client", "sender", "receiver", "archive"]),
     ] {
         let (tell, turns) = unbounded();
-        let agents =
-            ["sender", "receiver", third].map(|name| Box::new(Named(name, tell.clone())) as _);
+        let agents = ["client", "sender", "receiver", third]
+            .map(|name| Box::new(Named(name, tell.clone())) as _);
         let mut invoker = invoker(agents.into(), &Halt::new());
         // The first cycle starts them.
         for _ in 0..2 {

@@ -277,6 +277,10 @@ impl Agent for ClientConductor {
         "aeron-client"
     }
 
+    fn keeps_house(&self) -> bool {
+        true
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
         let turn = self.turn_in(cycle);
         let next_ns = self.core.liveness.next_look_ns();

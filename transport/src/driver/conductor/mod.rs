@@ -323,6 +323,10 @@ impl Agent for DriverConductor {
         "driver-conductor"
     }
 
+    fn keeps_house(&self) -> bool {
+        true
+    }
+
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         self.next_timer_ns = cycle.now.mono_ns;
         self.stall.start(cycle.now.mono_ns);
