@@ -67,6 +67,8 @@ pub struct Writer {
     recorded: i64,
     bytes_left: usize,
     flight: Flight,
+    /// A direct write that ends may hold its file's extents while it waits for the disk, and with them this thread in the next write.
+    is_one_at_a_time: bool,
     loading: Loading,
     pages: Option<OpenPages>,
     copies: Option<Copies>,
@@ -155,6 +157,7 @@ impl Writer {
             recorded: position,
             bytes_left: 0,
             flight: Flight::new(settings.durability),
+            is_one_at_a_time: false,
             loading: Loading::Done,
             pages,
             copies,
@@ -170,10 +173,11 @@ impl Writer {
         self
     }
 
-    /// Goes past the page cache if the file system lets it. Before the first turn.
+    /// Goes past the page cache if the file system lets it, one piece at a time. Before the first turn.
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
+        self.is_one_at_a_time = true;
         self.segment.prefer_direct();
     }
 
@@ -207,6 +211,7 @@ impl Writer {
             && self.full.len() < self.unsynced_max
             && self.segment.unsynced_names() <= self.unsynced_max
             && self.flight.room() >= writes
+            && (!self.is_one_at_a_time || self.flight.is_empty())
             && !self.flight.has_open_page();
         is_possible.then_some(self.bytes_left)
     }

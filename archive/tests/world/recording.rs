@@ -123,3 +123,25 @@ fn the_counter_of_a_dead_archive_is_not_taken_for_that_of_the_next() {
     world.run_for(100 * MS);
     assert_eq!(world.rec_pos(id), Some(end));
 }
+
+#[test]
+fn a_snapshot_has_one_piece_at_a_time_on_its_way_to_the_disk() {
+    for (write_mode, pieces) in [(WriteMode::Buffered, 1), (WriteMode::Direct, 2)] {
+        let mut settings = Settings::seeded(1);
+        let withheld = 1_000 * MS;
+        settings.disk.direct_write = Delay::between(withheld, withheld);
+        let mut world = World::with(settings, |storage| storage.write_mode = write_mode);
+        let (mut publication, id, _) = world.record_on(&format!("{CHANNEL}|alias=snapshot"));
+        world.signal(RecordingSignal::Start);
+        world.run_for(10 * MS);
+        let ends = [(); 2].map(|()| {
+            // Two whole pages.
+            let end = world.publish(&mut publication, [MESSAGE; 8]);
+            world.run_for(100 * MS);
+            end
+        });
+        world.run_for(withheld);
+        assert_eq!(world.rec_pos(id), Some(ends[pieces - 1]), "{write_mode:?}");
+        world.until_recorded(id, ends[1]);
+    }
+}
