@@ -16,6 +16,7 @@ use super::rows::Stage;
 /// What a measurement fills: new logs, and with an archive recordings.
 const OF_LOGS: usize = 1 << 28;
 const OF_RECORDINGS: usize = 3 << 29;
+const OF_THREE_NODES: usize = 1 << 29;
 const PIECE: usize = 1 << 20;
 
 /// Has the system take as much memory as a measurement may need, if it can spare that, and free it again: by a file in that folder, for
@@ -23,10 +24,10 @@ const PIECE: usize = 1 << 20;
 pub(super) fn touch(folder: &Path, stage: Stage) -> io::Result<()> {
     let text = fs::read_to_string("/proc/meminfo")?;
     let bytes = available(&text).unwrap_or(0) / 4;
-    let most = if stage == Stage::Drivers {
-        OF_LOGS
-    } else {
-        OF_RECORDINGS
+    let most = match stage {
+        Stage::Drivers => OF_LOGS,
+        Stage::Archives => OF_RECORDINGS,
+        Stage::Cluster(_) => OF_THREE_NODES,
     };
     let path = folder.join(format!("taranis-touched-{}", std::process::id()));
     let mut file = File::create(&path)?;

@@ -273,6 +273,11 @@ impl Session<'_> {
                     rig::check(self.options.signals.as_ref())?;
                     let command = self.command(row, make.0).unwrap_or_default();
                     let is_last = round + 1 == self.options.rounds && row.shows == Shows::Result;
+                    // Only a flood fills much, and the others would meet a disk that is busy with this.
+                    if command.starts_with("throughput") {
+                        memory::touch(&env::temp_dir(), row.stage)
+                            .map_err(BenchError::system("memory"))?;
+                    }
                     let measured = match row.shows {
                         Shows::Outage => cluster.measure_outage(&command)?,
                         _ => cluster.contender.measure(&command, &mut |_| {})?,
