@@ -53,8 +53,6 @@ pub(crate) struct Crew {
     stir: Stir,
     /// This cycle is the last before a wait, unless there is work.
     is_about_to_wait: bool,
-    /// On a whole node's thread: something that was staged in the last turn has ended already.
-    has_ended: bool,
 }
 
 /// What happens in a cycle: others may have work by that, and those who did it, too.
@@ -65,6 +63,14 @@ enum Stir {
     Work,
     /// An agent had mail.
     Mail,
+}
+
+/// What one turn came to.
+#[derive(Default)]
+struct Turned {
+    work: usize,
+    /// On a whole node's thread: something that it staged has ended already.
+    has_ended: bool,
 }
 
 struct Slot {
@@ -123,7 +129,6 @@ impl Crew {
             clock,
             stir: Stir::Nothing,
             is_about_to_wait: false,
-            has_ended: false,
         }
     }
 
@@ -182,11 +187,11 @@ impl Crew {
         for next in 0..self.order.len() {
             let at = usize::from(self.order[next]);
             if turns == Turns::All || !self.slots[at].may_idle {
-                work += self.turn(at, halt, on_fault);
+                let turned = self.turn(at, halt, on_fault);
+                work += turned.work;
                 // A write or a send that is done at once is made known at once: the agents behind go on with it in this cycle.
-                if mem::take(&mut self.has_ended) {
-                    work += self.turn(at, halt, on_fault);
-                    self.has_ended = false;
+                if turned.has_ended {
+                    work += self.turn(at, halt, on_fault).work;
                 }
             }
         }
@@ -212,14 +217,14 @@ impl Crew {
     }
 
     /// One turn of the agent in a slot, with mail before and submission after it.
-    fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
+    fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> Turned {
         let slot = &mut self.slots[at];
         let (life, may_idle) = (slot.life, slot.may_idle);
         if life == Life::Gone || self.backend.is_lost() {
-            return 0;
+            return Turned::default();
         }
         let Some(mut agent) = slot.agent.take() else {
-            return 0;
+            return Turned::default();
         };
         let mut desk = slot
             .desk
@@ -254,7 +259,7 @@ impl Crew {
         }
         if self.backend.is_lost() {
             // Nothing of this turn leaves the thread, and the agent stays out of its slot.
-            return 0;
+            return Turned::default();
         }
         let (next, work) = self.judge(agent.name(), life, result, halt, on_fault);
         if next == Life::Gone {
@@ -263,8 +268,8 @@ impl Crew {
         let has_staged = !desk.is_empty();
         if has_staged {
             self.backend.submit(&mut desk);
-            self.has_ended = self.is_whole_node && self.backend.has_ended(&desk);
         }
+        let has_ended = has_staged && self.is_whole_node && self.backend.has_ended(&desk);
         let stir = match had_mail {
             true => Stir::Mail,
             false if work > 0 || has_staged => Stir::Work,
@@ -282,7 +287,7 @@ impl Crew {
         } else {
             slot.desk = Some(desk);
         }
-        work
+        Turned { work, has_ended }
     }
 
     fn judge(
