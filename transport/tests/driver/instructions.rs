@@ -2,7 +2,10 @@
 
 use taranis_runtime::{
     io::BackendChoice,
-    testing::{instructions, skip::left_out},
+    testing::{
+        instructions,
+        skip::{left_out, say},
+    },
 };
 use taranis_transport::driver::DriverSettings;
 
@@ -55,7 +58,9 @@ fn keeps_budget(clean_ahead: bool, of_an_offer: u64) {
         return left_out("no process may be stepped through");
     };
     let (polled, offered) = (polled / MESSAGES as u64, offered / MESSAGES as u64);
-    println!("instructions per message: {offered} to offer, {polled} to poll");
+    say(&format!(
+        "instructions per message: {offered} to offer, {polled} to poll"
+    ));
     assert!(offered <= budget(of_an_offer), "{offered}");
     assert!(polled <= budget(80), "{polled}");
 }
