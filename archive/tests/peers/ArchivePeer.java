@@ -60,7 +60,7 @@ public class ArchivePeer
     {
         while (true)
         {
-            final int port = 20_000 + (int)(Math.random() * 12_000);
+            final int port = 11_000 + (int)(Math.random() * 9_000);
             try (DatagramSocket socket = new DatagramSocket(new InetSocketAddress("127.0.0.1", port)))
             {
                 return socket.getLocalPort();

@@ -418,7 +418,10 @@ pub(crate) fn merge(
 
     // There is no replay any more: what comes now is live.
     let dst = heard.recording_id();
-    let end = publish(&mut publication, MESSAGES / 2..MESSAGES);
+    // A sender that has not read the copier's first status message yet passes over what its spy has read: no more than can be asked for again.
+    let first = publish(&mut publication, MESSAGES / 2..MESSAGES / 2 + 1);
+    until_recorded(archive, dst, first);
+    let end = publish(&mut publication, MESSAGES / 2 + 1..MESSAGES);
     until_recorded(archive, dst, end);
     drop(publication);
     heard.until(archive, RecordingSignal::Stop);

@@ -95,7 +95,7 @@ public class ClusterPeer
         int found = 0;
         while (found < count)
         {
-            final int port = 20_000 + (int)(Math.random() * 12_000);
+            final int port = 11_000 + (int)(Math.random() * 9_000);
             try
             {
                 sockets[found] = new DatagramSocket(new InetSocketAddress("127.0.0.1", port));

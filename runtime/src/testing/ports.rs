@@ -1,27 +1,80 @@
 //! Ports for processes that are told theirs.
 
-use std::{collections::BTreeSet, fs};
+#![expect(unsafe_code, reason = "a lock on one byte of a file")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "threads and processes of tests share the ports"
+)]
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    os::fd::AsRawFd as _,
+    sync::{Mutex, PoisonError},
+};
 
 use crate::cycle::Rng;
 
-/// Below the range that the system gives out by itself: such a port stays free while whoever has it is away.
+/// Below the range that the system gives out by itself: such a port stays free while whoever has it is away. Peers in Java choose theirs below this.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 
-/// That many different UDP ports that nobody uses at any address.
+/// Every process may open it for writing, and nothing of it is left behind.
+const LOCKED: &str = "/dev/zero";
+
+/// That many different UDP ports that nobody uses at any address, and that nobody else is given for as long as this process lives: a test may
+/// bind one late, or let go of it for a while.
 ///
 /// They are looked up, not tried: a socket bound for a trial outlives its end here for as long as another thread starts a process, which
 /// has a copy of it until it is a program of its own.
+///
+/// # Panics
+/// When there are not so many.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut taken = used_ports();
-    let mut rng = Rng::new();
-    let mut found = Vec::new();
-    while found.len() < count {
-        let port = rng.u16(RANGE);
-        if taken.insert(port) {
-            found.push(port);
+    static GIVEN: Mutex<Option<Given>> = Mutex::new(None);
+    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ports: Vec<u16> = RANGE.collect();
+    Rng::new().shuffle(&mut ports);
+    let found = given.get_or_insert_with(Given::new).take(ports, count);
+    assert_eq!(found.len(), count, "free ports in {RANGE:?}");
+    found
+}
+
+/// The ports that a process was given. Others see a lock on the byte of that number.
+struct Given {
+    ports: BTreeSet<u16>,
+    locks: Option<File>,
+}
+
+impl Given {
+    fn new() -> Self {
+        Self {
+            ports: BTreeSet::new(),
+            locks: File::options().write(true).open(LOCKED).ok(),
         }
     }
-    found
+
+    fn take(&mut self, of: Vec<u16>, count: usize) -> Vec<u16> {
+        let used = used_ports();
+        let is_free = |port: &u16| !used.contains(port) && self.ports.insert(*port);
+        let is_locked = |port: &u16| self.locks.as_ref().is_none_or(|file| lock(file, *port));
+        let free = of.into_iter().filter(is_free).filter(is_locked);
+        free.take(count).collect()
+    }
+}
+
+/// Whether no other process has the port.
+fn lock(file: &File, port: u16) -> bool {
+    let byte = libc::flock {
+        l_type: libc::F_WRLCK as i16,
+        l_whence: libc::SEEK_SET as i16,
+        l_start: port.into(),
+        l_len: 1,
+        l_pid: 0,
+    };
+    // SAFETY: the file is open, and the call only reads the description.
+    let locked = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const byte) };
+    locked == 0 || io::Error::last_os_error().kind() != io::ErrorKind::WouldBlock
 }
 
 /// As the kernel lists them: `  12: 0100007F:4E20 00000000:0000 07 …`.
@@ -42,11 +95,17 @@ fn local_port(socket: &str) -> Option<u16> {
 
 #[cfg(test)]
 mod tests {
-    #![expect(clippy::disallowed_types, reason = "a port is taken")]
+    use std::{collections::BTreeSet, net::UdpSocket};
 
-    use std::net::UdpSocket;
+    use super::{Given, free_ports, used_ports};
 
-    use super::used_ports;
+    #[test]
+    fn a_port_that_is_not_bound_yet_is_given_to_nobody_else() {
+        let ports = [free_ports(400), free_ports(400)].concat();
+        assert_eq!(BTreeSet::from_iter(&ports).len(), ports.len());
+        let mut of_another_process = Given::new();
+        assert_eq!(of_another_process.take(ports, 1), []);
+    }
 
     #[test]
     fn a_port_is_in_use_at_whatever_address() {
