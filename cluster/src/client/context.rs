@@ -34,6 +34,9 @@ settings! {
             allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
         /// For how long a new leader is waited for; empty: twice the cluster's heartbeat time-out.
         pub new_leader_timeout: Option<Nanos> = "", env none, allowed "a duration";
+        /// Whether what was offered to a leader that hands over, and not taken by it, goes to the next one by itself: once, and in order. Whoever sets it sends
+        /// nothing again after a new leader unless [`ClusterSession::may_have_lost`](super::ClusterSession::may_have_lost).
+        pub carry_over: bool = "false", env "TARANIS_CLUSTER_CARRY_OVER", allowed "true or false";
         /// For how long a request waits for its answer, changes of leader included.
         pub request_timeout: Nanos = "30s", env none, allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
         /// After how much silence a client of requests says that it lives; less than the cluster's session time-out.

@@ -8,7 +8,8 @@
 //!
 //! Read [`ClusterSession`] first. Nothing in it waits: an agent polls it in its turns. [`AeronCluster`] is for applications that
 //! may wait. An accepted offer is not a committed message: what is unanswered when the leader changes may be lost.
-//! [`AeronCluster::request`] and [`Requester`] send it again; who offers does so itself.
+//! [`AeronCluster::request`] and [`Requester`] send it again; who offers does so itself, but where the leadership is handed over and
+//! [`ClusterContext::carry_over`] is set.
 
 mod admin;
 mod cluster;
@@ -17,10 +18,13 @@ mod context;
 mod egress;
 mod endpoints;
 mod error;
+mod news;
 mod requester;
 mod session;
 #[cfg(test)]
 mod session_tests;
+mod transfer;
+mod way;
 
 pub use admin::AdminResponse;
 pub use cluster::AeronCluster;

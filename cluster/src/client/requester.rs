@@ -167,7 +167,7 @@ impl Requester {
         if !is_due {
             return Ok(false);
         }
-        match self.session.offer(&self.request, now) {
+        match self.session.offer_uncarried(&self.request, now) {
             Ok(_) => {
                 answers.owed = if answers.term == term {
                     answers.owed + 1

@@ -3,19 +3,22 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{clock::Now, sbe::Message};
-use taranis_transport::{
-    client::{Aeron, ExclusivePublication, Pending, Refused, Subscription},
-    log::Action,
-};
+use taranis_transport::client::{Aeron, ExclusivePublication, Refused, Subscription};
 
 use super::{
-    admin::AdminResponse, context::ClusterContext, egress::Egress, endpoints::Endpoints,
+    admin::AdminResponse,
+    context::ClusterContext,
+    egress::Egress,
+    endpoints::Endpoints,
     error::ClusterError,
+    news::{Change, NewLeader, News},
+    transfer::{NOT_CARRIED, Transfer},
+    way::Way,
 };
 use crate::codecs::{
-    EgressMessage, EventCode, SessionMessageHeader,
-    egress::NewLeaderEvent,
+    SessionMessageHeader,
     ingress::{SessionCloseRequest, SessionKeepAlive},
+    transfer::HandingOver,
 };
 
 /// Fragments taken in one poll.
@@ -35,6 +38,8 @@ pub struct ClusterSession {
     opened: Opened,
     new_leader_timeout_ns: i64,
     link: Link,
+    transfer: Transfer,
+    may_have_lost: bool,
     pub(super) admin_responses: VecDeque<AdminResponse>,
 }
 
@@ -69,15 +74,8 @@ pub enum State {
 enum Link {
     Connected,
     AwaitNewLeader { deadline_ns: i64 },
-    AwaitConnection { deadline_ns: i64, adding: Adding },
+    AwaitConnection { deadline_ns: i64, way: Way },
     Closed { why: &'static str },
-}
-
-#[derive(Debug)]
-enum Adding {
-    Add,
-    Pending(Pending<ExclusivePublication>),
-    Added,
 }
 
 impl ClusterSession {
@@ -100,6 +98,8 @@ impl ClusterSession {
             opened,
             new_leader_timeout_ns,
             link,
+            transfer: Transfer::default(),
+            may_have_lost: false,
             admin_responses: VecDeque::new(),
         }
     }
@@ -134,6 +134,12 @@ impl ClusterSession {
         self.opened.heartbeat_timeout_ns
     }
 
+    /// Whether messages that were offered before the last [`Egress::NewLeader`] may never be applied. That is so after every change of leader, but for one that
+    /// was handed over with [`ClusterContext::carry_over`] set. A poll brings one change at most.
+    pub fn may_have_lost(&self) -> bool {
+        self.may_have_lost
+    }
+
     /// Longest message that one offer takes.
     pub fn max_message_length(&self) -> usize {
         let longest = self
@@ -148,10 +154,39 @@ impl ClusterSession {
     /// # Errors
     /// [`Refused`]: temporary while the leader is busy or being changed, final when the session is closed.
     pub fn offer(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        self.carry_over(now)?;
+        self.send_message(message, 0, now)
+    }
+
+    /// The same for whoever sends the message again to each new leader.
+    pub(super) fn offer_uncarried(&mut self, message: &[u8], now: Now) -> Result<i64, Refused> {
+        self.carry_over(now)?;
+        let timestamp = if self.context.carry_over {
+            NOT_CARRIED
+        } else {
+            0
+        };
+        self.send_message(message, timestamp, now)
+    }
+
+    /// Sends what the last leader has not taken.
+    #[inline]
+    fn carry_over(&mut self, now: Now) -> Result<(), Refused> {
+        while let Some(message) = self.transfer.untaken.pop_front() {
+            if let Err(refused) = self.send_message(&message, 0, now) {
+                self.transfer.untaken.push_front(message);
+                return Err(refused);
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn send_message(&mut self, message: &[u8], timestamp: i64, now: Now) -> Result<i64, Refused> {
         let header = SessionMessageHeader {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
-            timestamp: 0,
+            timestamp,
         };
         let mut bytes = [0; SessionMessageHeader::LENGTH];
         header
@@ -204,40 +239,96 @@ impl ClusterSession {
         }
         // A new leader comes with a new image.
         self.aeron.wake_for_events();
-        let mut news = News::default();
-        let known = self.opened;
-        let polled = self.egress.controlled_poll(FRAGMENT_LIMIT, |message| {
-            // What has changed must be taken in before anything else is read, of the same stream or of another leader's.
-            if news.change.is_some() {
-                return Action::Abort;
-            }
-            match EgressMessage::decode(message.payload) {
-                Ok(egress) => dispatch(
-                    &egress,
-                    (&known, message.header.session_id),
-                    &mut news,
-                    &mut handler,
-                ),
-                Err(error) => news.malformed = Some(error),
-            }
-            Action::Continue
-        });
+        let (mut polled, mut news) = self.read(self.context.carry_over, &mut handler);
+        if news.has_held && news.change.is_none() && self.has_heard_the_last_leader(now) {
+            let (more, later) = self.read(false, &mut handler);
+            polled += more;
+            news.change = later.change;
+            news.malformed = news.malformed.or(later.malformed);
+        }
         match news.change {
             Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
+            Some(Change::HandingOver(word)) => self.on_handing_over(&word, now),
+            Some(Change::Invitation(invitation)) => {
+                self.transfer
+                    .on_invitation(invitation, self.heartbeat_from(now));
+            }
             Some(Change::Admin(response)) => self.keep_admin_response(response),
             Some(Change::Closed) => self.end("closed by the cluster"),
             None if self.egress_is_gone() => self.lose_leader(now),
             None => {}
         }
         self.advance(now)?;
+        self.follow_transfer(polled, now);
         match news.malformed {
             Some(error) => Err(error.into()),
             None => Ok(polled),
         }
     }
 
+    #[inline]
+    fn read(
+        &mut self,
+        holds_new_leader: bool,
+        handler: &mut impl FnMut(i64, Egress<'_>),
+    ) -> (usize, News) {
+        let mut news = News {
+            holds_new_leader,
+            ..News::default()
+        };
+        let known = &self.opened;
+        let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
+            news.on_message(&message, known, handler)
+        });
+        (polled, news)
+    }
+
+    /// Whether nothing more is to come that says how far it has taken this session's messages: leaders' streams are read in any order.
+    fn has_heard_the_last_leader(&mut self, now: Now) -> bool {
+        let is_awaited = self.transfer.awaited_until_ns > Some(now.mono_ns);
+        let image = self.egress.image_by_session_id(self.opened.image_id);
+        image
+            .is_none_or(|image| image.is_closed() || !is_awaited && image.frames().next().is_none())
+    }
+
+    fn heartbeat_from(&self, now: Now) -> i64 {
+        now.mono_ns.saturating_add(self.opened.heartbeat_timeout_ns)
+    }
+
+    /// From its last word on, a leader is offered nothing that it would drop.
+    fn on_handing_over(&mut self, word: &HandingOver, now: Now) {
+        let Some(position) = word.ingress_position else {
+            self.transfer.awaited_until_ns = Some(self.heartbeat_from(now));
+            return;
+        };
+        self.transfer.awaited_until_ns = None;
+        self.lose_leader(now);
+        self.transfer.take_back(word.ingress_session_id, position);
+    }
+
+    /// Makes the way that it is invited to, and lets go of what nobody will ask for any more.
+    #[inline]
+    fn follow_transfer(&mut self, polled: usize, now: Now) {
+        let transfer = &mut self.transfer;
+        if let Some(invited) = &mut transfer.invited {
+            // What is wrong with it is said when that member leads.
+            let made = invited
+                .way
+                .advance(&self.aeron, (&self.context, &self.endpoints));
+            if made.is_err() || now.mono_ns > invited.until_ns {
+                transfer.invited = None;
+            }
+        }
+        if polled == 0 && transfer.awaited_until_ns < Some(now.mono_ns) {
+            transfer.give_up_former();
+        }
+        // What is refused stays for the next poll.
+        let _ = self.carry_over(now);
+    }
+
     /// Ends the session. A message that can't be sent any more is not missed: the cluster's time-out ends it, too.
     pub fn close(mut self, now: Now) {
+        let _ = self.carry_over(now);
         let message = SessionCloseRequest {
             leadership_term_id: self.opened.leadership_term_id,
             cluster_session_id: self.opened.cluster_session_id,
@@ -288,8 +379,15 @@ impl ClusterSession {
             .is_none_or(|image| image.is_closed())
     }
 
+    fn leave_ingress(&mut self) {
+        if let Some(ingress) = self.ingress.take() {
+            self.transfer
+                .on_left(self.context.carry_over.then_some(ingress));
+        }
+    }
+
     fn lose_leader(&mut self, now: Now) {
-        self.ingress = None;
+        self.leave_ingress();
         let deadline_ns = now.mono_ns.saturating_add(self.new_leader_timeout_ns);
         self.link = Link::AwaitNewLeader { deadline_ns };
     }
@@ -298,15 +396,19 @@ impl ClusterSession {
         self.opened.leadership_term_id = new_leader.leadership_term_id;
         self.opened.leader_member_id = new_leader.leader_member_id;
         self.opened.image_id = new_leader.image_id;
-        self.ingress = None;
+        self.leave_ingress();
+        self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
         if !self.endpoints.is_empty() {
-            self.endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;
+            let endpoints = Endpoints::parse(&new_leader.ingress_endpoints)?;
+            if endpoints != self.endpoints {
+                self.transfer.invited = None;
+            }
+            self.endpoints = endpoints;
         }
+        let way =
+            (self.transfer).way_to(new_leader.leader_member_id, new_leader.leadership_term_id);
         let deadline_ns = now.mono_ns.saturating_add(self.context.message_timeout.0);
-        self.link = Link::AwaitConnection {
-            deadline_ns,
-            adding: Adding::Add,
-        };
+        self.link = Link::AwaitConnection { deadline_ns, way };
         Ok(())
     }
 
@@ -319,49 +421,16 @@ impl ClusterSession {
                     self.end("no new leader within the time-out");
                 }
             }
-            Link::AwaitConnection {
-                deadline_ns,
-                adding,
-            } => {
+            Link::AwaitConnection { deadline_ns, way } => {
                 if now.mono_ns > *deadline_ns {
                     self.end("no connection to the new leader within the time-out");
                     return Ok(());
                 }
-                match adding {
-                    Adding::Add => {
-                        let leader = self.opened.leader_member_id;
-                        let channel = self
-                            .endpoints
-                            .channel_of(&self.context.ingress_channel, leader)?;
-                        let stream_id = self.context.ingress_stream_id;
-                        let asked = self
-                            .aeron
-                            .async_add_exclusive_publication(&channel, stream_id);
-                        match asked {
-                            Ok(pending) => *adding = Adding::Pending(pending),
-                            Err(error) if error.is_temporary() => {}
-                            Err(error) => return Err(error.into()),
-                        }
-                    }
-                    Adding::Pending(pending) => match pending.poll() {
-                        Ok(Some(publication)) => {
-                            self.ingress = Some(publication);
-                            *adding = Adding::Added;
-                        }
-                        Ok(None) => {}
-                        Err(error) if error.is_temporary() => *adding = Adding::Add,
-                        Err(error) => return Err(error.into()),
-                    },
-                    Adding::Added => {
-                        // The first thing said to the new leader makes it known.
-                        if self
-                            .ingress
-                            .as_ref()
-                            .is_some_and(|ingress| ingress.is_connected())
-                        {
-                            let _ = self.keep_alive(now);
-                        }
-                    }
+                way.advance(&self.aeron, (&self.context, &self.endpoints))?;
+                self.ingress = self.ingress.take().or_else(|| way.take());
+                // The first thing said to the new leader makes it known.
+                if self.ingress.as_ref().is_some_and(|it| it.is_connected()) {
+                    let _ = self.keep_alive(now);
                 }
             }
             Link::Closed { .. } => {}
@@ -371,97 +440,7 @@ impl ClusterSession {
 
     fn end(&mut self, why: &'static str) {
         self.ingress = None;
+        self.transfer = Transfer::default();
         self.link = Link::Closed { why };
-    }
-}
-
-/// What one poll brought besides messages.
-#[derive(Default)]
-struct News {
-    change: Option<Change>,
-    malformed: Option<taranis_runtime::sbe::Malformed>,
-}
-
-enum Change {
-    NewLeader(NewLeader),
-    Admin(AdminResponse),
-    Closed,
-}
-
-struct NewLeader {
-    leadership_term_id: i64,
-    leader_member_id: i32,
-    image_id: i32,
-    ingress_endpoints: String,
-}
-
-/// Several sessions may share an egress stream: what belongs to another one is skipped. So is what a leader says of itself or of the session that has been
-/// followed by another: streams of different leaders are read in any order.
-fn dispatch(
-    egress: &EgressMessage<'_>,
-    (known, image_id): (&Opened, i32),
-    news: &mut News,
-    handler: &mut impl FnMut(i64, Egress<'_>),
-) {
-    let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
-    match egress {
-        EgressMessage::SessionMessage(message) if message.header.cluster_session_id == mine => {
-            handler(
-                message.header.leadership_term_id,
-                Egress::Message {
-                    timestamp: message.header.timestamp,
-                    payload: message.payload,
-                },
-            );
-        }
-        EgressMessage::SessionEvent(event) if event.cluster_session_id == mine => {
-            if event.code == EventCode::Closed {
-                if event.leadership_term_id < term {
-                    return;
-                }
-                news.change = Some(Change::Closed);
-            }
-            let (correlation_id, code, detail) = (event.correlation_id, event.code, event.detail);
-            handler(
-                event.leadership_term_id,
-                Egress::Session {
-                    correlation_id,
-                    code,
-                    detail,
-                },
-            );
-        }
-        EgressMessage::NewLeaderEvent(event)
-            if event.cluster_session_id == mine && event.leadership_term_id >= term =>
-        {
-            news.change = Some(Change::NewLeader(new_leader(event, image_id)));
-            let (leadership_term_id, leader_member_id) =
-                (event.leadership_term_id, event.leader_member_id);
-            handler(
-                leadership_term_id,
-                Egress::NewLeader {
-                    leadership_term_id,
-                    leader_member_id,
-                },
-            );
-        }
-        EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
-            news.change = Some(Change::Admin(AdminResponse::of(response)));
-        }
-        EgressMessage::SessionMessage(_)
-        | EgressMessage::SessionEvent(_)
-        | EgressMessage::NewLeaderEvent(_)
-        | EgressMessage::Challenge(_)
-        | EgressMessage::AdminResponse(_)
-        | EgressMessage::Unknown(_) => {}
-    }
-}
-
-fn new_leader(event: &NewLeaderEvent<'_>, image_id: i32) -> NewLeader {
-    NewLeader {
-        leadership_term_id: event.leadership_term_id,
-        leader_member_id: event.leader_member_id,
-        image_id,
-        ingress_endpoints: event.ingress_endpoints.to_owned(),
     }
 }

@@ -9,6 +9,7 @@
 //! | [`service`] | services to consensus module, and back | [`ModuleControl`], [`ServiceControl`] |
 //! | [`consensus`], [`backup`] | between members, from backup and standby nodes | [`ConsensusMessage`] |
 //! | [`digest`] | services to modules of ours, and between these | |
+//! | [`transfer`] | between members of ours, and from them to clients | |
 //! | [`snapshot`] | snapshots | [`SnapshotRecord`] |
 //! | [`mark`], [`node_state`] | mark files, `node-state.dat` | |
 //!
@@ -34,6 +35,7 @@ pub mod node_state;
 pub mod service;
 pub mod session;
 pub mod snapshot;
+pub mod transfer;
 
 pub use consensus::ConsensusMessage;
 pub use egress::EgressMessage;

@@ -39,6 +39,8 @@ pub(super) struct Control {
     pub(super) transfer: Option<Transfer>,
     /// Because it ends.
     pub(super) is_leaving: bool,
+    /// This member was told that it will lead next, and believes it until then.
+    pub(super) expects_until_ns: Option<i64>,
     archive: ArchiveLogin,
     /// What members say of their services.
     pub(super) digests: Digests,
@@ -60,6 +62,7 @@ impl Control {
             termination: None,
             transfer: None,
             is_leaving: false,
+            expects_until_ns: None,
             archive,
             digests: Digests::default(),
             held: None,
@@ -98,7 +101,7 @@ impl Control {
 
     /// Whether a leader takes what clients and services want in the log.
     pub(super) fn is_active(&self) -> bool {
-        self.state == ModuleState::Active && self.transfer.is_none()
+        self.state == ModuleState::Active && self.transfer.as_ref().is_none_or(Transfer::serves)
     }
 
     /// Whether a follower reads on.

@@ -14,7 +14,8 @@ impl Member {
     /// Hears clients from now on. In a multicast group only the leader does: followers would send on every client that it takes.
     pub(super) fn open_ingress(&mut self) {
         let context = &self.node.context;
-        if !self.leads() && channels::is_multicast(&context.ingress_channel) {
+        let is_kept = matches!(self.ingress, IngressStream::There(_));
+        if is_kept || !self.leads() && channels::is_multicast(&context.ingress_channel) {
             return;
         }
         let asked = channels::ingress_subscription(&context.ingress_channel, &self.node.own)
@@ -30,6 +31,14 @@ impl Member {
         match asked {
             Ok(pending) => self.ingress = IngressStream::Adding(pending),
             Err(error) => self.refuse_ingress(error),
+        }
+    }
+
+    /// Clients are not heard during an election, unless this member has invited them.
+    pub(super) fn close_ingress(&mut self) {
+        if self.control.expects_until_ns.is_none() {
+            self.ingress = IngressStream::None;
+            self.sessions.stand_down();
         }
     }
 

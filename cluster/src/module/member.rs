@@ -181,6 +181,7 @@ impl Member {
         self.check_recording(cycle);
         self.step(cycle, Input::Tick);
         self.work_on_transfer(cycle);
+        work += self.get_ready();
         self.take_done_at_once(cycle);
         work += self.read_log(cycle)?;
         work += self.serve_services();
@@ -218,6 +219,7 @@ impl Member {
         let soon_ns = now_ns.saturating_add(self.soon_ns());
         let is_busy = self.control.is_taking()
             || self.control.transfer.is_some()
+            || self.control.expects_until_ns.is_some()
             || self.control.node_order.is_some()
             || self.retention.is_busy()
             || self.healing.is_busy();
@@ -350,6 +352,7 @@ impl Member {
         self.obey();
         self.obey_node_toggle();
         let time = self.time();
+        self.sessions.send_farewells(time);
         let mut work = self.sessions.send_answers(time) + self.answer_backups(time);
         if self.leads()
             && self.control.is_active()

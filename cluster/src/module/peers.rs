@@ -13,7 +13,7 @@ use super::{
     notices::Notices, retry::Retry, termination::Ending,
 };
 use crate::{
-    codecs::{ConsensusMessage, consensus, digest::ServiceDigest},
+    codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},
     election::{self, Packet, To},
     members::Members,
 };
@@ -46,6 +46,7 @@ pub(super) struct Peers {
     about_snapshots: VecDeque<AboutSnapshots>,
     /// Of members' services.
     digests: VecDeque<ServiceDigest>,
+    get_ready: Option<GetReady>,
     /// Refused, and tried again until the election changes state.
     unsent: Vec<(To, election::Message)>,
     buffer: [u8; MESSAGE_MAX],
@@ -124,6 +125,7 @@ impl Connecting {
             endings: VecDeque::new(),
             about_snapshots: VecDeque::new(),
             digests: VecDeque::new(),
+            get_ready: None,
             unsent: Vec::new(),
             buffer: [0; MESSAGE_MAX],
         }))
@@ -175,6 +177,7 @@ impl Peers {
             endings,
             about_snapshots,
             digests,
+            get_ready,
             ..
         } = self;
         subscription.poll(FRAGMENT_LIMIT, |message| {
@@ -200,9 +203,10 @@ impl Peers {
                 Ok(ConsensusMessage::BackupResponse(response)) => {
                     about_snapshots.push_back(AboutSnapshots::told(&response));
                 }
-                Ok(ConsensusMessage::Unknown(_)) if digests.len() < DIGESTS_MAX => {
-                    digests.extend(ServiceDigest::decode(message.payload));
-                }
+                Ok(ConsensusMessage::Unknown(_)) => match ServiceDigest::decode(message.payload) {
+                    Ok(digest) => digests.extend((digests.len() < DIGESTS_MAX).then_some(digest)),
+                    Err(_) => *get_ready = GetReady::decode(message.payload).ok().or(*get_ready),
+                },
                 Ok(message) => received.extend(from_member(&message)),
                 Err(malformed) => report.push(ModuleError::Malformed {
                     stream: "consensus stream",
@@ -225,6 +229,11 @@ impl Peers {
     /// What a member says of its services.
     pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
         self.digests.pop_front()
+    }
+
+    /// A leader's word that this member is to be the next.
+    pub(super) fn take_get_ready(&mut self) -> Option<GetReady> {
+        self.get_ready.take()
     }
 
     /// The oldest question, or answer, about snapshots.

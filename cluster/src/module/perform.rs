@@ -4,7 +4,7 @@ use super::{
     channels,
     error::ModuleError,
     ladder_check::Check,
-    member::{IngressStream, Member},
+    member::Member,
     sessions::{NotAppended, TermBeginning},
     tasks::{
         self, JoinAsLeader, JoinLog, OpenLog, Prepare, Replay, Replicate, SubscribeLog, Task,
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     codecs::ClusterTimeUnit,
-    election::{Code, Draft, Effect, Input, Outcome, Report, Role, Ticket, To},
+    election::{Code, Draft, Effect, Input, Outcome, Reason, Report, Role, Ticket, To},
     proposed::TermProposed,
     quorum::Committed,
     term_ladder::{Change, TermEntry, TermEvent},
@@ -26,6 +26,9 @@ impl Member {
             Effect::Enter { from, to, reason } => {
                 self.notices.on_enter(self.node.now.mono_ns, to, reason);
                 self.enter(from, to, reason.text());
+                if reason == Reason::HandedOver {
+                    self.sessions.take_leave(self.time());
+                }
             }
             Effect::SetRole(role) => self.set_role(role),
             Effect::Send { to, message } => {
@@ -209,7 +212,7 @@ impl Member {
     /// The last attempt, or the last term, is over for clients, services and tasks; what takes longer is the task.
     fn prepare(&mut self, ticket: Ticket, log_position: i64) {
         self.set_role(Role::Follower);
-        self.ingress = IngressStream::None;
+        self.close_ingress();
         self.sessions.prepare_for_election(log_position);
         self.node.services.asked.take_back(log_position);
         self.take_control_back(log_position);
@@ -300,9 +303,13 @@ impl Member {
         if leader == self.settings.member_id {
             self.sessions.lead(leadership_term_id, time);
             self.counters.set_toggle(Toggle::Neutral);
+            // Clients wait to be told.
+            self.slow_tick_ns = time.mono_ns;
         } else {
             self.sessions.follow(leadership_term_id, leader);
+            self.sessions.stand_down();
         }
+        self.control.expects_until_ns = None;
         self.open_ingress();
     }
 

@@ -1,11 +1,24 @@
 //! A leader that hands over: an operator wants it to, or it ends. What that is stands in the election's `transfer`.
 //!
-//! Meanwhile the log takes nothing, and clients wait: so it is given up after an election time-out, and the leader goes on.
+//! It serves on for a moment, in which its successor and the clients make the ways to each other. Then the log takes nothing, and clients wait: so it is
+//! given up after an election time-out, and the leader goes on.
 
 use taranis_runtime::cycle::Cycle;
 
-use super::{counters::ModuleState, error::ModuleError, member::Member, toggles::Toggle};
-use crate::election::Input;
+use super::{
+    counters::ModuleState,
+    error::ModuleError,
+    member::{IngressStream, Member},
+    toggles::Toggle,
+};
+use crate::{
+    codecs::transfer::GetReady,
+    election::{Closed, Input, State, To},
+    rules::PROTOCOL_JAVA,
+};
+
+/// For how long a leader serves on: two streams are made one after the other, each with its log. For as long again nobody leads but the member that got ready.
+const NOTICE_NS: i64 = 20_000_000;
 
 /// The toggle that has a leader hand over to any member; behind it are those for members, by their ids. Aeron's end at 7.
 const TO_ANY: i64 = 100;
@@ -28,7 +41,18 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Option<i32>,
-    until_ns: i64,
+    /// Who was told to get ready.
+    favourite: Option<i32>,
+    /// From when the log takes nothing.
+    from_ns: i64,
+    serves: bool,
+}
+
+impl Transfer {
+    /// Whether the log still takes what comes.
+    pub(super) const fn serves(&self) -> bool {
+        self.serves
+    }
 }
 
 impl Member {
@@ -53,8 +77,63 @@ impl Member {
     }
 
     pub(super) fn begin_transfer(&mut self, to: Option<i32>) {
-        let until_ns = self.node.now.mono_ns + self.settings.election_timeout_ns;
-        self.control.transfer = Some(Transfer { to, until_ns });
+        let favourite = to.or_else(|| self.favourite());
+        if let (Some(id), State::Closed(Closed::Leader(leading))) = (favourite, &self.state) {
+            let word = GetReady {
+                leadership_term_id: leading.term,
+                leader_member_id: self.settings.member_id,
+            };
+            if let Err(error) = self.peers.tell(To::Member(id), &word) {
+                self.node.report(error);
+            }
+        }
+        self.sessions.announce_transfer();
+        // Of a node that ends, services go first.
+        let serves = !self.sessions.is_empty() && !self.control.is_leaving;
+        self.control.transfer = Some(Transfer {
+            to,
+            favourite,
+            from_ns: self.node.now.mono_ns + if serves { NOTICE_NS } else { 0 },
+            serves,
+        });
+    }
+
+    /// The member of ours that has most of the log.
+    fn favourite(&self) -> Option<i32> {
+        let members = self.settings.members.iter().copied();
+        let heard = members.filter(|id| self.objection(Some(*id)).is_none());
+        let known = heard.filter_map(|id| Some((id, self.common.evidence_of(id)?)));
+        let ours = known.filter(|(_, evidence)| evidence.protocol_version != PROTOCOL_JAVA);
+        Some(ours.max_by_key(|(_, evidence)| evidence.position)?.0)
+    }
+
+    /// A follower's turn's work on what its leader has said; gives how much.
+    pub(super) fn get_ready(&mut self) -> usize {
+        let now_ns = self.node.now.mono_ns;
+        if let Some(word) = self.peers.take_get_ready()
+            && let State::Closed(Closed::Follower(following)) = &self.state
+            && following.term == word.leadership_term_id
+        {
+            let patience_ns = NOTICE_NS + self.settings.election_timeout_ns;
+            self.control.expects_until_ns = Some(now_ns + patience_ns);
+            self.sessions.get_ready(match &self.ingress {
+                IngressStream::There(ingress) => Some(ingress.subscription().registration_id()),
+                IngressStream::None | IngressStream::Adding(_) | IngressStream::Refused => None,
+            });
+        }
+        match self.control.expects_until_ns {
+            Some(until_ns) if now_ns < until_ns => self.sessions.invite(),
+            Some(_) => {
+                self.control.expects_until_ns = None;
+                if matches!(self.state, State::Closed(_)) {
+                    self.sessions.stand_down();
+                } else {
+                    self.close_ingress();
+                }
+                1
+            }
+            None => 0,
+        }
     }
 
     /// Clients are heard again.
@@ -96,14 +175,18 @@ impl Member {
 
     /// A turn's work on it.
     pub(super) fn work_on_transfer(&mut self, cycle: &mut Cycle<'_>) {
-        let Some(Transfer { to, until_ns }) = self.control.transfer else {
+        let Some(transfer) = &mut self.control.transfer else {
             return;
         };
+        let waited_ns = self.node.now.mono_ns - transfer.from_ns;
+        transfer.serves = waited_ns < 0;
+        let Transfer { to, favourite, .. } = *transfer;
         let log = self.node.log.publisher.as_ref();
-        let Some(log_position) = log.map(|log| log.position()) else {
+        let Some(log_position) = log.map(|log| log.position()).filter(|_| waited_ns >= 0) else {
             return;
         };
-        if self.node.now.mono_ns < until_ns {
+        if waited_ns < self.settings.election_timeout_ns {
+            let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
             return self.step(cycle, Input::HandOver { to, log_position });
         }
         let ids = self.settings.members.iter();

@@ -90,6 +90,14 @@ impl Machine {
         reason.is_some_and(begins_anew)
     }
 
+    /// Asks its process to end.
+    #[cfg(test)]
+    pub(super) fn terminate(&self) {
+        if let Some(halt) = &self.halt {
+            halt.request("test", "ends");
+        }
+    }
+
     /// Its disk is replaced by an empty one, while no process runs on it.
     pub(super) fn wipe(&self, simulation: &mut Simulation) {
         for directory in ["archive", "cluster"] {

@@ -1,9 +1,6 @@
 //! Leaders that hand over, in a cluster that nothing disturbs: how soon the next one serves (09 §19.4).
 
-use taranis_runtime::{
-    halt::Halt,
-    sim::{Settings, Simulation},
-};
+use taranis_runtime::sim::{Settings, Simulation};
 
 use super::{
     configs::{self, machine_of},
@@ -19,8 +16,6 @@ struct Cluster {
     simulation: Simulation,
     machines: Vec<Machine>,
     observer: Observer,
-    /// Of the members' processes.
-    halts: Vec<Halt>,
 }
 
 impl Cluster {
@@ -30,7 +25,6 @@ impl Cluster {
             simulation: Simulation::new(Settings::seeded(seed)),
             machines: Vec::new(),
             observer: Observer::new(members, TYPES),
-            halts: Vec::new(),
         };
         let all = configs::members(members);
         for member in 0..members {
@@ -38,7 +32,6 @@ impl Cluster {
             let name = format!("node{member}");
             let mut machine = Machine::new(&mut cluster.simulation, &name, machine_of(member));
             let started = machine.start(&mut cluster.simulation, &settings, |parts| {
-                cluster.halts.push(parts.halt());
                 add_member(parts, &settings, Box::new(Idle))
             });
             started.unwrap();
@@ -110,7 +103,7 @@ fn a_leader_that_ends_in_order_hands_over_first() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
         let mut cluster = Cluster::start(3, seed, mode);
         let before = cluster.observer.leader().unwrap();
-        cluster.halts[before].request("test", "ends");
+        cluster.machines[before].terminate();
         let (leader, took_ns) = cluster.next_leader();
         assert_ne!(leader, before);
         assert!(took_ns < 10_000_000, "seed {seed}: {took_ns} ns");

@@ -119,6 +119,7 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     let mut client = driver.client();
     let context = ClusterContext {
         new_leader_timeout: None,
+        carry_over: true,
         ..context(&nodes.ingress_endpoints)
     };
     let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
@@ -251,7 +252,7 @@ fn of_a_transfer() {
         }
         show("from one leader to the next", unled);
         show("longest time without an answer", silences);
-        println!("{unanswered} bids got no answer, and would be sent again");
+        println!("{unanswered} bids got no answer");
     });
 }
 

@@ -7,7 +7,7 @@ const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
 
 /// `taranis cluster transfer` at a node; whether it succeeded, and what it said.
-fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
+pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
     let mut command = nodes.client_command();
     command.args(["cluster", "transfer", "--to", to, "--dir"]);
     let output = command.arg(nodes.driver_dir(at)).output().unwrap();

@@ -2,7 +2,10 @@
 
 use taranis_runtime::testing::peer::Peer;
 
-use crate::harness::{Nodes, PATIENCE};
+use crate::{
+    harness::{Nodes, PATIENCE},
+    transfers::transfer,
+};
 
 pub(crate) const BIDS: usize = 10_000;
 
@@ -99,6 +102,22 @@ fn aerons_tool_finds_a_node_of_ours() {
     ] {
         assert!(said.contains(expected), "{said}");
     }
+}
+
+/// Leaders of ours tell it things that it does not know.
+#[test]
+fn a_java_client_follows_a_leadership_that_is_handed_over() {
+    let nodes = Nodes::start("node-java-transfers", 3, &[]);
+    nodes.await_first_leader();
+    let Some(mut bidder) = bidder(&nodes) else {
+        return;
+    };
+    await_line(&mut bidder, "AT 1000");
+    let leader = nodes.await_leader();
+    let (is_done, said) = transfer(&nodes, leader, &((leader + 1) % 3).to_string());
+    assert!(is_done, "{said}\n{}", nodes.logs());
+    row("java-across-a-hand-over", &await_line(&mut bidder, "DONE"));
+    assert_eq!(nodes.await_bids(BIDS as i64)[0].count, BIDS as i64);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use taranis_runtime::mem::Span;
 
 use super::publication_facts::PublicationFacts;
 use crate::log::{
-    Appender, Claim, Refused, ReservedValueSupplier,
+    Appender, Claim, Fragment, Refused, ReservedValueSupplier,
     load::{FirstHeader, Loaded, NoFrame},
 };
 
@@ -113,6 +113,15 @@ impl ExclusivePublication {
         let loaded = self.appender.publish_loaded(first, filled, wanted);
         self.facts.tell();
         loaded
+    }
+
+    /// Gives the messages that were appended behind `position` to the handler, for whoever has to send them elsewhere; says whether those were
+    /// all. Over UDP a term's length of them is kept, until the publication is closed; by IPC none.
+    pub fn read_back(&self, position: i64, handler: impl FnMut(Fragment<'_>)) -> bool {
+        if self.facts.is_ipc() || self.is_closed() {
+            return position == self.position();
+        }
+        self.appender.read_back(position, handler)
     }
 
     /// Position behind everything appended so far; also once it is closed.

@@ -193,6 +193,10 @@ impl PublicationFacts {
         self.link.give_back(&self.lifeline, revoke);
     }
 
+    pub(super) fn is_ipc(&self) -> bool {
+        self.is_ipc
+    }
+
     pub(super) fn link(&self) -> &Arc<Link> {
         &self.link
     }

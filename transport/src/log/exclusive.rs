@@ -1,15 +1,19 @@
 //! Appending to an exclusive publication: one producer, which knows its own tail (02 §4.8).
 
-use taranis_runtime::mem::Word32;
+use taranis_runtime::mem::{Word32, Word64};
 
 use super::{
     append::{Producer, ReservedValueSupplier, Room, frame_room, total_length},
+    assemble::ImageAssembler,
     claim::{Claim, Refused},
     clean::Ahead,
     frame::{
-        FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length, type_of,
+        FRAME_ALIGNMENT, Fragment, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length,
+        type_of,
     },
+    latch::Latch,
     metadata::{Constants, LogError},
+    read::Reader,
     shape::{Partition, RawTail, Shape},
     status::Status,
     tail::Tails,
@@ -214,6 +218,26 @@ impl Appender {
 
     pub(super) fn source(&self) -> Source {
         self.producer.source()
+    }
+
+    /// Gives the whole messages behind `position` to the handler; whether they were all there, and end where the log does.
+    ///
+    /// For a network publication alone, whose frames stay for a term behind the sender, to be sent again (03 §2.9).
+    pub(crate) fn read_back(&self, position: i64, mut handler: impl FnMut(Fragment<'_>)) -> bool {
+        let end = self.position();
+        let kept = end - i64::from(self.shape().term_length())..=end;
+        if !kept.contains(&position) || !self.shape().is_frame_position(position) {
+            return position == end;
+        }
+        let mut reader = Reader::new(self.terms().clone(), Word64::alone(position), Latch::new());
+        let mut assembler = ImageAssembler::default();
+        // They lie in two terms at most.
+        for _ in 0..2 {
+            reader.bounded_poll(end, usize::MAX, |fragment| {
+                assembler.on_fragment(fragment, &mut handler);
+            });
+        }
+        reader.position() == end
     }
 
     /// Position behind everything appended so far.

@@ -34,6 +34,7 @@ mod order;
 mod own_clients;
 mod ports;
 mod publications;
+mod read_back;
 mod refusals;
 mod relay;
 mod responses;

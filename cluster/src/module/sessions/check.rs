@@ -6,7 +6,7 @@ use super::{
     fault::SessionFault,
     log_publisher::LogPublisher,
     pending::{Connecting, is_over},
-    session::{ClusterSession, SessionState},
+    session::{ClusterSession, SessionState, Untold},
     table::{Post, Sessions, Time},
 };
 use crate::codecs::{CloseReason, EventCode, egress::NewLeaderEvent};
@@ -189,13 +189,15 @@ impl Sessions {
                 untold.push(id);
             }
         });
-        let told = untold.into_iter().filter(|id| self.tell(*id));
-        told.count()
+        // That it is open, and who leads: a new leader's clients wait for the second.
+        let twice = untold.into_iter().flat_map(|id| [id, id]);
+        twice.filter(|id| self.tell(*id)).count()
     }
 
     /// Tells an open session one thing that it does not know; whether it went.
     fn tell(&mut self, id: i64) -> bool {
-        let Some(session) = self.by_id.get_mut(id) else {
+        let is_untold = |session: &&mut ClusterSession| session.untold != Untold::default();
+        let Some(session) = self.by_id.get_mut(id).filter(is_untold) else {
             return false;
         };
         match session.egress.poll(&self.aeron, &session.response, id) {
@@ -216,6 +218,7 @@ impl Sessions {
             self.send_event(&session.egress, ids, EventCode::Ok, "")
         } else {
             untold.new_leader = false;
+            self.confirm_invitation(session);
             session.egress.send(&NewLeaderEvent {
                 leadership_term_id: self.leadership_term_id,
                 cluster_session_id: id,

@@ -121,6 +121,11 @@ impl Egress {
         })
     }
 
+    /// Whether there is no publication, and none is coming.
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.way, Way::None)
+    }
+
     /// Whether a first message can be sent at once.
     pub(super) fn has_window(&self) -> bool {
         match &self.way {

@@ -23,6 +23,7 @@ mod requests;
 mod session;
 mod settings;
 mod table;
+mod transfer;
 mod uncommitted;
 
 #[cfg(test)]

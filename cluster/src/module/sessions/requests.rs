@@ -2,7 +2,7 @@
 
 use taranis_transport::{
     client::ImageInfo,
-    log::{Action, Refused},
+    log::{Action, Fragment, Refused},
 };
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
     pending::{Answer, Connecting},
-    session::ClusterSession,
+    session::{ClusterSession, Taken},
     table::{PROTOCOL_VERSION, Post, Sessions, Time},
 };
 use crate::codecs::{
@@ -40,7 +40,7 @@ impl Sessions {
         });
         let limit = self.settings.ingress_fragment_limit;
         ingress.poll(limit, |image, fragment| {
-            self.on_ingress(fragment.payload, image, &mut post, time)
+            self.on_ingress(&fragment, image, &mut post, time)
         })
     }
 
@@ -61,12 +61,13 @@ impl Sessions {
 
     fn on_ingress(
         &mut self,
-        message: &[u8],
+        fragment: &Fragment<'_>,
         image: &ImageInfo,
         post: &mut Post<'_>,
         time: Time,
     ) -> Action {
-        let message = match IngressMessage::decode(message) {
+        let taken = Taken::from(&fragment.header);
+        let message = match IngressMessage::decode(fragment.payload) {
             Ok(message) => message,
             Err(malformed) => {
                 self.report(SessionFault::Ingress(malformed));
@@ -75,7 +76,7 @@ impl Sessions {
         };
         match (message, post) {
             (IngressMessage::SessionMessage(message), Post::Leader(log)) => {
-                return self.on_message(&message, image, (log, time));
+                return self.on_message(&message, (image, taken), (log, time));
             }
             (IngressMessage::SessionConnectRequest(request), post) => {
                 self.on_connect(&request, image, (matches!(post, Post::Leader(_)), time));
@@ -85,6 +86,7 @@ impl Sessions {
             {
                 if let Some(session) = self.open_session(sign.cluster_session_id) {
                     session.heard_ns = time.mono_ns;
+                    session.taken = taken;
                     let image = image.correlation_id();
                     session.ingress_image.get_or_insert(image);
                 }
@@ -125,7 +127,7 @@ impl Sessions {
     fn on_message(
         &mut self,
         message: &SessionMessage<'_>,
-        image: &ImageInfo,
+        (image, taken): (&ImageInfo, Taken),
         (log, time): (&mut LogPublisher, Time),
     ) -> Action {
         let id = message.header.cluster_session_id;
@@ -138,6 +140,7 @@ impl Sessions {
         match log.append_message(id, time.timestamp, message.payload) {
             Ok(_) => {
                 session.heard_ns = time.mono_ns;
+                session.taken = taken;
                 session.time_of_last_activity = time.timestamp;
                 let image = image.correlation_id();
                 session.ingress_image.get_or_insert(image);

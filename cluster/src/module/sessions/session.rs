@@ -1,5 +1,7 @@
 //! One session in the table.
 
+use taranis_transport::{client::Aeron, log::Header};
+
 use super::egress::{Egress, Response};
 use crate::codecs::{CloseReason, log::SessionOpenEvent};
 
@@ -21,6 +23,24 @@ pub struct ClusterSession {
     pub(super) egress: Egress,
     /// Correlation id of the ingress image its client speaks through.
     pub(super) ingress_image: Option<i64>,
+    pub(super) taken: Taken,
+}
+
+/// The place in a client's ingress stream behind the last that this leader has taken of it; position 0 while that is nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Taken {
+    pub(super) session_id: i32,
+    pub(super) position: i64,
+}
+
+impl From<&Header> for Taken {
+    #[inline]
+    fn from(header: &Header) -> Self {
+        Self {
+            session_id: header.session_id,
+            position: header.position,
+        }
+    }
 }
 
 /// Where a session stands.
@@ -62,6 +82,7 @@ impl ClusterSession {
             },
             egress: Egress::default(),
             ingress_image: None,
+            taken: Taken::default(),
         }
     }
 
@@ -108,6 +129,13 @@ impl ClusterSession {
     /// Whether its client may send.
     pub fn is_open(&self) -> bool {
         self.state == SessionState::Open
+    }
+
+    /// Begins to make the way to its client, unless there is one.
+    pub(super) fn connect(&mut self, aeron: &Aeron, cluster_id: i32) {
+        if self.egress.is_absent() {
+            self.egress = Egress::connect(aeron, cluster_id, (self.id, &self.response.channel));
+        }
     }
 
     /// Decides its end. What its client was still to be told of its life is not told any more.

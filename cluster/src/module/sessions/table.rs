@@ -10,8 +10,9 @@ use super::{
     fault::SessionFault,
     log_publisher::LogPublisher,
     pending::{Answer, Connecting},
-    session::{ClusterSession, SessionState, Untold},
+    session::{ClusterSession, SessionState, Taken, Untold},
     settings::SessionSettings,
+    transfer::{Ahead, Farewell},
     uncommitted::Uncommitted,
 };
 use crate::{
@@ -68,6 +69,9 @@ pub struct Sessions {
     pub(super) by_id: IdMap<ClusterSession>,
     pub(super) connecting: Vec<Connecting>,
     pub(super) answers: Vec<Answer>,
+    pub(super) farewells: Vec<Farewell>,
+    /// From when this member expects to lead until it does so no more.
+    pub(super) ahead: Option<Ahead>,
     /// Backup nodes that ask what there is to copy.
     pub(super) backups: Vec<AskingBackup>,
     /// Id of the last of them, for the authenticator: below those of sessions.
@@ -100,6 +104,8 @@ impl Sessions {
             by_id: IdMap::new(),
             connecting: Vec::new(),
             answers: Vec::new(),
+            farewells: Vec::new(),
+            ahead: None,
             backups: Vec::new(),
             last_backup_id: -1,
             notifications: None,
@@ -258,9 +264,12 @@ impl Sessions {
             self.send_event(&connecting.egress, ids, EventCode::Closed, "election");
             self.settle(connecting.id);
         }
+        let expects_to_lead = self.ahead.is_some();
         self.by_id.for_each_mut(|_, session| {
             session.ingress_image = None;
-            session.egress.disconnect();
+            if !expects_to_lead {
+                session.egress.disconnect();
+            }
         });
         let (next, restored) = self.uncommitted.restore(log_position);
         self.raise_committed(next);
@@ -276,12 +285,12 @@ impl Sessions {
     pub fn lead(&mut self, leadership_term_id: i64, time: Time) {
         self.follow(leadership_term_id, self.settings.member_id);
         let (aeron, cluster_id) = (&self.aeron, self.settings.cluster_id);
-        self.by_id.for_each_mut(|id, session| {
+        self.by_id.for_each_mut(|_, session| {
             if !session.is_open() {
                 return;
             }
-            let info = (id, &*session.response.channel);
-            session.egress = Egress::connect(aeron, cluster_id, info);
+            session.connect(aeron, cluster_id);
+            session.taken = Taken::default();
             session.heard_ns = time.mono_ns;
             // Aeron tells a client of which nobody here knows that it was told, first that it is open.
             session.untold = Untold {

@@ -41,7 +41,7 @@ impl Shared {
     }
 }
 
-/// Counts and answers messages. No two members write the same bytes as a snapshot, and a mixture does not load.
+/// Counts messages, and answers each with how many came before it, and its first word. No two members write the same bytes as a snapshot, and a mixture does not load.
 pub(super) struct Counting {
     pub(super) count: Shared,
     pub(super) member: u8,
@@ -54,10 +54,11 @@ impl ClusteredService for Counting {
         cluster: &mut Cluster<'_>,
         session: Option<ClientSession>,
         _timestamp: i64,
-        _message: &[u8],
+        message: &[u8],
     ) -> Result<(), ServiceError> {
+        let answer = [&self.count.get().to_le_bytes(), &message[..8]].concat();
         self.count.add(1);
-        while let Err(not_sent) = session.unwrap().offer(cluster, b"counted")
+        while let Err(not_sent) = session.unwrap().offer(cluster, &answer)
             && not_sent.is_worth_a_retry()
         {
             cluster.idle()?;

@@ -2,6 +2,7 @@
 
 mod actors;
 mod breaks;
+mod carrying;
 mod commits;
 mod handovers;
 mod logins;

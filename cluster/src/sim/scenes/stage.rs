@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
+    agent::Agent,
     config::{Bytes, Nanos},
     sim::Simulation,
 };
+use taranis_transport::client::Aeron;
 
 use super::actors::{Caller, Calls, Counting, Shared};
 use crate::{
-    client::Connect,
+    client::{ClusterContext, Connect},
     node::{Members, NodeSettings, Parts, ThreadingMode},
     recording_log::layout::{self, Entry},
     sim::{
@@ -46,8 +48,13 @@ pub(super) struct Stage {
 impl Stage {
     /// Nothing runs yet, no datagram gets lost, and no disk falters.
     pub(super) fn new(seed: u64) -> Self {
+        Self::losing(seed, 0)
+    }
+
+    /// The same, but so many datagrams of a million get lost.
+    pub(super) fn losing(seed: u64, loss_ppm: u32) -> Self {
         let mut world = configs::world(seed);
-        world.link.loss_ppm = 0;
+        world.link.loss_ppm = loss_ppm;
         world.disk.slow_ppm = 0;
         let mut simulation = Simulation::new(world);
         let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
@@ -130,6 +137,13 @@ impl Stage {
         self.observer.on_kill(member);
     }
 
+    /// It is asked to end, as by SIGTERM.
+    pub(super) fn terminate(&mut self, member: usize) {
+        self.machines[member].terminate();
+        self.until("it has ended", |stage| !stage.is_alive(member));
+        self.observer.on_kill(member);
+    }
+
     pub(super) fn wipe(&mut self, member: usize) {
         self.machines[member].wipe(&mut self.simulation);
     }
@@ -180,22 +194,30 @@ impl Stage {
         self.counts[0].get()
     }
 
+    pub(super) fn start_client<A: Agent + 'static>(
+        &mut self,
+        context: ClusterContext,
+        make: impl FnOnce(Aeron, Connect) -> A,
+    ) {
+        let now = self.simulation.now_of(self.client.host);
+        let connect = Connect::new(context, now).unwrap();
+        let settings = configs::driver();
+        let started = self.client.start(&mut self.simulation, &settings, |parts| {
+            parts.add_driver(&settings)?;
+            let (aeron, conductor) = parts.connect(&settings, "caller")?;
+            parts.add("client", Box::new(conductor));
+            parts.add("bidder", Box::new(make(aeron, connect)));
+            Ok(())
+        });
+        started.unwrap();
+    }
+
     /// So many messages are answered.
     #[track_caller]
     pub(super) fn call(&mut self, count: i64) {
         if self.client.process.is_none() {
-            let now = self.simulation.now_of(self.client.host);
-            let connect = Connect::new(configs::client(&self.members), now).unwrap();
-            let settings = configs::driver();
-            let started = self.client.start(&mut self.simulation, &settings, |parts| {
-                parts.add_driver(&settings)?;
-                let (aeron, conductor) = parts.connect(&settings, "caller")?;
-                let caller = Caller::new(aeron, connect, self.calls.clone());
-                parts.add("client", Box::new(conductor));
-                parts.add("bidder", Box::new(caller));
-                Ok(())
-            });
-            started.unwrap();
+            let (context, calls) = (configs::client(&self.members), self.calls.clone());
+            self.start_client(context, |aeron, connect| Caller::new(aeron, connect, calls));
         }
         self.calls.left.set(count);
         self.until("all is answered", |stage| stage.calls.left.get() == 0);

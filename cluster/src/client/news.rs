@@ -1,0 +1,146 @@
+//! What comes on egress, sorted: for the session's user, or for the session itself (08 §4.5).
+
+use taranis_runtime::sbe::{Decode as _, Malformed};
+use taranis_transport::log::{Action, Fragment};
+
+use super::{admin::AdminResponse, egress::Egress, session::Opened};
+use crate::codecs::{
+    EgressMessage, EventCode,
+    egress::NewLeaderEvent,
+    transfer::{HandingOver, Invitation},
+};
+
+/// What one poll brought besides messages.
+#[derive(Default)]
+pub(super) struct News {
+    pub(super) change: Option<Change>,
+    pub(super) malformed: Option<Malformed>,
+    /// A new leader's word is left where it is, if that is another stream than the last leader's.
+    pub(super) holds_new_leader: bool,
+    /// One was.
+    pub(super) has_held: bool,
+}
+
+pub(super) enum Change {
+    NewLeader(NewLeader),
+    HandingOver(HandingOver),
+    Invitation(Invitation),
+    Admin(AdminResponse),
+    Closed,
+}
+
+pub(super) struct NewLeader {
+    pub(super) leadership_term_id: i64,
+    pub(super) leader_member_id: i32,
+    pub(super) image_id: i32,
+    pub(super) ingress_endpoints: String,
+}
+
+impl News {
+    pub(super) fn on_message(
+        &mut self,
+        message: &Fragment<'_>,
+        known: &Opened,
+        handler: &mut impl FnMut(i64, Egress<'_>),
+    ) -> Action {
+        // What has changed must be taken in before anything else is read, of the same stream or of another leader's.
+        if self.change.is_some() {
+            return Action::Abort;
+        }
+        let image_id = message.header.session_id;
+        match EgressMessage::decode(message.payload) {
+            Ok(EgressMessage::NewLeaderEvent(_))
+                if self.holds_new_leader && image_id != known.image_id =>
+            {
+                self.has_held = true;
+                return Action::Abort;
+            }
+            Ok(EgressMessage::Unknown(_)) => self.change = of_a_transfer(message.payload, known),
+            Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
+            Err(error) => self.malformed = Some(error),
+        }
+        Action::Continue
+    }
+}
+
+fn of_a_transfer(message: &[u8], known: &Opened) -> Option<Change> {
+    let mine = known.cluster_session_id;
+    if let Ok(word) = HandingOver::decode(message) {
+        let is_of_its_leader = word.leadership_term_id == known.leadership_term_id;
+        return (word.cluster_session_id == mine && is_of_its_leader)
+            .then_some(Change::HandingOver(word));
+    }
+    let invitation = Invitation::decode(message).ok()?;
+    (invitation.cluster_session_id == mine).then_some(Change::Invitation(invitation))
+}
+
+/// Several sessions may share an egress stream: what belongs to another one is skipped. So is what a leader says of itself or of the session that has been
+/// followed by another: streams of different leaders are read in any order.
+fn dispatch(
+    egress: &EgressMessage<'_>,
+    (known, image_id): (&Opened, i32),
+    news: &mut News,
+    handler: &mut impl FnMut(i64, Egress<'_>),
+) {
+    let (mine, term) = (known.cluster_session_id, known.leadership_term_id);
+    match egress {
+        EgressMessage::SessionMessage(message) if message.header.cluster_session_id == mine => {
+            handler(
+                message.header.leadership_term_id,
+                Egress::Message {
+                    timestamp: message.header.timestamp,
+                    payload: message.payload,
+                },
+            );
+        }
+        EgressMessage::SessionEvent(event) if event.cluster_session_id == mine => {
+            if event.code == EventCode::Closed {
+                if event.leadership_term_id < term {
+                    return;
+                }
+                news.change = Some(Change::Closed);
+            }
+            let (correlation_id, code, detail) = (event.correlation_id, event.code, event.detail);
+            handler(
+                event.leadership_term_id,
+                Egress::Session {
+                    correlation_id,
+                    code,
+                    detail,
+                },
+            );
+        }
+        EgressMessage::NewLeaderEvent(event)
+            if event.cluster_session_id == mine && event.leadership_term_id >= term =>
+        {
+            news.change = Some(Change::NewLeader(new_leader(event, image_id)));
+            let (leadership_term_id, leader_member_id) =
+                (event.leadership_term_id, event.leader_member_id);
+            handler(
+                leadership_term_id,
+                Egress::NewLeader {
+                    leadership_term_id,
+                    leader_member_id,
+                },
+            );
+        }
+        EgressMessage::AdminResponse(response) if response.cluster_session_id == mine => {
+            news.change = Some(Change::Admin(AdminResponse::of(response)));
+        }
+        EgressMessage::SessionMessage(_)
+        | EgressMessage::SessionEvent(_)
+        | EgressMessage::NewLeaderEvent(_)
+        | EgressMessage::Challenge(_)
+        | EgressMessage::AdminResponse(_)
+        | EgressMessage::Unknown(_) => {}
+    }
+}
+
+fn new_leader(event: &NewLeaderEvent<'_>, image_id: i32) -> NewLeader {
+    NewLeader {
+        leadership_term_id: event.leadership_term_id,
+        leader_member_id: event.leader_member_id,
+        image_id,
+        ingress_endpoints: event.ingress_endpoints.to_owned(),
+    }
+}

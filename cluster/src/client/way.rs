@@ -1,0 +1,67 @@
+//! The way to a member: an ingress publication, while it is added and after.
+
+use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
+
+use super::{context::ClusterContext, endpoints::Endpoints, error::ClusterError};
+
+/// A publication that is asked for until the driver has room for the request.
+#[derive(Debug)]
+pub(super) struct Way {
+    pub(super) member_id: i32,
+    adding: Adding,
+}
+
+#[derive(Debug)]
+enum Adding {
+    Add,
+    Pending(Pending<ExclusivePublication>),
+    Added(Box<ExclusivePublication>),
+    Taken,
+}
+
+impl Way {
+    pub(super) const fn to(member_id: i32) -> Self {
+        Self {
+            member_id,
+            adding: Adding::Add,
+        }
+    }
+
+    /// One step further.
+    pub(super) fn advance(
+        &mut self,
+        aeron: &Aeron,
+        (context, endpoints): (&ClusterContext, &Endpoints),
+    ) -> Result<(), ClusterError> {
+        let next = match &mut self.adding {
+            Adding::Add => {
+                let channel = endpoints.channel_of(&context.ingress_channel, self.member_id)?;
+                let asked =
+                    aeron.async_add_exclusive_publication(&channel, context.ingress_stream_id);
+                asked.map(Adding::Pending)
+            }
+            Adding::Pending(pending) => match pending.poll().transpose() {
+                Some(answer) => answer.map(|added| Adding::Added(Box::new(added))),
+                None => return Ok(()),
+            },
+            Adding::Added(_) | Adding::Taken => return Ok(()),
+        };
+        self.adding = match next {
+            Ok(next) => next,
+            Err(error) if error.is_temporary() => Adding::Add,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(())
+    }
+
+    /// The publication, once it is there; once.
+    pub(super) fn take(&mut self) -> Option<ExclusivePublication> {
+        match std::mem::replace(&mut self.adding, Adding::Taken) {
+            Adding::Added(publication) => Some(*publication),
+            adding => {
+                self.adding = adding;
+                None
+            }
+        }
+    }
+}

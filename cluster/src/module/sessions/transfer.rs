@@ -1,0 +1,148 @@
+//! Clients across a hand-over: the leader says how far it has taken each one's messages, and the next one makes the ways to them beforehand.
+
+use super::{
+    egress::{Egress, Progress, Response},
+    pending::is_over,
+    session::ClusterSession,
+    table::{Sessions, Time},
+};
+use crate::codecs::transfer::{HandingOver, Invitation};
+
+/// A last word that a client's egress had no room for.
+#[derive(Debug)]
+pub(super) struct Farewell {
+    egress: Egress,
+    response: Response,
+    word: HandingOver,
+    since_ns: i64,
+}
+
+/// What a member has done that expects to lead.
+#[derive(Debug)]
+pub(super) struct Ahead {
+    /// Of the ingress subscription that it keeps through the election, if it has one.
+    registration_id: Option<i64>,
+    /// Sessions whose egress is not connected yet.
+    uninvited: Vec<i64>,
+}
+
+impl Sessions {
+    /// This leader is about to hand over. A client that misses this only waits less for the last word.
+    pub(in crate::module) fn announce_transfer(&self) {
+        for session in self.by_id.values().filter(|session| session.is_open()) {
+            session.egress.send(&HandingOver {
+                ingress_position: None,
+                ..last_word(session, self.leadership_term_id)
+            });
+        }
+    }
+
+    /// This leader has handed over, and all that it took is committed.
+    pub(in crate::module) fn take_leave(&mut self, time: Time) {
+        self.by_id.for_each_mut(|_, session| {
+            let word = last_word(session, self.leadership_term_id);
+            if session.is_open() && !session.egress.send(&word) {
+                self.farewells.push(Farewell {
+                    egress: std::mem::take(&mut session.egress),
+                    response: session.response.clone(),
+                    word,
+                    since_ns: time.mono_ns,
+                });
+            }
+        });
+    }
+
+    /// Says last words again, for as long as their clients wait for them.
+    pub(in crate::module) fn send_farewells(&mut self, time: Time) {
+        let (aeron, patience_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
+        self.farewells.retain_mut(|farewell| {
+            let Farewell { egress, word, .. } = farewell;
+            let is_done = match egress.poll(aeron, &farewell.response, word.cluster_session_id) {
+                Ok(Progress::Absent) | Err(_) => true,
+                Ok(_) => egress.send(word),
+            };
+            !is_done && !is_over(Some(farewell.since_ns), time.mono_ns, patience_ns)
+        });
+    }
+
+    /// This follower expects to lead: the ways to its clients are made now, and stay through the election.
+    pub(in crate::module) fn get_ready(&mut self, registration_id: Option<i64>) {
+        let (aeron, cluster_id) = (&self.aeron, self.settings.cluster_id);
+        let mut uninvited = Vec::new();
+        self.by_id.for_each_mut(|id, session| {
+            if session.is_open() {
+                session.connect(aeron, cluster_id);
+                uninvited.push(id);
+            }
+        });
+        self.ahead = Some(Ahead {
+            registration_id,
+            uninvited,
+        });
+    }
+
+    /// Invites the clients that can be reached by now; gives how many.
+    pub(in crate::module) fn invite(&mut self) -> usize {
+        let Some(mut ahead) = self.ahead.take() else {
+            return 0;
+        };
+        let before = ahead.uninvited.len();
+        ahead.uninvited.retain(|id| {
+            let Some(session) = self.by_id.get_mut(*id) else {
+                return false;
+            };
+            match session.egress.poll(&self.aeron, &session.response, *id) {
+                Ok(Progress::Connected) => (ahead.registration_id).is_some_and(|it| {
+                    let word = invitation(*id, None, it, self.settings.member_id);
+                    !session.egress.send(&word)
+                }),
+                Ok(Progress::Awaited | Progress::Added | Progress::NotConnected) => true,
+                // A leader asks again, and says what is wrong.
+                Ok(Progress::Absent) | Err(_) => false,
+            }
+        });
+        let invited = before - ahead.uninvited.len();
+        self.ahead = Some(ahead);
+        invited
+    }
+
+    /// This leader tells a client that its invitation holds.
+    pub(super) fn confirm_invitation(&self, session: &ClusterSession) {
+        if let Some(it) = self.ahead.as_ref().and_then(|ahead| ahead.registration_id) {
+            let term = Some(self.leadership_term_id);
+            (session.egress).send(&invitation(session.id, term, it, self.settings.member_id));
+        }
+    }
+
+    /// No invitation holds any more. Who does not lead takes the ways to clients down.
+    pub(in crate::module) fn stand_down(&mut self) {
+        let leads = self.leader_member_id() == Some(self.settings.member_id);
+        if self.ahead.take().is_some() && !leads {
+            self.by_id
+                .for_each_mut(|_, session| session.egress.disconnect());
+        }
+    }
+}
+
+fn last_word(session: &ClusterSession, leadership_term_id: i64) -> HandingOver {
+    HandingOver {
+        cluster_session_id: session.id,
+        leadership_term_id,
+        ingress_position: Some(session.taken.position),
+        ingress_session_id: session.taken.session_id,
+    }
+}
+
+fn invitation(
+    cluster_session_id: i64,
+    leadership_term_id: Option<i64>,
+    registration_id: i64,
+    member_id: i32,
+) -> Invitation {
+    Invitation {
+        cluster_session_id,
+        leadership_term_id,
+        registration_id,
+        member_id,
+    }
+}

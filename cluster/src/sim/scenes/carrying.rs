@@ -1,0 +1,242 @@
+//! A client that sends nothing twice, while the leadership is handed over: what its offers took is applied once, and in order.
+
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    clock::Now,
+    cycle::Cycle,
+};
+use taranis_transport::client::Aeron;
+
+use super::{actors::Shared, stage::Stage};
+use crate::{
+    client::{ClusterContext, ClusterSession, Connect, Egress},
+    node::ThreadingMode,
+    sim::configs,
+};
+
+const PACE_NS: i64 = 100_000;
+const MS: u64 = 1_000_000;
+
+/// What a [`Streamer`] is to do, and how it fares.
+#[derive(Clone, Default)]
+struct Stream {
+    /// It offers no more than so many.
+    allowed: Shared,
+    /// It polls nothing for so long, and offers on.
+    deaf_ns: Shared,
+    offered: Shared,
+    answered: Shared,
+    /// Answers to messages whose place in the log is before their number, and behind it.
+    early: Shared,
+    late: Shared,
+    /// New leaders, and those of them that may lack something.
+    leaders: Shared,
+    doubts: Shared,
+}
+
+/// Offers numbered messages at a steady pace, some of several frames.
+struct Streamer {
+    aeron: Aeron,
+    connect: Connect,
+    session: Option<ClusterSession>,
+    stream: Stream,
+    due_ns: i64,
+    deaf_until_ns: i64,
+}
+
+impl Agent for Streamer {
+    fn name(&self) -> &str {
+        "streamer"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let (now, stream) = (cycle.now, &self.stream);
+        cycle.wake.at(now.mono_ns + PACE_NS);
+        let Some(session) = &mut self.session else {
+            self.session = self.connect.poll(&self.aeron, now).unwrap();
+            return Ok(Turn::Worked(0));
+        };
+        let number = stream.offered.get();
+        let is_due = number < stream.allowed.get() && now.mono_ns >= self.due_ns;
+        let is_offered = is_due && session.offer(&message(number), now).is_ok();
+        if is_offered {
+            stream.offered.add(1);
+            self.due_ns = now.mono_ns + PACE_NS;
+        }
+        if stream.deaf_ns.get() > 0 {
+            self.deaf_until_ns = now.mono_ns + stream.deaf_ns.get();
+            stream.deaf_ns.set(0);
+        }
+        let is_deaf = now.mono_ns < self.deaf_until_ns;
+        let polled = if is_deaf {
+            0
+        } else {
+            stream.poll(session, now)
+        };
+        Ok(Turn::Worked(polled + usize::from(is_offered)))
+    }
+}
+
+fn message(number: i64) -> Vec<u8> {
+    let words = if number % 37 == 0 { 400 } else { 1 };
+    number.to_le_bytes().repeat(words)
+}
+
+impl Stream {
+    fn poll(&self, session: &mut ClusterSession, now: Now) -> usize {
+        let leaders = self.leaders.get();
+        let polled = session.poll(now, |egress| match egress {
+            Egress::Message { payload, .. } => {
+                let word = |at: usize| i64::from_le_bytes(*payload[at..].first_chunk().unwrap());
+                self.early.add(i64::from(word(0) < word(8)));
+                self.late.add(i64::from(word(0) > word(8)));
+                self.answered.add(1);
+            }
+            Egress::NewLeader { .. } => self.leaders.add(1),
+            Egress::Session { .. } => {}
+        });
+        let is_doubt = self.leaders.get() > leaders && session.may_have_lost();
+        self.doubts.add(i64::from(is_doubt));
+        polled.unwrap()
+    }
+
+    /// On a cluster that has settled.
+    fn start(stage: &mut Stage, carry_over: bool) -> Self {
+        stage.log_channel = "aeron:udp?term-length=1m";
+        stage.start_all();
+        let context = ClusterContext {
+            carry_over,
+            ingress_channel: "aeron:udp?term-length=256k".to_owned(),
+            ..configs::client(&stage.members)
+        };
+        let stream = Self::default();
+        stream.allowed.set(i64::MAX);
+        stage.start_client(context, |aeron, connect| Streamer {
+            aeron,
+            connect,
+            session: None,
+            stream: stream.clone(),
+            due_ns: 0,
+            deaf_until_ns: 0,
+        });
+        stream.goes_on(stage, 0);
+        stream
+    }
+
+    /// The client has had so many new leaders, and answers of the last.
+    #[track_caller]
+    fn goes_on(&self, stage: &mut Stage, leaders: i64) {
+        stage.until("it has its leader", |_| self.leaders.get() >= leaders);
+        let enough = self.answered.get() + 100;
+        stage.until("it is answered", |_| self.answered.get() >= enough);
+    }
+
+    #[track_caller]
+    fn hand_over(&self, stage: &mut Stage, to: Option<usize>) {
+        let leaders = self.leaders.get();
+        stage.until("all follow", |stage| {
+            (0..3).all(|at| stage.observer.shown(at).is_some_and(|it| it.is_settled()))
+        });
+        let to = to.map(|step| (stage.observer.leader().unwrap() + step) as i32 % 3);
+        stage.observer.order_transfer(to).unwrap();
+        self.goes_on(stage, leaders + 1);
+    }
+
+    /// It stops; how many of its messages were never applied.
+    #[track_caller]
+    fn lost(&self, stage: &mut Stage) -> i64 {
+        self.allowed.set(0);
+        stage.simulation.run_for(300 * MS);
+        stage.settle();
+        assert_eq!(self.late.get(), 0, "applied twice, or behind a later one");
+        self.offered.get() - stage.count()
+    }
+}
+
+#[test]
+fn every_offer_is_applied_and_answered_once_and_in_order() {
+    for (seed, loss_ppm, mode) in [
+        (1, 0, ThreadingMode::OneCore),
+        (2, 0, ThreadingMode::Dedicated),
+        (3, 10_000, ThreadingMode::OneCore),
+        (4, 10_000, ThreadingMode::Shared),
+    ] {
+        let mut stage = Stage::losing(seed, loss_ppm);
+        stage.mode = mode;
+        let stream = Stream::start(&mut stage, true);
+        for to in [Some(1), None, Some(2), Some(2), None] {
+            stream.hand_over(&mut stage, to);
+        }
+        let found = (
+            stream.lost(&mut stage),
+            stream.early.get(),
+            stream.doubts.get(),
+        );
+        assert_eq!(found, (0, 0, 0), "seed {seed}");
+        assert_eq!(stream.answered.get(), stream.offered.get(), "seed {seed}");
+    }
+}
+
+/// It finds the new leader's word beside many of the old one's, and has offered all the time.
+#[test]
+fn a_client_that_polls_late_loses_nothing() {
+    let mut stage = Stage::new(5);
+    let stream = Stream::start(&mut stage, true);
+    // In the longer time its egress fills, and has no room for the last word.
+    for deaf_ms in [40, 60] {
+        stream.deaf_ns.set(deaf_ms * MS as i64);
+        stream.hand_over(&mut stage, None);
+    }
+    let found = (
+        stream.lost(&mut stage),
+        stream.early.get(),
+        stream.doubts.get(),
+    );
+    assert_eq!(found, (0, 0, 0));
+}
+
+#[test]
+fn a_leader_that_ends_in_order_loses_nothing() {
+    let mut stage = Stage::new(6);
+    let stream = Stream::start(&mut stage, true);
+    let leader = stage.observer.leader().unwrap();
+    stage.terminate(leader);
+    stream.goes_on(&mut stage, 1);
+    stage.start(leader);
+    let found = (
+        stream.lost(&mut stage),
+        stream.early.get(),
+        stream.doubts.get(),
+    );
+    assert_eq!(found, (0, 0, 0));
+}
+
+/// Also one that has announced a hand-over, and whose successor has invited the client.
+#[test]
+fn a_leader_that_is_killed_leaves_doubt() {
+    for is_announced in [false, true] {
+        let mut stage = Stage::new(7);
+        let stream = Stream::start(&mut stage, true);
+        let leader = stage.observer.leader().unwrap();
+        if is_announced {
+            stage.observer.order_transfer(None).unwrap();
+            stage.simulation.run_for(15 * MS);
+        }
+        stage.kill(leader);
+        stream.goes_on(&mut stage, 1);
+        stage.start(leader);
+        assert!(stream.lost(&mut stage) > 0);
+        assert_eq!(stream.doubts.get(), 1);
+    }
+}
+
+/// Such a client sends again itself, and would have its messages applied twice.
+#[test]
+fn nothing_is_carried_over_unasked() {
+    let mut stage = Stage::new(8);
+    let stream = Stream::start(&mut stage, false);
+    stream.deaf_ns.set(40 * MS as i64);
+    stream.hand_over(&mut stage, None);
+    assert!(stream.lost(&mut stage) > 0);
+    assert_eq!(stream.doubts.get(), 1);
+}
