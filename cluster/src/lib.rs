@@ -89,6 +89,7 @@ pub mod snapshot;
 pub mod term_ladder;
 #[cfg(test)]
 mod test_driver;
+mod time_unit;
 pub mod walk;
 
 /// The `tracing` target of what an operator must know although nothing is wrong: who leads, who is waited for, what is tried again.

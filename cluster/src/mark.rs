@@ -1,6 +1,9 @@
 //! The mark files of a consensus module and of service containers: they live, and these are their errors (08 §2.2).
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use taranis_runtime::{
     clock::Now,
@@ -93,7 +96,8 @@ impl ClusterMark {
             timeout_ms: LIVENESS_MS,
             previous,
         };
-        take_over(names, spec, activation)
+        take_over(names, &spec.path, spec, activation)
+            .and_then(|()| end_link(names, spec, activation))
             .and_then(|()| Self::create_file(spec, page_size, names, owner))
             .map_err(|cause| ClusterMarkError {
                 path: spec.path.clone(),
@@ -191,8 +195,13 @@ impl ClusterMark {
 }
 
 /// Makes sure that nobody lives in a file that is there.
-fn take_over(names: &dyn NameSource, spec: &MarkSpec, activation: Activation) -> Result<(), Cause> {
-    let region = match names.open_own(&spec.path) {
+fn take_over(
+    names: &dyn NameSource,
+    path: &Path,
+    spec: &MarkSpec,
+    activation: Activation,
+) -> Result<(), Cause> {
+    let region = match names.open_own(path) {
         Ok(region) => region,
         Err(error)
             if matches!(
@@ -220,6 +229,26 @@ fn take_over(names: &dyn NameSource, spec: &MarkSpec, activation: Activation) ->
     }
 }
 
+/// Aeron may have kept the file elsewhere, and left a link (08 §2.3): tools would go on reading that one.
+fn end_link(names: &dyn NameSource, spec: &MarkSpec, activation: Activation) -> Result<(), Cause> {
+    let link = spec.path.with_extension("lnk");
+    match names.open(&link) {
+        Ok(region) => {
+            let mut text = vec![0; region.len()];
+            region.read(0, &mut text)?;
+            let home = PathBuf::from(String::from_utf8_lossy(&text).trim());
+            let linked = home.join(spec.path.file_name().unwrap_or_default());
+            if linked != spec.path {
+                take_over(names, &linked, spec, activation)?;
+            }
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        // An empty one leads nowhere.
+        Err(_) => {}
+    }
+    Ok(names.unlink(&link)?)
+}
+
 /// The variable data: each text with its length.
 fn strings(texts: &[String; 6]) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -239,12 +268,9 @@ mod tests {
 
     use super::*;
 
-    /// A page without a block would be one for which a full disk ends the process, at the first error of its kind.
-    #[test]
-    fn a_mark_file_has_all_of_its_blocks_from_the_start() {
-        let fresh = FreshDir::on_disk("cluster-mark");
+    fn create(path: &Path) -> Result<ClusterMark, ClusterMarkError> {
         let spec = MarkSpec {
-            path: fresh.join("cluster-mark.dat"),
+            path: path.to_owned(),
             component: ClusterComponentType::Container,
             archive_stream_id: 1,
             service_stream_id: 2,
@@ -258,11 +284,35 @@ mod tests {
         };
         let owner = Owner {
             pid: 1,
-            start_ms: 1,
+            start_ms: Now::read().epoch_ms(),
         };
-        let owners = (owner, Predecessors::default());
-        let mark = ClusterMark::create(&spec, 4096, &FileNames, owners).unwrap();
-        let file = std::fs::OpenOptions::new().read(true).open(&spec.path);
+        ClusterMark::create(&spec, 4096, &FileNames, (owner, Predecessors::default()))
+    }
+
+    /// 08 §2.3
+    #[test]
+    fn an_owner_is_found_by_its_link_which_goes_once_it_has_ended() {
+        let [own, elsewhere] = ["cluster-link", "cluster-linked"].map(FreshDir::on_disk);
+        let former = create(&elsewhere.join("cluster-mark.dat")).unwrap();
+        former.signal_ready(Now::read());
+        let link = own.join("cluster-mark.lnk");
+        std::fs::write(&link, elsewhere.path().to_str().unwrap()).unwrap();
+        let refused = create(&own.join("cluster-mark.dat"))
+            .unwrap_err()
+            .to_string();
+        assert!(refused.contains("active mark file"), "{refused}");
+        former.signal_terminated();
+        create(&own.join("cluster-mark.dat")).unwrap();
+        assert!(!link.exists());
+    }
+
+    /// A page without a block would be one for which a full disk ends the process, at the first error of its kind.
+    #[test]
+    fn a_mark_file_has_all_of_its_blocks_from_the_start() {
+        let fresh = FreshDir::on_disk("cluster-mark");
+        let path = fresh.join("cluster-mark.dat");
+        let mark = create(&path).unwrap();
+        let file = std::fs::OpenOptions::new().read(true).open(&path);
         let file = file.unwrap();
         // What is allocated late is so now.
         file.sync_all().unwrap();

@@ -422,6 +422,11 @@ impl Backup {
         Ok(read)
     }
 
+    /// The time in the cluster's unit.
+    const fn timestamp(&self) -> i64 {
+        self.contexts.module.time_unit.of_nanos(self.now.epoch_ns)
+    }
+
     /// Whether the recording log is that of the log that comes in.
     fn names_log(&self) -> bool {
         let id = self.live.as_ref().and_then(Live::recording_id);
@@ -432,7 +437,7 @@ impl Backup {
     fn name(&mut self, recording_id: i64, recorded: i64) {
         let stamp = Stamp {
             recording_id,
-            timestamp: self.now.epoch_ms(),
+            timestamp: self.timestamp(),
         };
         let Some(live) = &mut self.live else {
             return;
@@ -475,7 +480,7 @@ impl Backup {
             self.log.write_snapshot(&set_of(copied));
             self.counters.on_snapshot();
             tracing::info!(log_position, "has a snapshot more");
-            let settled = self.now.epoch_ms() - self.contexts.module.purge_delay.0 / NS_PER_MS;
+            let settled = self.contexts.module.settled_before(self.timestamp());
             let kept = (self.contexts.backup.snapshots_kept, 0);
             self.retention.begin(&self.log, kept, settled);
         }

@@ -22,6 +22,7 @@ use crate::{
         EventCode, SessionMessageHeader,
         egress::{NewLeaderEvent, SessionEvent},
         ingress::SessionKeepAlive,
+        transfer::Invitation,
     },
     test_driver::{TURNS_MAX, Turns},
 };
@@ -195,6 +196,37 @@ fn the_end_that_a_deposed_leader_tells_is_none() {
     world.poll();
     let state = world.requester.session().state();
     assert!(!matches!(state, State::Closed { .. }), "{state:?}");
+}
+
+/// A member that has subscribed anew since would miss the first messages of a publication that thinks itself connected.
+#[test]
+fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_that_it_holds() {
+    for (confirmed, is_taken) in [(Some(7), true), (Some(8), false), (None, false)] {
+        let mut world = World::new("client-invited", 2);
+        let ingress = (world.aeron).async_add_subscription(IPC, 101, ImageHandlers::default());
+        let mut ingress = world.turns.wait(ingress.unwrap());
+        let invitation = |leadership_term_id, registration_id| Invitation {
+            cluster_session_id: ID,
+            leadership_term_id,
+            registration_id,
+            member_id: 1,
+        };
+        world.say(1, &invitation(None, 7));
+        let made = (0..TURNS_MAX).find_map(|_| {
+            world.poll();
+            Some(ingress.images().get(1)?.info().session_id())
+        });
+        if let Some(registration_id) = confirmed {
+            world.say(1, &invitation(Some(5), registration_id));
+        }
+        world.lead(1, 5);
+        let mut used = None;
+        let _ = (0..TURNS_MAX).find(|_| {
+            world.poll();
+            ingress.poll(1, |message| used = Some(message.header.session_id)) > 0
+        });
+        assert_eq!(made.unwrap() == used.unwrap(), is_taken, "{confirmed:?}");
+    }
 }
 
 /// Requests, in a time that the test moves.

@@ -51,7 +51,9 @@ pub(super) fn log_publication(
         channel.put(keys::SSC, if is_alone { "true" } else { "false" })?;
         if is_log_mdc(&channel) {
             channel.put(keys::CONTROL_MODE, "manual")?;
-            bind_to_host_of(&mut channel, &own.log)?;
+            if context.log_control_enable {
+                bind_to_host_of(&mut channel, &own.log)?;
+            }
         }
     }
     match shape {
@@ -152,13 +154,15 @@ pub(super) fn consensus_subscription(channel: &str, own: &Member) -> Result<Stri
 
 /// On which another member is told something.
 pub(super) fn consensus_publication(
-    channel: &str,
+    context: &ModuleContext,
     own: &Member,
     other: &Member,
 ) -> Result<String, UriError> {
-    let mut channel = ChannelUri::parse(channel)?;
+    let mut channel = ChannelUri::parse(&context.consensus_channel)?;
     channel.put(keys::ENDPOINT, &other.consensus)?;
-    bind_to_host_of(&mut channel, &own.consensus)?;
+    if context.consensus_control_enable {
+        bind_to_host_of(&mut channel, &own.consensus)?;
+    }
     Ok(channel.to_string())
 }
 
@@ -334,9 +338,24 @@ mod tests {
             },
         );
         assert_is(
-            &consensus_publication("aeron:udp", &own, &other).unwrap(),
+            &consensus_publication(&ModuleContext::default(), &own, &other).unwrap(),
             "aeron:udp?endpoint=o:2|control=h:0",
         );
+        let unbound = ModuleContext {
+            consensus_control_enable: false,
+            log_control_enable: false,
+            ..ModuleContext::default()
+        };
+        assert_is(
+            &consensus_publication(&unbound, &own, &other).unwrap(),
+            "aeron:udp?endpoint=o:2",
+        );
+        let tags = Tags {
+            channel: 1,
+            entity: 2,
+        };
+        let log = log_publication(&unbound, &own, tags, (None, 0), false).unwrap();
+        assert!(!log.contains("control="), "{log}");
         assert_is(
             &ingress_subscription("aeron:udp?term-length=64k", &own).unwrap(),
             "aeron:udp?term-length=64k|endpoint=h:1|rejoin=false|reliable=true",

@@ -6,15 +6,18 @@ use taranis_runtime::{
     config::{Bytes, Nanos, Settings as _},
     settings,
 };
+use taranis_transport::uri::ChannelUri;
 
 use super::error::ModuleError;
 use crate::{
+    codecs::ClusterTimeUnit,
     codecs::mark::ClusterComponentType,
     diverged::StopDiverged,
     election,
     mark::{MarkSpec, NONE},
     members::Members,
     rules::Rules,
+    time_unit::Convention,
 };
 
 /// Services of a node at most, as in Aeron.
@@ -89,7 +92,19 @@ settings! {
         /// Media and interface by which the leader's archive is reached.
         pub leader_archive_control_channel: String = "aeron:udp?term-length=64k",
             env "AERON_CLUSTER_LEADER_ARCHIVE_CONTROL_CHANNEL", allowed "a UDP channel";
-        /// Clients at a time.
+        /// Whether the log is sent from the address of this member's log endpoint, where each follower gets its own copy.
+        pub log_control_enable: bool = "true", env "AERON_CLUSTER_LOG_CONTROL_ENABLE", allowed "true or false";
+        /// The same for what it tells the other members, and its consensus endpoint.
+        pub consensus_control_enable: bool = "true", env "AERON_CLUSTER_CONSENSUS_CONTROL_ENABLE", allowed "true or false";
+        /// Channel of snapshots on their way into the archive; a piece may have an eighth of its term length.
+        pub snapshot_channel: String = "aeron:ipc?alias=snapshot", env "AERON_CLUSTER_SNAPSHOT_CHANNEL",
+            allowed "a channel" if |channel: &String| ChannelUri::parse(channel).is_ok();
+        /// Its stream; empty: 107 for the consensus module, 106 for services.
+        pub snapshot_stream_id: Option<i32> = "", env "AERON_CLUSTER_SNAPSHOT_STREAM_ID", allowed "a 32-bit number, or nothing";
+        /// Unit of the log's timestamps and of timers' deadlines: alike on all members, and for as long as the cluster has a log or a snapshot.
+        pub time_unit: ClusterTimeUnit = "ms", env "AERON_CLUSTER_CLOCK",
+            allowed "ms, us, ns, or io.aeron.cluster.MillisecondClusterClock or NanosecondClusterClock";
+        /// Clients at a time; also by Aeron's `AERON_CLUSTER_MAX_SESSIONS`.
         pub max_sessions: usize = "10", env "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
             allowed "a number from 1" if |v: &usize| *v >= 1;
         /// How long a client may be silent.
@@ -110,6 +125,15 @@ settings! {
         /// Between two messages of a member in an election.
         pub election_status_interval: Nanos = "100ms", env "AERON_CLUSTER_ELECTION_STATUS_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
+        /// How long a leader that ends its cluster waits for members that say nothing, and they for its end.
+        pub termination_timeout: Nanos = "10s", env "AERON_CLUSTER_TERMINATION_TIMEOUT",
+            allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
+        /// Turns of the consensus module longer than this are counted.
+        pub cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_CYCLE_THRESHOLD",
+            allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
+        /// Snapshots of a node longer than this are counted.
+        pub total_snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_TOTAL_SNAPSHOT_THRESHOLD",
+            allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
         /// The leader has a snapshot taken when the last one is so long ago and the log has grown since; 0: only when it is asked.
         pub snapshot_interval: Nanos = "0ns", env "TARANIS_CLUSTER_SNAPSHOT_INTERVAL",
             allowed "0, or a duration from 1s" if |v: &Nanos| v.0 == 0 || v.0 >= 1_000_000_000;
@@ -240,6 +264,18 @@ impl ModuleContext {
     /// Its name in the driver, its archive and its thread.
     pub fn name(&self) -> String {
         format!("consensus-module-{}-{}", self.cluster_id, self.member_id)
+    }
+
+    pub(super) const fn convention(&self) -> Convention {
+        Convention {
+            app_version: self.app_version,
+            time_unit: self.time_unit,
+        }
+    }
+
+    /// Cluster time before which a snapshot was taken that has reached the disk by now.
+    pub(crate) const fn settled_before(&self, timestamp: i64) -> i64 {
+        timestamp.saturating_sub(self.time_unit.of_nanos(self.purge_delay.0))
     }
 
     pub(super) fn election(&self, members: &Members, live_join_window: i64) -> election::Settings {

@@ -30,8 +30,6 @@ pub(super) enum ModuleState {
 const TOGGLE_INACTIVE: i64 = 0;
 /// Aeron has no such counter.
 const DIFFERENCES: i32 = 2_101;
-const CYCLE_THRESHOLD_NS: i64 = 100_000_000;
-const SNAPSHOT_THRESHOLD_NS: i64 = 1_000_000_000;
 
 /// The counters, in the order of [`LABELS`].
 #[derive(Debug)]
@@ -39,6 +37,7 @@ pub(super) struct ModuleCounters {
     counters: Vec<Counter>,
     commit: i64,
     longest_snapshot_ns: i64,
+    snapshot_threshold_ns: i64,
     cycle_time: CycleTime,
 }
 
@@ -113,7 +112,7 @@ const LABELS: [(i32, &str, bool, i64); 16] = [
     ),
     (
         type_id::CLUSTER_CYCLE_TIME_EXCEEDED,
-        "Cluster work cycle time exceeded count: threshold=100ms",
+        "Cluster work cycle time exceeded count:",
         false,
         0,
     ),
@@ -126,7 +125,7 @@ const LABELS: [(i32, &str, bool, i64); 16] = [
     ),
     (
         type_id::SNAPSHOT_DURATION_EXCEEDED,
-        "Total max snapshot duration exceeded count: threshold=1s",
+        "Total max snapshot duration exceeded count:",
         false,
         0,
     ),
@@ -154,7 +153,15 @@ impl Connecting {
         let version = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
         let add = |(type_id, name, has_version, _): (i32, &str, bool, i64)| {
             let version = if has_version { version } else { "" };
-            let label = format!("{name} - clusterId={cluster_id}{version}");
+            let threshold = match type_id {
+                type_id::CLUSTER_CYCLE_TIME_EXCEEDED => Some(context.cycle_threshold),
+                type_id::SNAPSHOT_DURATION_EXCEEDED => Some(context.total_snapshot_threshold),
+                _ => None,
+            };
+            let threshold = threshold
+                .map(|it| format!(" threshold={it}"))
+                .unwrap_or_default();
+            let label = format!("{name}{threshold} - clusterId={cluster_id}{version}");
             aeron.async_add_counter(type_id, &cluster_id.to_le_bytes(), &label)
         };
         let adding: Result<Vec<_>, ClientError> = LABELS
@@ -169,7 +176,10 @@ impl Connecting {
         Ok(Self(adding?))
     }
 
-    pub(super) fn poll(self) -> Result<Result<ModuleCounters, Self>, ModuleError> {
+    pub(super) fn poll(
+        self,
+        context: &ModuleContext,
+    ) -> Result<Result<ModuleCounters, Self>, ModuleError> {
         let polled: Result<Vec<_>, ClientError> = self.0.into_iter().map(Adding::poll).collect();
         let polled = polled?;
         if polled
@@ -192,7 +202,8 @@ impl Connecting {
             counters,
             commit: 0,
             longest_snapshot_ns: 0,
-            cycle_time: CycleTime::new(CYCLE_THRESHOLD_NS),
+            cycle_time: CycleTime::new(context.cycle_threshold.0),
+            snapshot_threshold_ns: context.total_snapshot_threshold.0,
         }))
     }
 }
@@ -267,7 +278,7 @@ impl ModuleCounters {
             self.longest_snapshot_ns = took_ns;
             self.set(Which::MaxSnapshot, took_ns);
         }
-        if took_ns > SNAPSHOT_THRESHOLD_NS {
+        if took_ns > self.snapshot_threshold_ns {
             self.add(Which::SnapshotsExceeded);
         }
         self.add(Which::Snapshots);

@@ -244,7 +244,9 @@ pub enum ModuleError {
         theirs: i32,
     },
     /// The log counts time in another unit.
-    #[error("incompatible timeUnit: log has {theirs}, this node has milliseconds")]
+    #[error(
+        "incompatible timeUnit: log has {theirs}, and cluster.time_unit of this node is another"
+    )]
     TimeUnit {
         /// The log's.
         theirs: String,

@@ -14,11 +14,12 @@ use super::{
 };
 use crate::{
     codecs::{
-        ClusterTimeUnit, LogEvent,
+        LogEvent,
         log::{ClusterActionRequest, NewLeadershipTermEvent},
     },
     election,
     term_ladder::TermEvent,
+    time_unit::Convention,
 };
 
 /// The log's streams.
@@ -168,7 +169,7 @@ impl Log {
         &mut self,
         limit: i64,
         fragment_limit: usize,
-        app_version: i32,
+        convention: Convention,
         (sessions, asked): (&mut Sessions, &mut Asked),
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
@@ -182,7 +183,7 @@ impl Log {
         let mut read = Read::default();
         let mut failed = None;
         let mut on_event =
-            |event: Fragment<'_>| match follow(&event, app_version, (sessions, asked, time)) {
+            |event: Fragment<'_>| match follow(&event, convention, (sessions, asked, time)) {
                 Ok(None) => Action::Continue,
                 Ok(Some(event)) => {
                     read.event = Some(event);
@@ -207,7 +208,7 @@ impl Log {
 /// What an event does to this member (09 §13.7).
 fn follow(
     event: &Fragment<'_>,
-    app_version: i32,
+    convention: Convention,
     (sessions, asked, time): (&mut Sessions, &mut Asked, &mut i64),
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
@@ -225,7 +226,7 @@ fn follow(
         LogEvent::SessionCloseEvent(close) => sessions.on_session_close(&close),
         LogEvent::TimerEvent(timer) => asked.on_timer_event(&timer, log_position),
         LogEvent::NewLeadershipTermEvent(term) => {
-            return begin(&term, app_version).map(|term| Some(Event::Term(term)));
+            return begin(&term, convention).map(|term| Some(Event::Term(term)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
         // Of older clusters, or newer ones.
@@ -247,13 +248,13 @@ const fn time_of(event: &LogEvent<'_>) -> Option<i64> {
     }
 }
 
-fn begin(event: &NewLeadershipTermEvent, app_version: i32) -> Result<TermEvent, ModuleError> {
-    if event.time_unit != ClusterTimeUnit::Millis {
+fn begin(event: &NewLeadershipTermEvent, convention: Convention) -> Result<TermEvent, ModuleError> {
+    if event.time_unit != convention.time_unit {
         return Err(ModuleError::TimeUnit {
             theirs: format!("{:?}", event.time_unit),
         });
     }
-    check_app_version(app_version, event.app_version)?;
+    check_app_version(convention.app_version, event.app_version)?;
     Ok(TermEvent {
         term: event.leadership_term_id,
         base: event.term_base_log_position,

@@ -496,7 +496,8 @@ impl Member {
     fn next_timer_ns(&self) -> Option<i64> {
         let deadline = self.node.services.asked.timers.next_deadline()?;
         let Now { mono_ns, epoch_ns } = self.node.now;
-        let left_ns = deadline.saturating_mul(1_000_000).saturating_sub(epoch_ns);
+        let deadline_ns = deadline.saturating_mul(self.node.context.time_unit.nanos());
+        let left_ns = deadline_ns.saturating_sub(epoch_ns);
         (self.leads() && self.control.is_active()).then(|| mono_ns.saturating_add(left_ns))
     }
 

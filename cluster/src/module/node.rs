@@ -48,9 +48,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Cluster time, in milliseconds: that of the clock, but never before what the log says already.
+    /// Cluster time, in its unit: that of the clock, but never before what the log says already.
     pub(super) fn timestamp(&self) -> i64 {
-        self.now.epoch_ms().max(self.log.time)
+        let unit = self.context.time_unit;
+        unit.of_nanos(self.now.epoch_ns).max(self.log.time)
     }
 
     /// What the election takes for consumed: a place whose state is being kept is not behind this member yet.
@@ -67,15 +68,10 @@ impl Node {
         limit: i64,
         sessions: &mut Sessions,
     ) -> Result<Read, ModuleError> {
-        let ModuleContext {
-            log_fragment_limit,
-            app_version,
-            ..
-        } = self.context;
         let read = (self.log).read(
             limit,
-            log_fragment_limit,
-            app_version,
+            self.context.log_fragment_limit,
+            self.context.convention(),
             (sessions, &mut self.services.asked),
         )?;
         // It also moves where there was nothing but padding.

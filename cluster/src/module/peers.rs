@@ -91,14 +91,13 @@ impl Connecting {
                 value: context.member_id.to_string(),
                 allowed: "the id of one of the members",
             })?;
-        let template = &context.consensus_channel;
-        let channel = channels::consensus_subscription(template, own)?;
+        let channel = channels::consensus_subscription(&context.consensus_channel, own)?;
         let stream_id = context.consensus_stream_id;
         let mut peers = Vec::with_capacity(members.len());
         for other in members.others(context.member_id) {
             peers.push(Peer {
                 id: other.id,
-                channel: channels::consensus_publication(template, own, other)?,
+                channel: channels::consensus_publication(context, own, other)?,
                 link: Link::None(Retry::AT_ONCE),
             });
         }

@@ -13,7 +13,6 @@ use super::{
     toggles::Toggle,
 };
 use crate::{
-    codecs::ClusterTimeUnit,
     election::{Code, Draft, Effect, Input, Outcome, Reason, Report, Role, Ticket, To},
     proposed::TermProposed,
     quorum::Committed,
@@ -122,7 +121,7 @@ impl Member {
         if let Some((to, draft)) = then {
             self.drafts.push((ticket, to, draft));
         }
-        let timestamp = self.node.timestamp();
+        let timestamp = self.node.context.time_unit.to_millis(self.node.timestamp());
         let position = self.node.recording.recorded().position();
         self.files
             .propose(ticket, candidate_term, (timestamp, position));
@@ -255,7 +254,7 @@ impl Member {
             timestamp: self.node.timestamp(),
             term_base_log_position: base,
             leader_member_id: self.settings.member_id,
-            time_unit: ClusterTimeUnit::Millis,
+            time_unit: self.node.context.time_unit,
             app_version: self.settings.app_version,
         };
         let publisher = self.node.log.publisher.as_mut();

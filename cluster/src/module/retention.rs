@@ -17,9 +17,6 @@ use crate::{election::Input, recording_log::RecordingLog};
 /// Of tries to purge a part of the log that somebody reads.
 const PACER: Pacer = Pacer::forgiving(1_000_000_000, 60_000_000_000);
 
-/// Cluster time is in milliseconds.
-const NS_PER_MS: i64 = 1_000_000;
-
 /// One round of tidying up, after a snapshot that counts.
 #[derive(Debug)]
 pub(crate) struct Retention {
@@ -164,7 +161,7 @@ impl Member {
     pub(super) fn begin_to_tidy(&mut self) {
         let context = &self.node.context;
         let kept = (context.snapshots_kept, context.service_count);
-        let settled = self.node.timestamp() - context.purge_delay.0 / NS_PER_MS;
+        let settled = context.settled_before(self.node.timestamp());
         self.retention.begin(&self.files.log, kept, settled);
     }
 

@@ -215,7 +215,7 @@ impl Starting {
         mut connecting: Box<Connecting>,
         now: Now,
     ) -> Result<Stage, ModuleError> {
-        connecting.counters.poll(counters::Connecting::poll)?;
+        connecting.counters.poll(|it| it.poll(&self.context))?;
         connecting.peers.poll(peers::Connecting::poll)?;
         connecting.services.poll(services::Connecting::poll)?;
         connecting.archive.poll(|mut connect| {
@@ -448,6 +448,7 @@ impl Starting {
                 .map(|log| log.forced()),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
+        sessions.time_unit = self.context.time_unit;
         sessions.guard(mem::take(&mut self.guards));
         if self.context.accept_standby_snapshots {
             sessions.accept_standby_snapshots();
@@ -552,7 +553,11 @@ fn restore(
         });
     }
     archive.context.message_timeout = SNAPSHOT_TIMEOUT;
-    Step::Restore(Box::new(Restoring::new(sets, archive, context.app_version)))
+    Step::Restore(Box::new(Restoring::new(
+        sets,
+        archive,
+        context.convention(),
+    )))
 }
 
 /// Whether the log goes on from where the node starts. A node that can read no snapshot doesn't forget its log by itself: what keeps it from reading may keep all.

@@ -16,8 +16,6 @@ use crate::{
     election::{Closed, State, To},
 };
 
-/// How long a leader waits for members that say nothing, and they for its end.
-const PATIENCE_NS: i64 = 10_000_000_000;
 /// Between two messages of the same.
 const AGAIN_NS: i64 = 100_000_000;
 
@@ -147,7 +145,8 @@ impl Member {
                 }
             }
             Step::Others(since_ns) => {
-                let is_over = now_ns >= since_ns.saturating_add(PATIENCE_NS);
+                let is_over =
+                    now_ns >= since_ns.saturating_add(self.node.context.termination_timeout.0);
                 if leads {
                     return Ok(is_over || termination.missing.is_empty());
                 }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::LazyLock};
 
 use taranis_runtime::{
-    config::{Bytes, ConfigError, Row, Setting, Settings},
+    config::{Bytes, ConfigError, Nanos, Row, Setting, Settings},
     settings,
 };
 
@@ -29,6 +29,19 @@ settings! {
         /// The id of the service in this process, among the node's.
         pub service_id: i32 = "0", env "AERON_CLUSTER_SERVICE_ID",
             allowed "0 to 9, less than service_count" if |id: &i32| (0..=9).contains(id);
+        /// That service's name in counters and its mark file; empty: `clustered-service-<cluster>-<service>`.
+        pub service_name: String = "", env "AERON_CLUSTER_SERVICE_NAME", allowed "text";
+        /// Whether services of this process answer clients; those that don't never open a way to them.
+        pub service_responder: bool = "true", env "AERON_CLUSTER_SERVICE_RESPONDER", allowed "true or false";
+        /// Their turns longer than this are counted.
+        pub service_cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_SERVICE_CYCLE_THRESHOLD",
+            allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
+        /// Their snapshots longer than this are counted.
+        pub service_snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_SERVICE_SNAPSHOT_THRESHOLD",
+            allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
+        /// Room for errors in the mark file of each.
+        pub service_error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_SERVICE_ERROR_BUFFER_LENGTH",
+            allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);
         /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
         pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
         /// The consensus module in this process; with `none` it runs in a process of its own, which may be Aeron's.
@@ -148,8 +161,15 @@ impl ClusterSettings {
             service_stream_id: context.service_stream_id,
             consensus_module_stream_id: context.consensus_module_stream_id,
             app_version: context.app_version,
+            log_fragment_limit: context.log_fragment_limit,
+            snapshot_channel: context.snapshot_channel.clone(),
+            snapshot_stream_id: context.snapshot_stream_id,
             snapshot_rate: self.parts.snapshot_rate,
-            ..ServiceContext::default()
+            service_name: self.parts.service_name.clone(),
+            is_responder: self.parts.service_responder,
+            cycle_threshold: self.parts.service_cycle_threshold,
+            snapshot_threshold: self.parts.service_snapshot_threshold,
+            error_buffer_length: self.parts.service_error_buffer_length,
         }
     }
 }

@@ -389,10 +389,10 @@ impl Parts {
         service_id: i32,
         service: Box<dyn ClusteredService>,
     ) -> Result<(), NodeError> {
-        let context = ServiceContext {
-            service_id,
-            ..settings.cluster.service_context()
-        };
+        let mut context = settings.cluster.service_context();
+        if service_id != context.service_id {
+            (context.service_id, context.service_name) = (service_id, String::new());
+        }
         self.check_service(settings, &context)?;
         let lock = format!("taranis-service-{service_id}.lock");
         let before = self.hold_as(&context.cluster_dir, &lock)?;

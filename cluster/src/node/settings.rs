@@ -128,7 +128,7 @@ impl NodeSettings {
         for path in files {
             faults.extend(settings.take_file(path));
         }
-        faults.extend(settings.take_env(lookup));
+        faults.extend(settings.take_env(super::variables::by_any_name(lookup)));
         faults.extend(
             flags
                 .iter()

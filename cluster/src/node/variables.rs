@@ -21,6 +21,7 @@ const NEEDLESS: &[&str] = &[
     "AERON_CLIENT_NAME",
     "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY",
     "AERON_CLIENT_RESOURCE_LINGER_DURATION",
+    "AERON_CLUSTER_MEMBER_ENDPOINTS",
     "AERON_CLUSTER_TICKS_PER_WHEEL",
     "AERON_CLUSTER_TIMER_SERVICE_SUPPLIER",
     "AERON_CLUSTER_WHEEL_TICK_RESOLUTION",
@@ -49,6 +50,22 @@ const NEEDLESS: &[&str] = &[
     "AERON_UDP_CHANNEL_TRANSPORT_POLLER_SOCKET_POLL_LIMIT",
     "AERON_UNICAST_FLOWCONTROL_SUPPLIER",
 ];
+
+/// Aeron's name of a setting, and the one that it has had here from the start.
+const MAX_SESSIONS: (&str, &str) = (
+    "AERON_CLUSTER_MAX_SESSIONS",
+    "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
+);
+
+/// Looks variables up by both of their names.
+pub(super) fn by_any_name(
+    lookup: impl Fn(&str) -> Option<String> + Copy,
+) -> impl Fn(&str) -> Option<String> + Copy {
+    move |name| {
+        let aerons = || (name == MAX_SESSIONS.1).then(|| lookup(MAX_SESSIONS.0))?;
+        lookup(name).or_else(aerons)
+    }
+}
 
 /// A variable that is set, looks as if it were for us, and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +97,10 @@ impl fmt::Display for UnusedVariable {
 /// # Errors
 /// [`NodeError::Settings`] for one that asks for authentication.
 pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeError> {
-    let known: Vec<_> = rows().filter_map(|row| row.env).collect();
+    let known: Vec<_> = rows()
+        .filter_map(|row| row.env)
+        .chain([MAX_SESSIONS.0])
+        .collect();
     let is_ours = |name: &String| name.starts_with("AERON_") || name.starts_with("TARANIS_");
     let unused = names
         .into_iter()
@@ -141,6 +161,36 @@ mod tests {
 
     fn unused(names: &[&str]) -> Result<Vec<UnusedVariable>, NodeError> {
         unused_variables(names.iter().map(|name| (*name).to_owned()).collect())
+    }
+
+    /// 08 §8: each is taken, or not needed, or the manual says that it is missing.
+    #[test]
+    fn no_property_of_aerons_cluster_is_passed_over_in_silence() {
+        let spec = include_str!("../../../docs/spec/08-cluster-protocol.md");
+        let deviations = include_str!("../../../docs/deviations.md");
+        let (_, tables) = spec.split_once("## 8.1 ").unwrap();
+        let rows = tables.lines().filter(|line| line.starts_with("| ~"));
+        let keys = rows.flat_map(|row| row.split('|').nth(1).unwrap().split('~').skip(1));
+        let names = keys.map(|key| {
+            let key = key.split([' ', ',', '/']).next().unwrap();
+            format!("AERON_CLUSTER_{}", key.replace('.', "_").to_uppercase())
+        });
+        let names: Vec<_> = names
+            .filter(|name| !PROTECTION.iter().any(|end| name.ends_with(end)))
+            .collect();
+        assert!(names.len() > 70, "{names:?}");
+        let mut missed = unused_variables(names).unwrap();
+        missed.retain(|it| !it.is_needless && !deviations.contains(&format!("`{}`", it.name)));
+        assert_eq!(missed, []);
+    }
+
+    #[test]
+    fn the_number_of_sessions_is_taken_by_either_name() {
+        for name in <[&str; 2]>::from(MAX_SESSIONS) {
+            let lookup = |asked: &str| (asked == name).then(|| "77".to_owned());
+            let settings = crate::node::NodeSettings::read(&[], lookup, &[]).unwrap();
+            assert_eq!(settings.cluster.context.max_sessions, 77);
+        }
     }
 
     #[test]

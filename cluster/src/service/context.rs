@@ -41,6 +41,13 @@ settings! {
         /// Fragments of the log taken in one turn.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
+        /// Channel of its snapshots on their way into the archive; a piece may have an eighth of its term length.
+        pub snapshot_channel: String = "aeron:ipc?alias=snapshot", env "AERON_CLUSTER_SNAPSHOT_CHANNEL", allowed "a channel";
+        /// Its stream; empty: 106.
+        pub snapshot_stream_id: Option<i32> = "", env "AERON_CLUSTER_SNAPSHOT_STREAM_ID", allowed "a 32-bit number, or nothing";
+        /// Snapshots longer than this are counted.
+        pub snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_SERVICE_SNAPSHOT_THRESHOLD",
+            allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
         /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
         pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
         /// Room for errors in the mark file.

@@ -8,9 +8,6 @@ use taranis_transport::{
 use super::context::ServiceContext;
 use crate::cycle_time::CycleTime;
 
-/// Snapshots that take longer are counted.
-const SNAPSHOT_THRESHOLD_NS: i64 = 1_000_000_000;
-
 /// Errors, and how long turns take. A counter the driver has not made yet, or refuses, counts nothing.
 #[derive(Debug)]
 pub(super) struct ServiceCounters {
@@ -21,6 +18,7 @@ pub(super) struct ServiceCounters {
     max_snapshot: Slot,
     snapshots_exceeded: Slot,
     longest_snapshot_ns: i64,
+    snapshot_threshold_ns: i64,
 }
 
 #[derive(Debug)]
@@ -40,7 +38,7 @@ impl ServiceCounters {
         second.copy_from_slice(&service_id.to_le_bytes());
         let ids = format!(" - clusterId={cluster_id} serviceId={service_id}");
         let version = concat!(" version=", env!("CARGO_PKG_VERSION"), " commit=taranis");
-        let threshold = context.cycle_threshold;
+        let (threshold, of_snapshots) = (context.cycle_threshold, context.snapshot_threshold);
         let add = |type_id, label: String| {
             aeron
                 .async_add_counter(type_id, &key, &label)
@@ -69,10 +67,11 @@ impl ServiceCounters {
             snapshots_exceeded: add(
                 type_id::SERVICE_SNAPSHOT_DURATION_EXCEEDED,
                 format!(
-                    "Clustered service max snapshot duration exceeded count: threshold=1s{ids}"
+                    "Clustered service max snapshot duration exceeded count: threshold={of_snapshots}{ids}"
                 ),
             )?,
             longest_snapshot_ns: 0,
+            snapshot_threshold_ns: of_snapshots.0,
         })
     }
 
@@ -95,7 +94,7 @@ impl ServiceCounters {
             self.longest_snapshot_ns = took_ns;
             self.max_snapshot.with(|counter| counter.set(took_ns));
         }
-        if took_ns > SNAPSHOT_THRESHOLD_NS {
+        if took_ns > self.snapshot_threshold_ns {
             self.snapshots_exceeded.with(|counter| {
                 counter.increment();
             });

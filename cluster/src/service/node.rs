@@ -15,7 +15,8 @@ use super::{
 };
 use crate::codecs::{ClusterTimeUnit, SessionMessageHeader};
 use crate::mark::ClusterMark;
-use crate::snapshot::At;
+use crate::snapshot::{At, SERVICE_STREAM};
+use crate::time_unit::Convention;
 
 /// Attempts of a request to the consensus module.
 const ATTEMPTS: usize = 3;
@@ -39,6 +40,8 @@ pub(super) struct Node {
     pub(super) answers: Answers,
     /// Where the log asks for a snapshot, until it is begun.
     pub(super) snapshot_asked: Option<At>,
+    pub(super) snapshot_channel: String,
+    pub(super) snapshot_stream_id: i32,
     /// Bytes of one per second, while the log moves.
     pub(super) snapshot_rate: u64,
     /// How long the last one took, until that is told.
@@ -84,12 +87,22 @@ impl Node {
             module,
             answers: Answers::default(),
             snapshot_asked: None,
+            snapshot_channel: context.snapshot_channel.clone(),
+            snapshot_stream_id: context.snapshot_stream_id.unwrap_or(SERVICE_STREAM),
             snapshot_rate: context.snapshot_rate.0,
             snapshot_took_ns: None,
             silent_in: None,
             was_stopped: false,
             mark,
             faults: Vec::new(),
+        }
+    }
+
+    /// What its snapshots say. Whoever takes one has read a term's first event, or a snapshot.
+    pub(super) fn convention(&self) -> Convention {
+        Convention {
+            app_version: self.app_version,
+            time_unit: self.time_unit.unwrap_or(ClusterTimeUnit::Millis),
         }
     }
 

@@ -97,7 +97,7 @@ pub enum SnapshotError {
     },
     /// It counts time in another unit.
     #[error(
-        "recording {recording_id}: time unit of the snapshot is {theirs:?}; expected is Millis"
+        "recording {recording_id}: time unit of the snapshot is {theirs:?}, and cluster.time_unit of this node is another"
     )]
     TimeUnit {
         /// The recording.

@@ -19,11 +19,12 @@ pub(crate) use record::{SnapshotRecording, wait};
 pub(crate) use replay::{Next, SnapshotReplay};
 pub(crate) use replaying::{ReplaySource, Replayed, Replaying};
 
-use crate::codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker};
+use crate::{
+    codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
+    time_unit::Convention,
+};
 
-/// Where snapshots are written to, on the way to the archive.
-const CHANNEL: &str = "aeron:ipc?alias=snapshot";
-/// Where they are replayed.
+/// Where snapshots are replayed.
 const REPLAY_CHANNEL: &str = "aeron:ipc";
 const REPLAY_STREAM: i32 = 103;
 /// For how long nothing may move.
@@ -47,15 +48,15 @@ pub(crate) struct At {
 
 impl At {
     /// A mark of a snapshot, as bytes.
-    pub(crate) fn mark(self, type_id: i64, mark: SnapshotMark, app_version: i32) -> Vec<u8> {
+    pub(crate) fn mark(self, type_id: i64, mark: SnapshotMark, convention: Convention) -> Vec<u8> {
         SnapshotMarker {
             type_id,
             log_position: self.log_position,
             leadership_term_id: self.leadership_term_id,
             index: 0,
             mark,
-            time_unit: ClusterTimeUnit::Millis,
-            app_version,
+            time_unit: convention.time_unit,
+            app_version: convention.app_version,
         }
         .to_vec()
     }
@@ -67,6 +68,8 @@ pub(crate) struct Expected {
     pub(crate) recording_id: i64,
     pub(crate) type_id: i64,
     pub(crate) app_version: i32,
+    /// None for a service, which takes it from there.
+    pub(crate) time_unit: Option<ClusterTimeUnit>,
 }
 
 impl Expected {
@@ -76,6 +79,7 @@ impl Expected {
             recording_id,
             type_id,
             app_version,
+            time_unit,
         } = self;
         if marker.type_id != type_id {
             return Err(SnapshotError::Content {
@@ -92,7 +96,7 @@ impl Expected {
                 ours: app_version,
             });
         }
-        if marker.time_unit != ClusterTimeUnit::Millis {
+        if time_unit.is_some_and(|unit| unit != marker.time_unit) {
             return Err(SnapshotError::TimeUnit {
                 recording_id,
                 theirs: marker.time_unit,

@@ -8,10 +8,10 @@ use taranis_archive::{
 use taranis_runtime::clock::Now;
 use taranis_transport::{
     client::{Aeron, ExclusivePublication, Refused},
-    uri::ChannelUri,
+    uri::{ChannelUri, keys},
 };
 
-use super::{CHANNEL, PATIENCE_NS, error::SnapshotError};
+use super::{PATIENCE_NS, error::SnapshotError};
 use crate::{adding::Adding, login::ArchiveLogin};
 
 /// A stream that the archive records. Poll it until it is open, offer the snapshot's pieces, and poll again until all is recorded.
@@ -46,10 +46,15 @@ impl SnapshotRecording {
     pub(crate) fn begin(
         aeron: &Aeron,
         archive: &ArchiveLogin,
-        stream_id: i32,
+        (channel, stream_id): (&str, i32),
         now: Now,
     ) -> Result<Self, SnapshotError> {
-        let publication = aeron.async_add_exclusive_publication(CHANNEL, stream_id)?;
+        let mut channel = ChannelUri::parse(channel)?;
+        if !channel.contains(keys::ALIAS) {
+            // By which an archive of ours knows it (D-161).
+            channel.put(keys::ALIAS, "snapshot")?;
+        }
+        let publication = aeron.async_add_exclusive_publication(&channel.to_string(), stream_id)?;
         let connect = archive.connect(aeron, now)?;
         Ok(Self {
             publication: Adding::Pending(publication),
@@ -76,7 +81,7 @@ impl SnapshotRecording {
                 None => Archive::Connecting(connect),
             },
             Archive::There(mut session) => {
-                let mut channel = ChannelUri::parse(CHANNEL)?;
+                let mut channel = ChannelUri::parse(publication.channel())?;
                 channel.set_session_id(publication.session_id())?;
                 let (channel, stream_id) = (channel.to_string(), publication.stream_id());
                 let asked =

@@ -69,7 +69,9 @@ impl Mixed {
         let beside = (service == Service::Beside).then_some(("cluster", "service = \"none\""));
         // Those of the other tests copy over response channels.
         let more = beside.unwrap_or(("responses", ""));
-        let settings: Vec<_> = SETTINGS.into_iter().chain([more]).collect();
+        // A cluster of Java's alone has Aeron's other clock: members of ours read its log and snapshots, and it theirs.
+        let unit = (kinds == [Kind::Java; MEMBERS]).then_some(("cluster", "time_unit = \"ns\""));
+        let settings: Vec<_> = SETTINGS.into_iter().chain([more]).chain(unit).collect();
         let mut cluster = Self {
             nodes: Nodes::lay_out(test, None, MEMBERS, &settings),
             kinds,

@@ -11,6 +11,8 @@ import io.aeron.archive.ArchiveThreadingMode;
 import io.aeron.archive.ArchivingMediaDriver;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.cluster.ConsensusModule;
+import io.aeron.cluster.MillisecondClusterClock;
+import io.aeron.cluster.NanosecondClusterClock;
 import io.aeron.cluster.codecs.CloseReason;
 import io.aeron.cluster.service.ClientSession;
 import io.aeron.cluster.service.Cluster;
@@ -73,6 +75,7 @@ public class MemberPeer
             .errorHandler(complain)
             .clusterMemberId(memberId)
             .clusterMembers(members)
+            .clusterClock(toml.contains("time_unit = \"ns\"") ? new NanosecondClusterClock() : new MillisecondClusterClock())
             .ingressChannel("aeron:udp?term-length=64k")
             .logChannel(value(toml, "cluster", "log_channel"))
             .replicationChannel("aeron:udp?endpoint=127.0.0.1:0")

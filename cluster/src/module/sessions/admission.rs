@@ -48,7 +48,11 @@ impl Sessions {
         match &mut self.guards.authenticator {
             None => Standing::Authenticated(Box::default()),
             Some(authenticator) => {
-                authenticator.on_connect_request(id, encoded_credentials, time.timestamp);
+                authenticator.on_connect_request(
+                    id,
+                    encoded_credentials,
+                    self.time_unit.to_millis(time.timestamp),
+                );
                 Standing::Asked
             }
         }
@@ -70,7 +74,11 @@ impl Sessions {
             request.correlation_id = response.correlation_id;
             request.since_ns = Some(time.mono_ns);
             let credentials = response.encoded_credentials;
-            authenticator.on_challenge_response(id, credentials, time.timestamp);
+            authenticator.on_challenge_response(
+                id,
+                credentials,
+                self.time_unit.to_millis(time.timestamp),
+            );
         }
     }
 
@@ -79,9 +87,10 @@ impl Sessions {
         let Some(authenticator) = &mut self.guards.authenticator else {
             return;
         };
+        let now_ms = self.time_unit.to_millis(time.timestamp);
         let verdict = match &request.standing {
-            Standing::Asked => authenticator.on_connected_session(request.id, time.timestamp),
-            Standing::Challenged => authenticator.on_challenged_session(request.id, time.timestamp),
+            Standing::Asked => authenticator.on_connected_session(request.id, now_ms),
+            Standing::Challenged => authenticator.on_challenged_session(request.id, now_ms),
             Standing::ToChallenge(_) | Standing::Authenticated(_) | Standing::Rejected => {
                 Verdict::Undecided
             }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     codecs::{
-        CloseReason, EventCode, SessionMessageHeader,
+        CloseReason, ClusterTimeUnit, EventCode, SessionMessageHeader,
         egress::SessionEvent,
         log::{SessionCloseEvent, SessionOpenEvent},
         snapshot,
@@ -66,6 +66,8 @@ pub struct Sessions {
     pub(super) settings: SessionSettings,
     pub(super) aeron: Aeron,
     pub(super) guards: Guards,
+    /// Of [`Time::timestamp`]; an authenticator is told milliseconds.
+    pub(in crate::module) time_unit: ClusterTimeUnit,
     pub(super) by_id: IdMap<ClusterSession>,
     pub(super) connecting: Vec<Connecting>,
     pub(super) answers: Vec<Answer>,
@@ -101,6 +103,7 @@ impl Sessions {
             settings,
             aeron,
             guards: Guards::default(),
+            time_unit: ClusterTimeUnit::Millis,
             by_id: IdMap::new(),
             connecting: Vec::new(),
             answers: Vec::new(),

@@ -11,13 +11,14 @@ use crate::{
     },
     module::{asked::Asked, error::ModuleError, sessions::Sessions},
     snapshot::{At, MODULE_TYPE},
+    time_unit::Convention,
 };
 
 /// What it holds of clients, while services are still on their way to the place.
 #[derive(Debug)]
 pub(super) struct Content {
     at: At,
-    app_version: i32,
+    convention: Convention,
     next_session_id: i64,
     sessions: Vec<Vec<u8>>,
 }
@@ -45,10 +46,10 @@ impl fmt::Debug for Pieces {
 
 impl Content {
     /// Nothing behind the place has come here yet.
-    pub(super) fn of(at: At, app_version: i32, sessions: &Sessions) -> Self {
+    pub(super) fn of(at: At, convention: Convention, sessions: &Sessions) -> Self {
         Self {
             at,
-            app_version,
+            convention,
             next_session_id: sessions.next_committed_session_id(),
             sessions: sessions
                 .snapshot()
@@ -63,7 +64,7 @@ impl Content {
             report.extend(messages.check_missed(i64::MAX).err());
         }
         let first = asked.messages.first().map(|messages| messages.tracker());
-        let mark = |mark| self.at.mark(MODULE_TYPE, mark, self.app_version);
+        let mark = |mark| self.at.mark(MODULE_TYPE, mark, self.convention);
         let mut pieces = vec![
             mark(SnapshotMark::Begin),
             ConsensusModule {

@@ -11,6 +11,7 @@ use crate::{
     module::{error::ModuleError, files::ModuleFiles},
     recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
     snapshot::{Expected, MODULE_TYPE, Next, SnapshotError, SnapshotReplay},
+    time_unit::Convention,
 };
 
 /// A snapshot to start from, and what it has of the consensus module.
@@ -26,7 +27,7 @@ pub(in crate::module) struct Restored {
 pub(in crate::module) struct Restoring {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
-    app_version: i32,
+    convention: Convention,
     /// Of the first set, which part is being read.
     part: usize,
     replay: Option<Box<SnapshotReplay>>,
@@ -39,12 +40,12 @@ impl Restoring {
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
         archive: ArchiveLogin,
-        app_version: i32,
+        convention: Convention,
     ) -> Self {
         Self {
             sets: sets.into(),
             archive,
-            app_version,
+            convention,
             part: 0,
             replay: None,
             pieces: Vec::new(),
@@ -107,7 +108,8 @@ impl Restoring {
         let expected = Expected {
             recording_id: part.recording_id,
             type_id: MODULE_TYPE,
-            app_version: self.app_version,
+            app_version: self.convention.app_version,
+            time_unit: Some(self.convention.time_unit),
         };
         loop {
             match replay.next(now)? {

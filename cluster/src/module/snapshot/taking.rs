@@ -117,7 +117,9 @@ impl Taking {
             };
             let set = set_of(self.at, &acks)?;
             let (aeron, now) = (&node.aeron, node.now);
-            let recording = SnapshotRecording::begin(aeron, archive, MODULE_STREAM, now)?;
+            let stream_id = node.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
+            let stream = (&*node.context.snapshot_channel, stream_id);
+            let recording = SnapshotRecording::begin(aeron, archive, stream, now)?;
             self.step = Step::Own(Box::new(recording), std::mem::take(pieces), set);
         }
         if let Step::Own(recording, pieces, set) = &mut self.step {
@@ -170,7 +172,7 @@ impl Taking {
         if waited_ns < LATE_NS || node.applied < log_position || !node.services.keep(log_position) {
             return false;
         }
-        self.step = Step::Late(Content::of(self.at, node.context.app_version, sessions));
+        self.step = Step::Late(Content::of(self.at, node.context.convention(), sessions));
         true
     }
 
@@ -181,7 +183,7 @@ impl Taking {
                 content.encode(&mut asked, report)
             }
             _ => {
-                let content = Content::of(self.at, node.context.app_version, sessions);
+                let content = Content::of(self.at, node.context.convention(), sessions);
                 content.encode(&mut node.services.asked, report)
             }
         }

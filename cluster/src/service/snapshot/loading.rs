@@ -60,6 +60,7 @@ impl Loading {
             recording_id,
             type_id: SERVICE_TYPE,
             app_version: node.app_version,
+            time_unit: None,
         };
         match record {
             SnapshotRecord::SnapshotMarker(marker) => {

@@ -6,14 +6,14 @@ use taranis_runtime::{cycle::Cycle, sbe::Message as _};
 
 use super::{Failed, Snapshot, SnapshotWriter, pace::Pace};
 use crate::{
-    codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
+    codecs::{SnapshotMark, snapshot::SnapshotMarker},
     login::ArchiveLogin,
     service::{
         clustered_service::{ClusteredService, ServiceError},
         error::ContainerError,
         node::{Broken, Node},
     },
-    snapshot::{At, SERVICE_STREAM, SERVICE_TYPE, SnapshotRecording},
+    snapshot::{At, SERVICE_TYPE, SnapshotRecording},
 };
 
 /// Pieces that are written in one turn.
@@ -132,7 +132,8 @@ impl Snapshots {
             Snapshot::AtOnce => (Box::new(iter::empty()), true),
         };
         let (aeron, now) = (&node.aeron, cycle.now);
-        match SnapshotRecording::begin(aeron, &self.archive, SERVICE_STREAM, now) {
+        let stream = (&*node.snapshot_channel, node.snapshot_stream_id);
+        match SnapshotRecording::begin(aeron, &self.archive, stream, now) {
             Ok(recording) => {
                 let own = section(node, at).into_iter();
                 let pieces: Box<dyn Iterator<Item = Vec<u8>> + Send> = Box::new(own.chain(pieces));
@@ -157,7 +158,7 @@ impl Snapshots {
                 leadership_term_id: at.leadership_term_id,
                 index: node.service_id,
                 mark: SnapshotMark::Begin,
-                time_unit: ClusterTimeUnit::Millis,
+                time_unit: node.convention().time_unit,
                 app_version: node.app_version,
             });
         }
@@ -225,7 +226,7 @@ fn fail(node: &mut Node, at: At, source: ServiceError) {
 
 /// The container's part: the open sessions.
 fn section(node: &Node, at: At) -> VecDeque<Vec<u8>> {
-    let mark = |mark| at.mark(SERVICE_TYPE, mark, node.app_version);
+    let mark = |mark| at.mark(SERVICE_TYPE, mark, node.convention());
     let mut pieces = VecDeque::from([mark(SnapshotMark::Begin)]);
     pieces.extend(node.sessions.snapshot().map(|session| session.to_vec()));
     pieces.push_back(mark(SnapshotMark::End));

@@ -9,7 +9,7 @@ use taranis_transport::client::Aeron;
 
 use super::{actors::Shared, stage::Stage};
 use crate::{
-    client::{ClusterContext, ClusterSession, Connect, Egress},
+    client::{ClusterContext, ClusterSession, Connect, Egress, Requester},
     node::ThreadingMode,
     sim::configs,
 };
@@ -239,4 +239,64 @@ fn nothing_is_carried_over_unasked() {
     stream.hand_over(&mut stage, None);
     assert!(stream.lost(&mut stage) > 0);
     assert_eq!(stream.doubts.get(), 1);
+}
+
+/// Makes one request after the other; each answer must be that of its request.
+struct Asker {
+    aeron: Aeron,
+    connect: Connect,
+    requester: Option<Requester>,
+    answered: Shared,
+}
+
+impl Agent for Asker {
+    fn name(&self) -> &str {
+        "asker"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let now = cycle.now;
+        cycle.wake.at(now.mono_ns + PACE_NS);
+        let requester = if let Some(requester) = &mut self.requester {
+            let Some(answer) = requester.poll(now).unwrap() else {
+                return Ok(Turn::Worked(0));
+            };
+            assert_eq!(answer, self.answered.get().to_le_bytes().repeat(2));
+            self.answered.add(1);
+            requester
+        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
+            self.requester.insert(session.into())
+        } else {
+            return Ok(Turn::Worked(0));
+        };
+        requester.begin(&message(self.answered.get()), now);
+        Ok(Turn::Worked(1))
+    }
+}
+
+/// A requester sends again by itself.
+#[test]
+fn a_request_is_not_carried_over_as_well() {
+    let mut stage = Stage::new(9);
+    stage.log_channel = "aeron:udp?term-length=1m";
+    stage.start_all();
+    let context = ClusterContext {
+        carry_over: true,
+        ..configs::client(&stage.members)
+    };
+    let answered = Shared::default();
+    stage.start_client(context, |aeron, connect| Asker {
+        aeron,
+        connect,
+        requester: None,
+        answered: answered.clone(),
+    });
+    for _ in 0..4 {
+        let enough = answered.get() + 100;
+        stage.until("it is answered", |_| answered.get() >= enough);
+        let before = stage.observer.order_transfer(None);
+        stage.until("another leads", |stage| {
+            ![None, before].contains(&stage.observer.leader())
+        });
+    }
 }

@@ -8,5 +8,6 @@ mod handovers;
 mod logins;
 mod responses;
 mod seeds;
+mod settings;
 mod stage;
 mod terms;
