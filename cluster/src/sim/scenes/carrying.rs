@@ -142,6 +142,12 @@ impl Stream {
         self.goes_on(stage, leaders + 1);
     }
 
+    #[track_caller]
+    fn has_lost_nothing(&self, stage: &mut Stage) {
+        let found = (self.lost(stage), self.early.get(), self.doubts.get());
+        assert_eq!(found, (0, 0, 0), "lost, out of order, in doubt");
+    }
+
     /// It stops; how many of its messages were never applied.
     #[track_caller]
     fn lost(&self, stage: &mut Stage) -> i64 {
@@ -167,32 +173,29 @@ fn every_offer_is_applied_and_answered_once_and_in_order() {
         for to in [Some(1), None, Some(2), Some(2), None] {
             stream.hand_over(&mut stage, to);
         }
-        let found = (
-            stream.lost(&mut stage),
-            stream.early.get(),
-            stream.doubts.get(),
-        );
-        assert_eq!(found, (0, 0, 0), "seed {seed}");
+        stream.has_lost_nothing(&mut stage);
         assert_eq!(stream.answered.get(), stream.offered.get(), "seed {seed}");
     }
 }
 
-/// It finds the new leader's word beside many of the old one's, and has offered all the time.
-#[test]
-fn a_client_that_polls_late_loses_nothing() {
-    let mut stage = Stage::new(5);
+/// The client polls nothing from so long before the order until the next leader has spoken, and offers on.
+fn hand_over_unheard(seed: u64, before_ms: u64) {
+    let mut stage = Stage::new(seed);
     let stream = Stream::start(&mut stage, true);
-    // In the longer time its egress fills, and has no room for the last word.
-    for deaf_ms in [40, 60] {
-        stream.deaf_ns.set(deaf_ms * MS as i64);
-        stream.hand_over(&mut stage, None);
-    }
-    let found = (
-        stream.lost(&mut stage),
-        stream.early.get(),
-        stream.doubts.get(),
-    );
-    assert_eq!(found, (0, 0, 0));
+    stream.deaf_ns.set(((before_ms + 40) * MS).cast_signed());
+    stage.simulation.run_for(before_ms * MS);
+    stream.hand_over(&mut stage, None);
+    stream.has_lost_nothing(&mut stage);
+}
+
+#[test]
+fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
+    hand_over_unheard(5, 0);
+}
+
+#[test]
+fn a_last_word_that_a_full_egress_refuses_is_said_again() {
+    hand_over_unheard(10, 80);
 }
 
 #[test]
@@ -203,12 +206,7 @@ fn a_leader_that_ends_in_order_loses_nothing() {
     stage.terminate(leader);
     stream.goes_on(&mut stage, 1);
     stage.start(leader);
-    let found = (
-        stream.lost(&mut stage),
-        stream.early.get(),
-        stream.doubts.get(),
-    );
-    assert_eq!(found, (0, 0, 0));
+    stream.has_lost_nothing(&mut stage);
 }
 
 /// Also one that has announced a hand-over, and whose successor has invited the client.

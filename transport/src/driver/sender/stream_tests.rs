@@ -266,6 +266,18 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
     );
 }
 
+/// Who subscribes a moment behind the first receiver has its image before data flow.
+#[test]
+fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
+    let mut fixture = Fixture::with((one().0, true), settings(), 0);
+    fixture.sent_turn(0);
+    fixture.hear(0, 0, 0);
+    let sent: Vec<_> = (1..400)
+        .filter(|half_ms| !setups(&fixture.sent_turn(half_ms * MS / 2)).is_empty())
+        .collect();
+    assert_eq!(sent, Vec::from_iter(1..=16));
+}
+
 #[test]
 fn an_ended_stream_gives_no_setups_away() {
     let mut fixture = Fixture::connected();

@@ -68,6 +68,8 @@ pub(super) struct Stream {
     setup_is_asked: bool,
     last_setup_ns: i64,
     begun_ns: i64,
+    /// Set-ups go out until then, whoever has answered.
+    gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,
     is_end_told: bool,
@@ -80,6 +82,9 @@ pub(super) struct Stream {
 
 /// Between the first set-ups of a stream: later ones have longer pauses, up to Aeron's.
 const FIRST_SETUP_PAUSE_NS: i64 = 2_000_000;
+/// For how long a group's receivers are taken to be on their way, as followers are after an election; and the pause between set-ups meanwhile.
+const GATHERING_NS: i64 = 8_000_000;
+const GATHERING_PAUSE_NS: i64 = 400_000;
 
 impl Stream {
     /// Takes a publication over; `group`: it has, or may have, several receivers.
@@ -128,6 +133,11 @@ impl Stream {
             // The first turn sends a SETUP.
             last_setup_ns: now_ns - SETUP_INTERVAL_NS - 1,
             begun_ns: now_ns,
+            gathers_until_ns: if group {
+                now_ns + GATHERING_NS
+            } else {
+                i64::MIN
+            },
             last_sent_ns: now_ns - HEARTBEAT_INTERVAL_NS - 1,
             last_data_ns: i64::MIN,
             is_end_told: false,
@@ -175,11 +185,20 @@ impl Stream {
     }
 
     fn wants_setup(&self) -> bool {
-        (!self.was_connected || self.setup_is_asked) && self.audience != Audience::Nobody
+        (!self.was_connected || self.setup_is_asked || self.gathers())
+            && self.audience != Audience::Nobody
+    }
+
+    /// Who comes behind the first receiver would otherwise learn of the stream by its first data, and miss those.
+    fn gathers(&self) -> bool {
+        self.last_setup_ns < self.gathers_until_ns
     }
 
     /// A receiver that comes a little after the stream is not kept waiting for long.
     fn setup_pause_ns(&self) -> i64 {
+        if self.gathers() {
+            return GATHERING_PAUSE_NS;
+        }
         let pause_ns = (self.last_setup_ns - self.begun_ns) / 3;
         pause_ns.clamp(FIRST_SETUP_PAUSE_NS, SETUP_INTERVAL_NS)
     }
