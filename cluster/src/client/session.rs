@@ -18,7 +18,7 @@ use super::{
 use crate::codecs::{
     SessionMessageHeader,
     ingress::{SessionCloseRequest, SessionKeepAlive},
-    transfer::HandingOver,
+    transfer::{HandingOver, Invitation},
 };
 
 /// Fragments taken in one poll.
@@ -249,10 +249,7 @@ impl ClusterSession {
         match news.change {
             Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
             Some(Change::HandingOver(word)) => self.on_handing_over(&word, now),
-            Some(Change::Invitation(invitation)) => {
-                self.transfer
-                    .on_invitation(invitation, self.heartbeat_from(now));
-            }
+            Some(Change::Invitation(invitation)) => self.on_invitation(invitation, now),
             Some(Change::Admin(response)) => self.keep_admin_response(response),
             Some(Change::Closed) => self.end("closed by the cluster"),
             None if self.egress_is_gone() => self.lose_leader(now),
@@ -285,7 +282,7 @@ impl ClusterSession {
 
     /// Whether nothing more is to come that says how far it has taken this session's messages: leaders' streams are read in any order.
     fn has_heard_the_last_leader(&mut self, now: Now) -> bool {
-        let is_awaited = self.transfer.awaited_until_ns > Some(now.mono_ns);
+        let is_awaited = self.transfer.awaits_beside_a_new_leader(now.mono_ns);
         let image = self.egress.image_by_session_id(self.opened.image_id);
         image
             .is_none_or(|image| image.is_closed() || !is_awaited && image.frames().next().is_none())
@@ -293,6 +290,15 @@ impl ClusterSession {
 
     fn heartbeat_from(&self, now: Now) -> i64 {
         now.mono_ns.saturating_add(self.opened.heartbeat_timeout_ns)
+    }
+
+    /// It also announces the hand-over to a client for which the leader's egress had no room.
+    fn on_invitation(&mut self, invitation: Invitation, now: Now) {
+        let until_ns = self.heartbeat_from(now);
+        if self.ingress.is_some() || self.transfer.has_former() {
+            self.transfer.awaited_until_ns = Some(until_ns);
+        }
+        self.transfer.on_invitation(invitation, until_ns);
     }
 
     /// From its last word on, a leader is offered nothing that it would drop.

@@ -22,7 +22,7 @@ use crate::{
         EventCode, SessionMessageHeader,
         egress::{NewLeaderEvent, SessionEvent},
         ingress::SessionKeepAlive,
-        transfer::Invitation,
+        transfer::{HandingOver, Invitation},
     },
     test_driver::{TURNS_MAX, Turns},
 };
@@ -43,6 +43,10 @@ struct World {
 impl World {
     /// A session of term 4, whose cluster has had so many leaders.
     fn new(test: &str, leaders: usize) -> Self {
+        Self::with(test, leaders, false)
+    }
+
+    fn with(test: &str, leaders: usize, carry_over: bool) -> Self {
         let fresh = FreshDir::in_shm(test);
         let (mut turns, aeron) = Turns::start(&fresh);
         let egress = aeron.async_add_subscription(IPC, EGRESS, ImageHandlers::default());
@@ -67,6 +71,7 @@ impl World {
         };
         let context = ClusterContext {
             ingress_channel: IPC.to_owned(),
+            carry_over,
             ..ClusterContext::default()
         };
         let settings = (context, Endpoints::parse("").unwrap());
@@ -227,6 +232,29 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
         });
         assert_eq!(made.unwrap() == used.unwrap(), is_taken, "{confirmed:?}");
     }
+}
+
+/// The old leader may have ended with its last word unsent, and the new one gives a silent client up.
+#[test]
+fn a_last_word_that_does_not_come_is_waited_for_a_quarter_of_a_second() {
+    let mut world = World::with("client-last-word", 2, true);
+    let announcement = HandingOver {
+        cluster_session_id: ID,
+        leadership_term_id: 4,
+        ingress_position: None,
+        ingress_session_id: 0,
+    };
+    world.say(0, &announcement);
+    world.lead(1, 5);
+    let (session, mut now) = (world.requester.session(), Now::read());
+    for (after_ms, term) in [(0, 4), (249, 4), (2, 5)] {
+        now.mono_ns += after_ms * 1_000_000;
+        for _ in 0..3 {
+            session.poll(now, |_| {}).unwrap();
+        }
+        assert_eq!(session.leadership_term_id(), term);
+    }
+    assert!(session.may_have_lost());
 }
 
 /// Requests, in a time that the test moves.

@@ -10,6 +10,10 @@ use crate::codecs::{IngressMessage, transfer::Invitation};
 /// In the time stamp of a message, which no leader reads: whoever offered it sends it again.
 pub(super) const NOT_CARRIED: i64 = -1;
 
+/// For how long a new leader waits for the last word of the old one, which may have ended: a datagram that was lost at the end of a stream is missed with
+/// the next heartbeat, after 100 ms.
+const LAST_WORD_NS: i64 = 250_000_000;
+
 /// A session's part in a hand-over.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
@@ -68,10 +72,22 @@ impl Transfer {
         self.former = ingress.map_or(Former::Unknown, |it| Former::Kept(Box::new(it)));
     }
 
+    #[inline]
+    pub(super) const fn has_former(&self) -> bool {
+        matches!(self.former, Former::Kept(_))
+    }
+
+    /// A new leader has spoken; whether the last word is still waited for.
+    pub(super) fn awaits_beside_a_new_leader(&mut self, now_ns: i64) -> bool {
+        let latest_ns = now_ns.saturating_add(LAST_WORD_NS);
+        self.awaited_until_ns = self.awaited_until_ns.min(Some(latest_ns));
+        self.awaited_until_ns > Some(now_ns)
+    }
+
     /// No last word is coming.
     #[inline]
     pub(super) fn give_up_former(&mut self) {
-        if matches!(self.former, Former::Kept(_)) {
+        if self.has_former() {
             self.former = Former::Unknown;
         }
     }
@@ -93,6 +109,8 @@ impl Transfer {
             // Those of a hand-over before, which this leader was never offered.
             untaken.append(&mut self.untaken);
             (self.untaken, self.former) = (untaken, Former::Settled);
+        } else {
+            self.former = Former::Unknown;
         }
     }
 

@@ -193,9 +193,10 @@ fn a_new_leader_is_not_followed_before_the_old_one_is_read() {
     hand_over_unheard(5, 0);
 }
 
+/// It is full after 70 ms, when the leader has announced the hand-over and serves on.
 #[test]
 fn a_last_word_that_a_full_egress_refuses_is_said_again() {
-    hand_over_unheard(10, 80);
+    hand_over_unheard(10, 62);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::node::ThreadingMode;
 
 /// Of ten that are allowed; the rest is for a disk that falters.
 #[test]
-fn no_answer_takes_seven_milliseconds() {
+fn no_answer_takes_four_milliseconds() {
     for (seed, mode) in [(1, ThreadingMode::OneCore), (2, ThreadingMode::Dedicated)] {
         let mut stage = Stage::new(seed);
         stage.mode = mode;
@@ -23,7 +23,7 @@ fn no_answer_takes_seven_milliseconds() {
             stage.calls.longest_ns.get()
         });
         assert!(
-            waits_ns.iter().all(|ns| *ns < 7_000_000),
+            waits_ns.iter().all(|ns| *ns < 4_000_000),
             "{mode:?}: {waits_ns:?}"
         );
     }
