@@ -114,7 +114,10 @@ fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError
 
 /// One of the rules that broke says so.
 fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: &str) {
-    let found = found(members, service);
+    has_broken(found(members, service), expected);
+}
+
+fn has_broken(found: SimError, expected: &str) {
     let SimError::Broken(broken) = found else {
         panic!("{found}");
     };
@@ -289,7 +292,7 @@ fn whoever_deposes_a_healthy_leader_is_found() {
     breaks(3, service, "and was healthy");
 }
 
-/// A member that starts from a snapshot.
+/// A member that starts from a snapshot, which not every seed has.
 #[test]
 fn errands_that_went_another_way_are_found() {
     let service = || {
@@ -300,7 +303,17 @@ fn errands_that_went_another_way_are_found() {
             Ok(())
         })
     };
-    breaks(3, service, "errands, where another had");
+    let run = |seed| {
+        let options = Options {
+            seed,
+            ..options(3, service)
+        };
+        sim::run(&options, None).err()
+    };
+    has_broken(
+        (1..=10).find_map(run).unwrap(),
+        "errands, where another had",
+    );
 }
 
 #[test]
