@@ -101,8 +101,8 @@ fn the_same_walks_find_the_losses_of_aeron_rules_09_19_3() {
     }
 }
 
-/// Among Java members answered bytes can be lost where messages are (09 §19.3). Where links hold, none are, be members killed, or moved from one implementation to
-/// the other one after the other.
+/// Among Java members answered bytes can be lost where messages are (09 §19.3). Where links hold, none are in a full run, be members killed, or moved from one
+/// implementation to the other one after the other. Longer runs find losses among two Java members (09 §19.4, Mixed clusters).
 #[test]
 fn a_cluster_with_java_members_is_moved_and_killed_and_loses_nothing_09_19_4() {
     for java in [Java::Fixed(1), Java::Fixed(2), Java::Moving(2)] {
