@@ -136,7 +136,14 @@ impl Mixed {
             if self.kinds[leader] == kind {
                 return leader;
             }
-            self.end_and_start(leader, self.kinds[leader]);
+            if self.kinds[leader] == Kind::Ours {
+                // One that ends in order hands over to another of ours.
+                self.nodes.kill(leader);
+                self.end_service(leader);
+                self.start_member(leader);
+            } else {
+                self.end_and_start(leader, Kind::Java);
+            }
             self.await_member(leader);
             bidder.await_more(&self.nodes, SOME);
         }
