@@ -183,7 +183,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut Turn<'_>) -> St
     if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
         return State::CandidateBallot(ballot);
     }
-    if has_quorum && refused == 0 {
+    if has_quorum && refused == 0 && !turn.may_have_lost_voters(ballot.term) {
         return elected(ballot, turn, Reason::QuorumLeader);
     }
     turn.depose_java();

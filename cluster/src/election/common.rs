@@ -128,6 +128,8 @@ pub struct Common {
     pub(crate) kept_vote: Option<RequestVote>,
     /// Its leader has handed over to this node, which is to stand, or has stood in that term.
     pub(crate) called: Option<Called>,
+    /// Where the first frame of the last term that this node has led ends; the executor says it with the frame's outcome.
+    pub(crate) term_event_end: Option<i64>,
     /// Between two commit positions that a leader tells.
     pub(crate) commit_gap_ns: i64,
     pub(crate) gracefully_closed_leader: Option<usize>,
@@ -212,6 +214,7 @@ impl Common {
             unreached_reported: None,
             kept_vote: None,
             called: None,
+            term_event_end: None,
             commit_gap_ns: COMMIT_GAP_NS,
             gracefully_closed_leader: None,
             yields_until_ns: None,

@@ -1,4 +1,5 @@
-//! Java members that wait for nobody (spec 09 §19.3 A5, §19.4 P 5): what gets them out of states in which they have no time-out and hear no other leader.
+//! Members that run Java (spec 09 §19.3 A3, A5 and A8, §19.4 P 5): what is not believed of them, and what gets them out of states in which they have no time-out and
+//! hear no other leader.
 
 use super::effect::{Effect, Report};
 use super::message::{CanvassPosition, CommitPosition, Message};
@@ -29,6 +30,28 @@ impl Turn<'_> {
                 self.send_to(member, Message::CommitPosition(commit));
             }
         }
+    }
+
+    /// A8: a Java member does not keep to its vote. If somebody has led a lower term during this ballot, it may have followed, and have helped to commit what
+    /// the candidate lacks.
+    pub(crate) fn may_have_lost_voters(&self, term: i64) -> bool {
+        let common = &*self.common;
+        let has_led = |at: usize| {
+            let member = &common.members[at];
+            member.leads.is_some_and(|led| led < term) && member.heard_ns > Some(common.since_ns)
+        };
+        let is_java_voter = |at: usize| {
+            let member = &common.members[at];
+            member.protocol_version != PROTOCOL_TARANIS && member.vote == Some((term, true))
+        };
+        self.rules().ours() && common.others().any(has_led) && common.others().any(is_java_voter)
+    }
+
+    /// A3: a Java member that catches up ranks by its old term until it has consumed the first frame of this one. It counts for that frame, which it needs
+    /// committed, and no further.
+    pub(crate) fn counted_in_old_term(&self, position: i64) -> i64 {
+        let end = self.common.term_event_end.filter(|_| self.rules().ours());
+        end.map_or(position, |end| position.min(end))
     }
 
     /// A follower that waits for its leader's first commit position (FOLLOWER_REPLAY) reports to it for ever. It has reported to this member, which leads its term

@@ -426,19 +426,15 @@ pub(crate) fn append_position(
     let is_catchup = message.flags & APPEND_POSITION_FLAG_CATCHUP != 0;
     let catchup = turn.common.members[member].catchup;
     let says_less = is_catchup && term < leading.term && catchup != Catchup::NotAsked;
-    turn.report_of(
-        member,
-        if says_less {
-            Kind::Catchup
-        } else {
-            Kind::Append
-        },
-        Rank {
-            term,
-            position: message.log_position,
-        },
-        term,
-    );
+    let (kind, position) = if says_less {
+        (
+            Kind::Catchup,
+            turn.counted_in_old_term(message.log_position),
+        )
+    } else {
+        (Kind::Append, message.log_position)
+    };
+    turn.report_of(member, kind, Rank { term, position }, term);
     turn.common.members[member].fenced_since_ns = None;
     turn.common.members[member].reported_ns = Some(turn.now());
     if (catchup == Catchup::Replaying || is_catchup)

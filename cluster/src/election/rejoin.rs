@@ -361,10 +361,12 @@ pub(crate) fn log_init_done(
 }
 
 impl Turn<'_> {
-    /// The term a follower says: in catch-up Java's is that of the log consumed (§5.3).
-    pub(crate) const fn report_term(&self, following: &Following, flags: u8) -> i64 {
+    /// The term a follower says: in catch-up Java's is that of the log consumed, whose TERM it writes as it consumes the event (§5.3).
+    pub(crate) fn report_term(&self, following: &Following, flags: u8) -> i64 {
         match self.rules() {
-            Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => self.common.consumed_term,
+            Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => {
+                (self.common.consumed_term).min(self.common.ladder.last_term())
+            }
             Rules::Aeron | Rules::Mixed | Rules::Strict => following.term,
         }
     }

@@ -259,7 +259,11 @@ impl Member {
         };
         let publisher = self.node.log.publisher.as_mut();
         let outcome = match publisher.map(|publisher| publisher.begin_term(&beginning)) {
-            Some(Ok(_) | Err(NotAppended::HasBegun { .. })) => Outcome::Done,
+            Some(Ok(end)) => {
+                self.common.term_event_end = Some(end);
+                Outcome::Done
+            }
+            Some(Err(NotAppended::HasBegun { .. })) => Outcome::Done,
             None => Outcome::Failed,
             Some(Err(error)) => {
                 if !error.is_temporary() {

@@ -453,6 +453,9 @@ impl World {
     fn append_event(&mut self, index: usize, ticket: Ticket, term: i64, base: i64) {
         if self.is_connected(index) && self.members[index].disk.log.end() == base {
             self.push_block(index, TERM_EVENT_LENGTH, Some(TermEvent { term, base }));
+            if let Some(process) = &mut self.members[index].process {
+                process.common.term_event_end = Some(base + TERM_EVENT_LENGTH);
+            }
             self.step(index, Input::Done(ticket, Outcome::Done));
         } else {
             self.step(index, Input::Done(ticket, Outcome::Failed));
