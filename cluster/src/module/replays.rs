@@ -1,6 +1,6 @@
 //! Replays that services were told of (09 §13.3, §14.3).
 
-use taranis_runtime::mem::counters::CountersReader;
+use taranis_runtime::mem::counters::{Counter, CountersReader};
 use taranis_transport::counters::{StreamKey, type_id};
 
 use super::{log::Reading, orders::Order, services::Services};
@@ -90,11 +90,28 @@ impl Replays {
 pub(super) fn positions(
     counters: &CountersReader,
 ) -> impl Iterator<Item = ((i32, i32), i64, i64)> + '_ {
+    subscribers(counters).map(|(stream, counter)| (stream, counter.owner_id(), counter.value()))
+}
+
+/// How far a client has read a log on these streams, if that is known. It is not while it stands where it has joined one: a service that is late holds on to
+/// the live log, and reads from the archive what comes before.
+pub(super) fn read_by(counters: &CountersReader, client_id: i64, streams: &[i32]) -> Option<i64> {
+    let its = subscribers(counters).filter(|((_, stream_id), counter)| {
+        streams.contains(stream_id) && counter.owner_id() == client_id
+    });
+    let read = its.map(|(_, counter)| {
+        let label = counter.label();
+        let joined = label.rsplit_once(" @").and_then(|(_, at)| at.parse().ok());
+        Some(counter.value()).filter(|position| Some(*position) > joined)
+    });
+    read.min().flatten()
+}
+
+fn subscribers(counters: &CountersReader) -> impl Iterator<Item = ((i32, i32), Counter<'_>)> {
     counters.iter().filter_map(|counter| {
         let is_position = counter.type_id() == type_id::SUBSCRIBER_POSITION;
         let key = is_position.then(|| counter.key())?;
         let key = StreamKey::decode(&key)?;
-        let stream = (key.session_id, key.stream_id);
-        Some((stream, counter.owner_id(), counter.value()))
+        Some(((key.session_id, key.stream_id), counter))
     })
 }

@@ -18,7 +18,7 @@ use super::{
     context::ModuleContext,
     error::ModuleError,
     kept::Kept,
-    replays::positions,
+    replays::{positions, read_by},
     unjoined::Unjoined,
 };
 use crate::{
@@ -180,11 +180,19 @@ impl Services {
             Action::Continue
         });
         if polled == 0
-            && let Some(read) = self.read.take()
+            && let Some(read) = self.read
+            && self.has_heard_all()
         {
+            self.read = None;
             self.asked.on_read(read, report);
         }
         polled
+    }
+
+    /// Whether nothing is left on the control stream: a poll also takes nothing at the end of a term, and at another service's open claim.
+    fn has_heard_all(&mut self) -> bool {
+        let mut images = self.subscription.images().iter();
+        images.all(|image| image.publisher_position() <= Some(image.position()))
     }
 
     /// Looks how far services have read the log, if something is kept until they have.
@@ -194,14 +202,7 @@ impl Services {
         }
         self.next_look_ns = now_ns.saturating_add(LOOK_NS);
         let streams = [context.log_stream_id, context.replay_stream_id];
-        let position_of = |client_id| {
-            positions(aeron.counters())
-                .filter(|((_, stream_id), reader, _)| {
-                    streams.contains(stream_id) && *reader == client_id
-                })
-                .map(|(.., position)| position)
-                .min()
-        };
+        let position_of = |client_id| read_by(aeron.counters(), client_id, &streams);
         let read: Option<Vec<i64>> = (self.acks.clients())
             .map(|client_id| client_id.and_then(position_of))
             .collect();

@@ -15,7 +15,9 @@ use super::{
     link::{Ask, Link},
     pending::Pending,
 };
-use crate::log::{Action, Block, Fragment, Frames, ImageAssembler, Latch, Reader, Shape, Status};
+use crate::log::{
+    Action, Block, Fragment, Frames, ImageAssembler, Latch, Reader, Shape, Status, Tails,
+};
 
 /// What is called, on the conductor's thread, when a subscription gets or loses an image. It must not block: the client's
 /// heartbeat waits for it. It may ask for things, but it can't wait for them there.
@@ -49,14 +51,17 @@ pub struct Image {
     reader: Reader,
     assembler: ImageAssembler,
     info: ImageInfo,
+    /// Where the log is its publisher's own.
+    tails: Option<Tails>,
 }
 
 impl Image {
-    pub(super) fn new(reader: Reader, info: ImageInfo) -> Self {
+    pub(super) fn new(reader: Reader, info: ImageInfo, tails: Option<Tails>) -> Self {
         Self {
             reader,
             assembler: ImageAssembler::default(),
             info,
+            tails,
         }
     }
 
@@ -76,6 +81,14 @@ impl Image {
     #[inline]
     pub fn position(&self) -> i64 {
         self.info.position()
+    }
+
+    /// Position behind everything appended or claimed so far, for IPC and spies; `None` over UDP, and once it is closed.
+    ///
+    /// A poll that takes nothing does not say that nothing is left: it stops at a claim that is not committed yet, and at the end of a term.
+    pub fn publisher_position(&self) -> Option<i64> {
+        let tails = self.tails.as_ref().filter(|_| !self.is_closed());
+        tails.map(Tails::producer_position)
     }
 
     /// Gives whole messages to the handler, from at most `fragment_limit` fragments; returns how many fragments it took.

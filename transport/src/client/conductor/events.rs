@@ -357,7 +357,7 @@ impl Core {
             let is_ipc = event.source_identity == IPC.as_bytes();
             reader = reader.knocking(is_ipc, Arc::clone(knocker));
         }
-        Ok(Image::new(reader, info))
+        Ok(Image::new(reader, info, log.tails().ok()))
     }
 
     fn enter_image(&mut self, event: &AvailableImage<'_>, image: Image) {

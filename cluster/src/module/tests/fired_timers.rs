@@ -1,0 +1,124 @@
+//! The event of a timer is kept until its service's request for it has come: a request that comes later would have it fire again (09 §8).
+
+use taranis_runtime::sbe::Message as _;
+use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication, Subscription};
+
+use super::world::World;
+use crate::{
+    codecs::service::{ScheduleTimer, ServiceAck},
+    test_driver::TURNS_MAX,
+};
+
+const TIMER: ScheduleTimer = ScheduleTimer {
+    correlation_id: 7,
+    deadline: 1_000,
+};
+/// Behind the message for which the service schedules it, and behind its event.
+const ASKED_AT: i64 = 64;
+const FIRED_AT: i64 = 128;
+
+/// A member that has read the timer's event, and its service.
+struct Scene {
+    world: World,
+    /// Shared by services and tools.
+    control: Publication,
+    log: ExclusivePublication,
+    reading: Subscription,
+}
+
+impl Scene {
+    /// The service has subscribed to a log that begins there.
+    fn new(test: &str, join_position: i64) -> Self {
+        let mut world = World::new(test, 0);
+        let (aeron, context) = (world.aeron.clone(), world.node.context.clone());
+        let stream_id = context.consensus_module_stream_id;
+        let adding = aeron.async_add_publication(&context.control_channel, stream_id);
+        let control = world.turns.wait(adding.unwrap());
+        let channel = format!(
+            "aeron:ipc?term-length=64k|init-term-id=0|term-id=0|term-offset={join_position}"
+        );
+        let adding = aeron.async_add_exclusive_publication(&channel, context.log_stream_id);
+        let log = world.turns.wait(adding.unwrap());
+        let handlers = ImageHandlers::default();
+        let adding = aeron.async_add_subscription("aeron:ipc", context.log_stream_id, handlers);
+        let reading = world.turns.wait(adding.unwrap());
+        let mut scene = Self {
+            world,
+            control,
+            log,
+            reading,
+        };
+        let started = ServiceAck {
+            log_position: 0,
+            timestamp: 0,
+            ack_id: 0,
+            relevant_id: aeron.client_id(),
+            service_id: 0,
+        };
+        scene.until(|it| it.control.offer(&started.to_vec()).is_ok());
+        scene.until(|it| it.reading.is_connected());
+        let timers = &mut scene.world.node.services.asked.timers;
+        timers.on_event(TIMER.correlation_id, TIMER.deadline, FIRED_AT);
+        scene
+    }
+
+    fn until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) {
+        let mut turns = (0..TURNS_MAX).map(|_| {
+            self.world.turn(&mut []);
+            is_done(self)
+        });
+        assert!(turns.any(|is_done| is_done));
+    }
+
+    /// The service reads two messages.
+    fn read_on(&mut self) {
+        for _ in 0..2 {
+            self.until(|it| it.log.offer(&[0; 32]).is_ok());
+            self.until(|it| it.reading.poll(1, |_| {}) == 1);
+        }
+    }
+
+    /// Then the timer is not pending, and its event is kept no longer.
+    fn assert_it_has_fired(mut self) {
+        look(&mut self.world);
+        let timers = &self.world.node.services.asked.timers;
+        assert_eq!((timers.len(), timers.unread_events()), (0, 0));
+    }
+}
+
+fn request() -> Vec<u8> {
+    [TIMER.to_vec(), ASKED_AT.to_le_bytes().to_vec()].concat()
+}
+
+/// The member looks how far its service is, and takes what that has said.
+fn look(world: &mut World) {
+    for _ in 0..3 {
+        world.ahead_ns += 1_000_000_000;
+        world.turn(&mut []);
+        let node = &mut world.node;
+        (node.services).look(node.now.mono_ns, (&node.aeron, &node.context));
+    }
+    world.turn(&mut []);
+}
+
+/// A poll takes nothing there, as it does at the padding that ends a term.
+#[test]
+fn a_request_behind_an_open_claim_is_waited_for() {
+    let mut scene = Scene::new("fired-behind-a-claim", 0);
+    scene.read_on();
+    let claim = scene.control.try_claim(32).unwrap();
+    scene.control.offer(&request()).unwrap();
+    look(&mut scene.world);
+    claim.abort();
+    scene.assert_it_has_fired();
+}
+
+/// It holds on to the live log meanwhile, at a position that it has not come to.
+#[test]
+fn a_service_that_reads_from_the_archive_what_it_has_missed_is_waited_for() {
+    let mut scene = Scene::new("fired-and-missed", 1_024);
+    look(&mut scene.world);
+    scene.control.offer(&request()).unwrap();
+    scene.read_on();
+    scene.assert_it_has_fired();
+}
