@@ -5,22 +5,22 @@
 
 #[path = "bid.rs"]
 pub(crate) mod bid;
+#[path = "remembered.rs"]
+mod remembered;
 #[path = "snapshot.rs"]
 mod snapshot;
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 use bid::{Answer, Bid, digest};
+use remembered::Remembered;
 use taranis_cluster::service::{
     ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
 };
-use taranis_runtime::idmap::IdMap;
 use taranis_transport::client::Counter;
 
 /// What all wait for at most when one client does not take its answers; then it is closed.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How many bids are remembered for when they are sent again; the oldest are forgotten, on all members alike.
-const REMEMBERED_MAX: usize = 1 << 20;
 /// Bids applied. With the counters below it is equal on all members that have applied the same log.
 pub(crate) const COUNT_TYPE: i32 = 1_201;
 pub(crate) const DIGEST_TYPE: i32 = 1_202;
@@ -43,9 +43,7 @@ pub(crate) struct Auction {
     position: i64,
     /// Behind the last bid that counted.
     bid_position: i64,
-    /// By a bid's name: the number it got, and whether it was the best then.
-    applied: IdMap<(i64, bool)>,
-    order: VecDeque<i64>,
+    applied: Remembered,
     counters: Vec<Counter>,
     answer: Vec<u8>,
 }
@@ -62,7 +60,7 @@ impl Auction {
     /// Applies a bid, unless it was before.
     fn apply(&mut self, (name, bid): (i64, &Bid), bytes: &[u8], log_position: i64) -> (i64, bool) {
         if let Some(applied) = self.applied.get(name) {
-            return *applied;
+            return applied;
         }
         let is_accepted = bid.price > self.best_price;
         if is_accepted {
@@ -70,12 +68,8 @@ impl Auction {
         }
         self.count += 1;
         self.digest = digest(self.digest, self.count, bid.id, bytes);
-        if self.order.len() == REMEMBERED_MAX {
-            let oldest = self.order.pop_front().unwrap_or_default();
-            self.applied.remove(oldest);
-        }
-        self.order.push_back(name);
-        self.applied.insert(name, (self.count, is_accepted));
+        let number = if is_accepted { self.count } else { -self.count };
+        self.applied.push([name, number]);
         self.bid_position = log_position;
         self.show();
         (self.count, is_accepted)

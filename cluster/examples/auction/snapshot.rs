@@ -6,9 +6,7 @@ use taranis_cluster::service::ServiceError;
 
 use super::Auction;
 
-/// Bids of one piece.
-const BIDS: usize = 1_000;
-/// Bytes of one of them: its id, and its number, which is negative if it was not the best then.
+/// Bytes of a remembered bid.
 const BID_LENGTH: usize = 16;
 
 impl Auction {
@@ -22,17 +20,8 @@ impl Auction {
             self.position,
             self.bid_position,
         ];
-        let remembered = self.order.iter().filter_map(|id| {
-            let (number, is_accepted) = *self.applied.get(*id)?;
-            Some([*id, if is_accepted { number } else { -number }])
-        });
-        let remembered: Vec<[i64; 2]> = remembered.collect();
-        let mut begin = 0;
-        let bids = iter::from_fn(move || {
-            let rest = remembered.get(begin..).filter(|rest| !rest.is_empty())?;
-            begin += BIDS;
-            Some(bytes(rest.iter().take(BIDS).flatten()))
-        });
+        let pages = self.applied.shared();
+        let bids = pages.map(|(page, begin)| bytes(page[begin..].iter().flatten()));
         iter::once(bytes(head.iter())).chain(bids)
     }
 
@@ -57,8 +46,7 @@ impl Auction {
         }
         for bid in numbers.chunks_exact(2) {
             if let [id, number] = *bid {
-                self.order.push_back(id);
-                self.applied.insert(id, (number.abs(), number > 0));
+                self.applied.push([id, number]);
             }
         }
         Ok(())

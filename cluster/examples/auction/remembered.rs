@@ -1,0 +1,93 @@
+//! The last bids, for when they are sent again.
+//!
+//! They are kept in pages that never change once they are full. A snapshot shares those pages: it copies no state, so it needs neither a pause nor memory.
+
+use std::{collections::VecDeque, iter, sync::Arc};
+
+use taranis_runtime::idmap::IdMap;
+
+/// How many are remembered; the oldest are forgotten, on all members alike.
+const BIDS_MAX: usize = 1 << 20;
+const PAGE_BIDS: usize = 1_000;
+
+/// A bid's name, and the number it got, which is negative if it was not the best then.
+pub(super) type Entry = [i64; 2];
+
+#[derive(Default)]
+pub(super) struct Remembered {
+    numbers: IdMap<i64>,
+    /// Oldest first.
+    pages: VecDeque<Arc<Vec<Entry>>>,
+    /// How many of the first page are forgotten.
+    forgotten: usize,
+}
+
+impl Remembered {
+    /// The number that a bid got, and whether it was the best then.
+    pub(super) fn get(&self, name: i64) -> Option<(i64, bool)> {
+        let number = *self.numbers.get(name)?;
+        Some((number.abs(), number > 0))
+    }
+
+    pub(super) fn push(&mut self, entry @ [name, number]: Entry) {
+        if self.numbers.len() >= BIDS_MAX {
+            self.forget_oldest();
+        }
+        self.numbers.insert(name, number);
+        if (self.pages.back()).is_none_or(|page| page.len() == PAGE_BIDS) {
+            let page = Vec::with_capacity(PAGE_BIDS);
+            self.pages.push_back(Arc::new(page));
+        }
+        if let Some(page) = self.pages.back_mut() {
+            // The last page is copied if a snapshot has it.
+            Arc::make_mut(page).push(entry);
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        let [name, _] = self.pages[0][self.forgotten];
+        self.numbers.remove(name);
+        self.forgotten += 1;
+        if self.forgotten == PAGE_BIDS {
+            self.pages.pop_front();
+            self.forgotten = 0;
+        }
+    }
+
+    /// The pages as they are now, oldest first, each with where in it the remembered bids begin.
+    pub(super) fn shared(&self) -> impl Iterator<Item = (Arc<Vec<Entry>>, usize)> + Send + use<> {
+        let begins = iter::once(self.forgotten).chain(iter::repeat(0));
+        self.pages.clone().into_iter().zip(begins)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entries(pages: impl Iterator<Item = (Arc<Vec<Entry>>, usize)>) -> Vec<Entry> {
+        let entries = pages.flat_map(|(page, begin)| page[begin..].to_vec());
+        entries.collect()
+    }
+
+    #[test]
+    fn a_snapshot_has_the_last_bids_of_its_moment_and_copies_none() {
+        let (most, end) = (BIDS_MAX as i64, BIDS_MAX as i64 + 1_500);
+        let mut remembered = Remembered::default();
+        (1..=end).for_each(|name| remembered.push([name, -name]));
+        assert_eq!(remembered.get(end - most), None);
+        assert_eq!(remembered.get(end - most + 1), Some((1_501, false)));
+        let snapshot = remembered.shared();
+        assert!(
+            remembered
+                .pages
+                .iter()
+                .all(|page| Arc::strong_count(page) == 2)
+        );
+        (end + 1..end + 3_000).for_each(|name| remembered.push([name, name]));
+        let expected: Vec<Entry> = (end - most + 1..=end).map(|name| [name, -name]).collect();
+        assert!(entries(snapshot) == expected);
+        assert_eq!(entries(remembered.shared()).len(), BIDS_MAX);
+        assert_eq!(remembered.get(end + 1), Some((end + 1, true)));
+    }
+}
