@@ -13,6 +13,7 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     session::{ClusterSession, Opened},
+    way::Way,
 };
 use crate::codecs::{
     EgressMessage, EventCode,
@@ -43,7 +44,7 @@ enum Step {
     /// Publications to the members; the first that connects is asked.
     Ingress {
         egress: Subscription,
-        members: Vec<Member>,
+        members: Vec<Way>,
     },
     Request {
         egress: Subscription,
@@ -63,21 +64,6 @@ enum Step {
     },
     /// Only while a step is being taken.
     Taken,
-}
-
-#[derive(Debug)]
-struct Member {
-    id: i32,
-    state: MemberState,
-}
-
-#[derive(Debug)]
-enum MemberState {
-    Add,
-    Adding(Pending<ExclusivePublication>),
-    Added(Box<ExclusivePublication>),
-    /// Could not be added: the others are tried.
-    Failed,
 }
 
 /// A way into the cluster.
@@ -234,15 +220,11 @@ impl Connect {
         Ok(aeron.async_add_subscription(&uri.to_string(), stream_id, ImageHandlers::default())?)
     }
 
-    fn members(&self) -> Vec<Member> {
-        let new = |id| Member {
-            id,
-            state: MemberState::Add,
-        };
+    fn members(&self) -> Vec<Way> {
         if self.endpoints.is_empty() {
-            vec![new(-1)]
+            vec![Way::to(-1)]
         } else {
-            self.endpoints.ids().map(new).collect()
+            self.endpoints.ids().map(Way::to).collect()
         }
     }
 
@@ -250,58 +232,26 @@ impl Connect {
         &self,
         aeron: &Aeron,
         egress: Subscription,
-        mut members: Vec<Member>,
+        mut members: Vec<Way>,
     ) -> Result<Step, ClusterError> {
-        for member in &mut members {
-            self.advance_member(aeron, member)?;
+        for way in &mut members {
+            match way.advance(aeron, (&self.context, &self.endpoints)) {
+                // The others are tried.
+                Err(_) if way.is_refused() && !self.endpoints.is_empty() => {}
+                advanced => advanced?,
+            }
         }
-        let connected = members.iter().position(
-            |member| matches!(&member.state, MemberState::Added(one) if one.is_connected()),
-        );
         let is_resolved = egress.try_resolve_channel_endpoint_port().is_some();
-        match connected {
-            Some(at) if is_resolved => {
-                let MemberState::Added(publication) = members.swap_remove(at).state else {
-                    return Err(ClusterError::Closed {
-                        why: "the member's publication is gone",
-                    });
-                };
-                Ok(Step::Request {
+        let connected = members.iter_mut().find(|way| way.is_connected());
+        Ok(
+            match connected.filter(|_| is_resolved).and_then(Way::take) {
+                Some(publication) => Step::Request {
                     egress,
-                    ingress: Ingress {
-                        publication: *publication,
-                    },
-                })
-            }
-            Some(_) | None => Ok(Step::Ingress { egress, members }),
-        }
-    }
-
-    fn advance_member(&self, aeron: &Aeron, member: &mut Member) -> Result<(), ClusterError> {
-        let state = std::mem::replace(&mut member.state, MemberState::Failed);
-        member.state = match state {
-            MemberState::Add => {
-                let channel = self
-                    .endpoints
-                    .channel_of(&self.context.ingress_channel, member.id)?;
-                let stream_id = self.context.ingress_stream_id;
-                match aeron.async_add_exclusive_publication(&channel, stream_id) {
-                    Ok(pending) => MemberState::Adding(pending),
-                    Err(error) if error.is_temporary() => MemberState::Add,
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            MemberState::Adding(mut pending) => match pending.poll() {
-                Ok(Some(publication)) => MemberState::Added(Box::new(publication)),
-                Ok(None) => MemberState::Adding(pending),
-                Err(error) if error.is_temporary() => MemberState::Add,
-                Err(error) if self.endpoints.is_empty() => return Err(error.into()),
-                Err(_) => MemberState::Failed,
+                    ingress: Ingress { publication },
+                },
+                None => Step::Ingress { egress, members },
             },
-            MemberState::Added(publication) => MemberState::Added(publication),
-            MemberState::Failed => MemberState::Failed,
-        };
-        Ok(())
+        )
     }
 
     fn request(
@@ -367,10 +317,7 @@ impl Connect {
         endpoints: &str,
     ) -> Result<Step, ClusterError> {
         self.endpoints = Endpoints::parse(endpoints)?;
-        let members = vec![Member {
-            id: leader,
-            state: MemberState::Add,
-        }];
+        let members = vec![Way::to(leader)];
         Ok(Step::Ingress { egress, members })
     }
 }

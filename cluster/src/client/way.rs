@@ -16,6 +16,8 @@ enum Adding {
     Add,
     Pending(Pending<ExclusivePublication>),
     Added(Box<ExclusivePublication>),
+    /// By the driver.
+    Refused,
     Taken,
 }
 
@@ -41,10 +43,14 @@ impl Way {
                 asked.map(Adding::Pending)
             }
             Adding::Pending(pending) => match pending.poll().transpose() {
+                Some(Err(error)) if !error.is_temporary() => {
+                    self.adding = Adding::Refused;
+                    return Err(error.into());
+                }
                 Some(answer) => answer.map(|added| Adding::Added(Box::new(added))),
                 None => return Ok(()),
             },
-            Adding::Added(_) | Adding::Taken => return Ok(()),
+            Adding::Added(_) | Adding::Refused | Adding::Taken => return Ok(()),
         };
         self.adding = match next {
             Ok(next) => next,
@@ -52,6 +58,15 @@ impl Way {
             Err(error) => return Err(error.into()),
         };
         Ok(())
+    }
+
+    /// Whether the driver has said no; it is not asked again.
+    pub(super) const fn is_refused(&self) -> bool {
+        matches!(self.adding, Adding::Refused)
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        matches!(&self.adding, Adding::Added(publication) if publication.is_connected())
     }
 
     /// The publication, once it is there; once.
