@@ -1,6 +1,6 @@
 //! What stops a consensus module, and what it only reports.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use taranis_archive::client::ArchiveError;
 use taranis_runtime::sbe::Malformed;
@@ -38,7 +38,7 @@ pub enum ModuleError {
     #[error(transparent)]
     Archive(#[from] ArchiveError),
     /// A file of the cluster directory.
-    #[error("{}: {cause}", path.display())]
+    #[error("{}", of_file(path, cause.as_ref()))]
     File {
         /// Which.
         path: PathBuf,
@@ -478,6 +478,12 @@ impl ModuleError {
     }
 }
 
+/// Most causes begin with their file's name.
+fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {
+    let (name, cause) = (format!("{}: ", path.display()), cause.to_string());
+    format!("{name}{}", cause.strip_prefix(&name).unwrap_or(&cause))
+}
+
 fn whom(to: Option<i32>) -> String {
     to.map_or_else(|| "another member".to_owned(), |id| format!("member {id}"))
 }
@@ -485,4 +491,18 @@ fn whom(to: Option<i32>) -> String {
 fn ids(services: &[i32]) -> String {
     let ids: Vec<String> = services.iter().map(i32::to_string).collect();
     ids.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_named_once() {
+        for cause in ["dir/recording.log: no room", "no room"] {
+            let (path, cause) = ("dir/recording.log".into(), cause.into());
+            let error = ModuleError::File { path, cause };
+            assert_eq!(error.to_string(), "dir/recording.log: no room");
+        }
+    }
 }

@@ -113,6 +113,7 @@ impl Member {
         if let Some(word) = self.peers.take_get_ready()
             && let State::Closed(Closed::Follower(following)) = &self.state
             && following.term == word.leadership_term_id
+            && self.settings.members.get(following.leader) == Some(&word.leader_member_id)
         {
             let patience_ns = NOTICE_NS + self.settings.election_timeout_ns;
             self.control.expects_until_ns = Some(now_ns + patience_ns);
