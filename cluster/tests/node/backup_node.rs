@@ -184,6 +184,10 @@ pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
     for (from, to) in [(from.0, to.0), (from.1, to.1)] {
         let _ = fs::remove_dir_all(to);
         fs::create_dir_all(to).unwrap();
+        // A backup that was killed each time before it had started has none.
+        if !from.exists() {
+            continue;
+        }
         for file in fs::read_dir(from).unwrap() {
             let file = file.unwrap();
             fs::copy(file.path(), to.join(file.file_name())).unwrap();
