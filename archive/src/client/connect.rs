@@ -1,8 +1,8 @@
 //! Connecting to an archive, polled (06 §7).
 
-use taranis_runtime::clock::Now;
+use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
+    client::{Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, Subscription},
     security::CredentialsSupplier,
     uri::{ChannelUri, keys},
 };
@@ -75,6 +75,37 @@ struct Channels {
 }
 
 impl Channels {
+    /// Both channels with the session id, and the control streams' settings where they say nothing.
+    fn new(context: &ArchiveContext, session_id: i32) -> Result<Self, ArchiveError> {
+        let is_response_mode =
+            ChannelUri::parse(&context.control_response_channel)?.has_control_mode_response();
+        let complete = |channel: &str| -> Result<String, ArchiveError> {
+            let mut uri = ChannelUri::parse(channel)?;
+            let settings = [
+                (
+                    keys::TERM_LENGTH,
+                    context.control_term_buffer_length.0.to_string(),
+                ),
+                (keys::MTU, context.control_mtu_length.0.to_string()),
+                (keys::SPARSE, context.control_term_buffer_sparse.to_string()),
+            ];
+            for (key, value) in settings {
+                if !uri.contains(key) {
+                    uri.put(key, &value)?;
+                }
+            }
+            if !is_response_mode {
+                uri.set_session_id(session_id)?;
+            }
+            Ok(uri.to_string())
+        };
+        Ok(Self {
+            request: complete(&context.control_channel)?,
+            response: complete(&context.control_response_channel)?,
+            is_response_mode,
+        })
+    }
+
     fn request_answered_on(&self, subscription: &Subscription) -> Result<String, ArchiveError> {
         let mut uri = ChannelUri::parse(&self.request)?;
         if self.is_response_mode {
@@ -96,7 +127,16 @@ impl Connect {
         let context = context.concluded()?;
         ChannelUri::parse(&context.control_channel)?;
         ChannelUri::parse(&context.control_response_channel)?;
-        let pending = aeron.async_next_session_id(context.control_stream_id)?;
+        let step = match aeron.async_next_session_id(context.control_stream_id) {
+            Ok(pending) => Step::SessionId(pending),
+            // Drivers before Aeron 1.49 cannot be asked. Aeron's own client then takes a random id.
+            Err(ClientError::DriverTooOld { .. }) => {
+                let seed = now.epoch_ns ^ aeron.next_correlation_id().rotate_left(32);
+                let session_id = Rng::with_seed(seed.cast_unsigned()).i32(..);
+                Step::AddSubscription(Channels::new(&context, session_id)?)
+            }
+            Err(error) => return Err(error.into()),
+        };
         let deadline_ns = now.mono_ns.saturating_add(context.message_timeout.0);
         let credentials = context.credentials.as_bytes().to_vec();
         Ok(Self {
@@ -104,7 +144,7 @@ impl Connect {
             credentials,
             supplier: None,
             deadline_ns,
-            step: Step::SessionId(pending),
+            step,
         })
     }
 
@@ -152,7 +192,9 @@ impl Connect {
     fn advance(&mut self, step: Step, aeron: &Aeron) -> Result<Step, ArchiveError> {
         Ok(match step {
             Step::SessionId(mut pending) => match pending.poll()? {
-                Some(session_id) => Step::AddSubscription(self.channels(session_id)?),
+                Some(session_id) => {
+                    Step::AddSubscription(Channels::new(&self.context, session_id)?)
+                }
                 None => Step::SessionId(pending),
             },
             Step::AddSubscription(channels) => {
@@ -225,38 +267,6 @@ impl Connect {
                 correlation_id,
             } => await_archive_id(session, correlation_id)?,
             Step::Taken => return Err(ArchiveError::Disconnected),
-        })
-    }
-
-    /// Both channels with the session id the driver gave, and the control streams' settings where they say nothing.
-    fn channels(&self, session_id: i32) -> Result<Channels, ArchiveError> {
-        let context = &self.context;
-        let is_response_mode =
-            ChannelUri::parse(&context.control_response_channel)?.has_control_mode_response();
-        let complete = |channel: &str| -> Result<String, ArchiveError> {
-            let mut uri = ChannelUri::parse(channel)?;
-            let settings = [
-                (
-                    keys::TERM_LENGTH,
-                    context.control_term_buffer_length.0.to_string(),
-                ),
-                (keys::MTU, context.control_mtu_length.0.to_string()),
-                (keys::SPARSE, context.control_term_buffer_sparse.to_string()),
-            ];
-            for (key, value) in settings {
-                if !uri.contains(key) {
-                    uri.put(key, &value)?;
-                }
-            }
-            if !is_response_mode {
-                uri.set_session_id(session_id)?;
-            }
-            Ok(uri.to_string())
-        };
-        Ok(Channels {
-            request: complete(&context.control_channel)?,
-            response: complete(&context.control_response_channel)?,
-            is_response_mode,
         })
     }
 

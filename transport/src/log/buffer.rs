@@ -157,6 +157,16 @@ impl LogBuffer {
         )
     }
 
+    /// Like [`Self::take_appender`], for a log that the driver has announced as that of an exclusive
+    /// publication. Drivers before Aeron 1.50 do not store the kind, so all their logs read as
+    /// concurrent.
+    pub(crate) fn take_announced_appender(&mut self) -> Result<Appender, LogError> {
+        if self.constants.kind == Kind::Concurrent {
+            self.constants.kind = Kind::Exclusive;
+        }
+        self.take_appender()
+    }
+
     /// A producer of a concurrent publication.
     ///
     /// # Errors

@@ -238,7 +238,7 @@ impl Core {
                 ),
             });
         }
-        self.open_publication(ready, stream, LogBuffer::take_appender)
+        self.open_publication(ready, stream, LogBuffer::take_announced_appender)
             .map(ExclusivePublication::new)
     }
 
