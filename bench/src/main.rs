@@ -84,7 +84,8 @@ struct Compare {
     /// Short measurements.
     #[arg(long)]
     quick: bool,
-    /// The folder with Aeron's C driver and client, as built from bench/c-driver; TARANIS_C_DRIVER, unless given.
+    /// The folder with Aeron's C driver and client, as built from bench/c-driver. The default is
+    /// TARANIS_C_DRIVER, or else target/c-driver/bin.
     #[arg(long, value_name = "DIR")]
     c: Option<PathBuf>,
     /// Write every measurement as JSON.

@@ -22,6 +22,8 @@ use crate::{error::BenchError, rig::Place, stopwatch::Stopwatch};
 
 /// The Java side of comparisons.
 const JAVA: &str = include_str!("MeasuringPeer.java");
+/// The folder into which `docs/measuring.md` installs Aeron's C driver.
+const C_DRIVER: &str = "target/c-driver/bin";
 /// How long a program may take to begin.
 pub(super) const START: Duration = Duration::from_secs(60);
 /// How long a measurement may take beyond its time.
@@ -111,12 +113,14 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// This one, and the folder with the C driver that is asked for, or that the environment names.
+    /// Takes the C driver from the folder `c`, else from the one that the environment names, else
+    /// from [`C_DRIVER`] if the driver is installed there.
     pub(super) fn new(own: &Path, c: Option<&Path>) -> Self {
         let named = || env::var_os("TARANIS_C_DRIVER").map(PathBuf::from);
+        let installed = || Some(PathBuf::from(C_DRIVER)).filter(|it| it.join("aeronmd").is_file());
         Self {
             own: own.to_owned(),
-            c: c.map(Path::to_owned).or_else(named),
+            c: c.map(Path::to_owned).or_else(named).or_else(installed),
         }
     }
 

@@ -64,7 +64,8 @@ pub struct Options {
     pub rounds: usize,
     /// Short measurements.
     pub is_quick: bool,
-    /// The folder with Aeron's C driver and client; without it, `TARANIS_C_DRIVER` names it.
+    /// The folder with Aeron's C driver and client; the default is `TARANIS_C_DRIVER`, or else
+    /// `target/c-driver/bin`.
     pub c: Option<PathBuf>,
     /// The process's signals: one of them ends the comparison, and nothing is left behind.
     pub signals: Option<Signals>,
@@ -207,7 +208,7 @@ impl Session<'_> {
         }
         if stage == Stage::Drivers && !self.programs.has_c() {
             (self.tell)(
-                "without Aeron's C driver: --c or TARANIS_C_DRIVER names the folder of what bench/c-driver builds",
+                "without Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
             );
         }
         let mut contenders = start(&self.programs)?;

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::symlink,
     process::{Command, Stdio},
 };
 
@@ -102,4 +103,25 @@ fn other_makes_stand_beside_ours() {
         2,
         "{tables}"
     );
+}
+
+#[test]
+fn the_c_driver_is_found_where_the_manual_installs_it() {
+    let fresh = FreshDir::on_disk("compare-c-driver");
+    let folder = fresh.join("target/c-driver/bin");
+    fs::create_dir_all(&folder).unwrap();
+    // This stand-in prints its arguments instead of READY, which ends the comparison.
+    symlink("/bin/echo", folder.join("aeronmd")).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
+        .args(["compare", "udp-32", "--quick", "--rounds", "1"])
+        .current_dir(fresh.path())
+        .env_remove("TARANIS_C_DRIVER")
+        .env_remove("TARANIS_REQUIRE_PEERS")
+        .env("TARANIS_AERON_JAR", "/nowhere")
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let complaint = text(&output.stderr);
+    let expected = "the C driver: expected a line that begins with READY, got \"--dir ";
+    assert!(complaint.contains(expected), "{complaint}");
 }
