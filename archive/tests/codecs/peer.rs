@@ -3,14 +3,29 @@
 use std::fs;
 use std::time::Duration;
 
-use taranis_runtime::testing::messages;
-use taranis_runtime::testing::peer::Peer;
+use taranis_runtime::testing::messages::{self, Vector};
+use taranis_runtime::testing::peer::{Peer, aeron_is_at_least, needs_aeron};
 
 use super::{table, vectors};
 
 const SOON: Duration = Duration::from_secs(60);
 
+/// Returns whether the peer has that message. Aeron 1.54 has dropped the connect request without
+/// credentials, which our archive still accepts from old clients.
+fn peer_has(name: &str) -> bool {
+    name != "ConnectRequest" || !aeron_is_at_least("1.54.0")
+}
+
+fn shared_vectors() -> Vec<Vector> {
+    let mut vectors = vectors();
+    vectors.retain(|vector| peer_has(&vector.name));
+    vectors
+}
+
 fn aeron() -> Option<Peer> {
+    if !needs_aeron("1.51.0", "the comparison of the archive's codecs") {
+        return None;
+    }
     let schemas = [
         "archive/aeron-archive-codecs.xml",
         "archive/aeron-archive-mark-codecs.xml",
@@ -31,16 +46,20 @@ fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
     if std::env::var("TARANIS_REWRITE").is_ok() {
         fs::write("tests/codecs/aeron.txt", messages::lines(&now)).unwrap();
     }
-    assert_eq!(now, vectors());
+    let stored = shared_vectors();
+    assert_eq!(messages::with_versions_of(&stored, now), stored);
 
     let empty = messages::samples(&mut aeron, 1).unwrap();
-    messages::check_complete(&table(), &empty);
-    messages::check_both_ways(&table(), &empty);
+    let empty = messages::with_versions_of(&stored, empty);
+    let mut table = table();
+    table.retain(|row| peer_has(row.name));
+    messages::check_complete(&table, &empty);
+    messages::check_both_ways(&table, &empty);
     assert!(aeron.finish(SOON).unwrap().success());
 }
 
 #[test]
 fn aeron_reads_what_we_write_as_we_mean_it() {
     let Some(mut aeron) = aeron() else { return };
-    messages::check_against(&mut aeron, &table(), &vectors()).unwrap();
+    messages::check_against(&mut aeron, &table(), &shared_vectors()).unwrap();
 }

@@ -31,6 +31,8 @@ import java.util.function.BooleanSupplier;
 public class ArchiveClientPeer
 {
     static final int STREAM = 33;
+    /// `ArchiveException.INVALID_POSITION`, which Aeron defines since 1.51.
+    static final int INVALID_POSITION = 16;
     static final String CHANNEL = "aeron:ipc?term-length=64k";
     static final UnsafeBuffer buffer = new UnsafeBuffer(new byte[4096]);
     static AeronArchive archive;
@@ -197,7 +199,7 @@ public class ArchiveClientPeer
         refused("unknown", ArchiveException.UNKNOWN_RECORDING, () -> archive.getStopPosition(4711));
         refused("unknown", ArchiveException.UNKNOWN_RECORDING,
             () -> archive.startReplay(4711, 0, 10, CHANNEL, 78));
-        refused("beyond", ArchiveException.INVALID_POSITION,
+        refused("beyond", INVALID_POSITION,
             () -> archive.startReplay(id, end + 4096, 10, CHANNEL, 78));
         refused("subscription", ArchiveException.UNKNOWN_SUBSCRIPTION, () -> archive.stopRecording(4711));
         System.out.println("OK limits and refusals");
@@ -212,7 +214,7 @@ public class ArchiveClientPeer
             next++;
         });
         final Counter bound = aeron.addCounter(10_001, "bound of a replay");
-        bound.setRelease(middle);
+        bound.setOrdered(middle);
         final long replay = archive.startBoundedReplay(id, 0, end, bound.id(), CHANNEL, 80);
         final String channel = ChannelUri.addSessionId(CHANNEL, (int)replay);
         try (Subscription subscription = aeron.addSubscription(channel, 80))
@@ -241,7 +243,7 @@ public class ArchiveClientPeer
                 return subscription.imageCount() > 0 && subscription.imageAtIndex(0).isEndOfStream();
             });
         }
-        refused("inside a frame", ArchiveException.INVALID_POSITION,
+        refused("inside a frame", INVALID_POSITION,
             () -> archive.startReplay(id, middle + 32, 64, CHANNEL, 82));
         System.out.println("OK replayed up to a bound at " + middle);
     }
@@ -257,7 +259,7 @@ public class ArchiveClientPeer
         equal("start after attach", 0, archive.getStartPosition(id));
         equal("purged", 3, archive.purgeSegments(id, base));
         equal("start after purge", base, archive.getStartPosition(id));
-        refused("purged", ArchiveException.INVALID_POSITION, () -> archive.startReplay(id, 0, 64, CHANNEL, 78));
+        refused("purged", INVALID_POSITION, () -> archive.startReplay(id, 0, 64, CHANNEL, 78));
         System.out.println("OK segments of " + segment[0]);
     }
 

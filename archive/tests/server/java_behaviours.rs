@@ -6,7 +6,10 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     config::Nanos,
-    testing::{FreshDir, free_ports, peer::Java},
+    testing::{
+        free_ports,
+        peer::{Java, needs_aeron},
+    },
 };
 use taranis_transport::driver::DriverSettings;
 
@@ -14,8 +17,6 @@ use crate::{
     harness::{OurNode, PATIENCE},
     logins::guards,
 };
-
-const BEHAVIOURS: usize = 51;
 
 /// Streams end soon, and clients may be slow.
 fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings)) -> OurNode {
@@ -29,11 +30,27 @@ fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSetting
 
 #[test]
 fn java_clients_find_the_behaviours_of_aerons_system_tests() {
-    let classes = FreshDir::in_shm("behaviours-classes");
-    let program = Java::new("tests/peers/behaviours/Behaviours.java");
-    let Some(java) = program.compile(classes.path()) else {
+    check_behaviours("Behaviours", 30);
+}
+
+#[test]
+fn newer_java_clients_find_the_behaviours_of_aerons_system_tests() {
+    let features = "PersistentSubscription, AsyncAeronArchive and updateChannel";
+    if needs_aeron("1.51.0", &format!("the test of {features}")) {
+        check_behaviours("NewerBehaviours", 21);
+    }
+}
+
+/// Runs a Java program on four nodes of ours. It must find exactly `count` behaviours to hold.
+#[expect(
+    clippy::print_stdout,
+    reason = "a failed test shows which behaviours hold"
+)]
+fn check_behaviours(program: &str, count: usize) {
+    let java = Java::new(format!("tests/peers/behaviours/{program}.java"));
+    if java.clone().command().is_none() {
         return;
-    };
+    }
     let mut main = node("behaviours-main", |_, archive| {
         archive.threading_mode = ArchiveThreadingMode::Dedicated;
     });
@@ -74,5 +91,5 @@ fn java_clients_find_the_behaviours_of_aerons_system_tests() {
         }
         peer.send("done").unwrap();
     }
-    assert_eq!(held, BEHAVIOURS);
+    assert_eq!(held, count);
 }

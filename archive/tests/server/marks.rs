@@ -40,7 +40,9 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
 
     assert_eq!(ask(&mut java, &pid), std::process::id().to_string());
     let refused = ask(&mut java, &start);
-    assert!(refused.contains("active mark file detected"), "{refused}");
+    // Aeron 1.47 writes "Mark".
+    let is_in_use = refused.to_lowercase().contains("active mark file detected");
+    assert!(is_in_use, "{refused}");
 
     let (mut client, mut application) = (node.client(), node.client());
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();

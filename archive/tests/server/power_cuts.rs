@@ -17,7 +17,7 @@ use crate::{
 /// To the child alone: the file system, and where it may be mounted.
 const FILE_SYSTEM: &str = "TARANIS_TEST_FILE_SYSTEM";
 const MOUNTED_AT: &str = "TARANIS_TEST_MOUNTED_AT";
-/// Cuts of each kind; `.ci/run` has more.
+/// Cuts of each kind; `.ci/run full` has more.
 const CUTS: &str = "TARANIS_POWER_CUTS";
 /// XFS takes no less.
 const DISK_BYTES: u64 = 320 << 20;

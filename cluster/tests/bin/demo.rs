@@ -94,7 +94,6 @@ impl Drop for Demo {
 
 #[test]
 fn a_signal_stops_all_nodes_and_leaves_nothing_behind() {
-    let _turn = crate::harness::turn();
     for signal in ["INT", "TERM", "HUP"] {
         let mut demo = Demo::start("bin-demo-signal");
         demo.send(signal, demo.child.id());
@@ -114,7 +113,6 @@ fn interrupted_by(signal: &str) -> String {
 /// Who presses Ctrl-C again while it cleans up does not stop it from that.
 #[test]
 fn more_signals_leave_no_more_behind_than_one() {
-    let _turn = crate::harness::turn();
     let mut demo = Demo::start("bin-demo-signals");
     while demo.child.try_wait().unwrap().is_none() {
         demo.send("INT", demo.child.id());
@@ -128,7 +126,6 @@ fn more_signals_leave_no_more_behind_than_one() {
 /// Its directories stay, the nodes do not.
 #[test]
 fn a_killed_demo_leaves_no_process_behind() {
-    let _turn = crate::harness::turn();
     let mut demo = Demo::start("bin-demo-killed");
     demo.send("KILL", demo.child.id());
     demo.ended();
@@ -140,7 +137,6 @@ fn a_killed_demo_leaves_no_process_behind() {
 
 #[test]
 fn a_run_of_ten_bids_has_one_left_for_the_new_leader() {
-    let _turn = crate::harness::turn();
     let done = output(&["demo", "--messages", "10"]);
     let (said, complaint) = (text(&done.stdout), text(&done.stderr));
     assert_eq!(done.status.code(), Some(0), "{said}\n{complaint}");
@@ -148,7 +144,6 @@ fn a_run_of_ten_bids_has_one_left_for_the_new_leader() {
 
 #[test]
 fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
-    let _turn = crate::harness::turn();
     let mut demo = Demo::start("bin-demo-node");
     demo.send("KILL", demo.nodes[1]);
     let (status, complaint) = demo.ended();
@@ -163,7 +158,6 @@ fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
 /// All of it, with nodes that are wholly ours.
 #[test]
 fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
-    let _turn = crate::harness::turn();
     let temporary = FreshDir::on_disk("bin-demo-whole");
     // The result may lie beside what the nodes write.
     let dir = temporary.join("kept");
@@ -210,7 +204,6 @@ fn a_run_that_comes_to_nothing_leaves_an_earlier_result_as_it_was() {
 
 #[test]
 fn a_signal_in_the_middle_of_it_leaves_nothing_behind_either() {
-    let _turn = crate::harness::turn();
     let mut demo = Demo::start("bin-demo-middle");
     let mut line = String::new();
     while !line.contains("leads after") {

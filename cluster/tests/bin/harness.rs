@@ -20,7 +20,7 @@ use taranis_transport::{
     cnc::{CNC_FILE, Glance, glance},
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, turn, until};
+pub(crate) use taranis_runtime::testing::{PATIENCE, until};
 
 /// The command with no setting from the tests' own environment, and small logs. It ends with this thread at the latest.
 pub(crate) fn taranis(arguments: &[&str]) -> Command {

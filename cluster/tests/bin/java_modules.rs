@@ -14,11 +14,8 @@ const BIDS: u32 = 5_000;
 #[test]
 fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
     let fresh = FreshDir::on_disk("bin-demo-java");
-    let _turn = crate::harness::turn();
     let dir = fresh.join("demo");
-    let modules = Java::new(PROGRAM)
-        .option(format!("-Dprogram={PROGRAM}"))
-        .argument(dir.to_str().unwrap());
+    let modules = Java::new(PROGRAM).argument(dir.to_str().unwrap());
     let Some(mut java) = modules.start() else {
         return;
     };

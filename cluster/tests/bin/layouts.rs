@@ -34,7 +34,6 @@ pub(crate) fn options(fresh: &FreshDir, settings: &[&str], messages: u32) -> Opt
 }
 
 fn verifies_with(mode: &str) {
-    let _turn = crate::harness::turn();
     let fresh = FreshDir::on_disk("bin-demo-layout");
     let mode = format!("process.threading_mode={mode}");
     let options = options(&fresh, &[&mode], BIDS);

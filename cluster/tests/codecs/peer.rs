@@ -6,7 +6,7 @@ use std::time::Duration;
 use taranis_cluster::codecs::service::ServiceTerminationPosition;
 use taranis_runtime::sbe::Message as _;
 use taranis_runtime::testing::messages;
-use taranis_runtime::testing::peer::Peer;
+use taranis_runtime::testing::peer::{Peer, aeron_is_at_least, needs_aeron};
 
 use super::{comparable, is_node_state, table, vectors};
 
@@ -23,17 +23,24 @@ fn aeron() -> Option<Peer> {
     Some(peer)
 }
 
+fn aeron_with_all_messages() -> Option<Peer> {
+    needs_aeron("1.51.0", "the comparison of the cluster's codecs").then(aeron)?
+}
+
 #[test]
 #[expect(
     clippy::disallowed_methods,
     reason = "TARANIS_REWRITE asks a test to write its expectations anew"
 )]
 fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
-    let Some(mut aeron) = aeron() else { return };
+    let Some(mut aeron) = aeron_with_all_messages() else {
+        return;
+    };
     let now = messages::samples(&mut aeron, 0).unwrap();
     if std::env::var("TARANIS_REWRITE").is_ok() {
         fs::write("tests/codecs/aeron.txt", messages::lines(&now)).unwrap();
     }
+    let comparable = |samples| messages::with_versions_of(&vectors(), comparable(samples));
     assert_eq!(comparable(now), vectors());
 
     let empty = comparable(messages::samples(&mut aeron, 1).unwrap());
@@ -44,7 +51,9 @@ fn aeron_still_encodes_what_the_tests_take_for_its_encoding() {
 
 #[test]
 fn aeron_reads_what_we_write_as_we_mean_it() {
-    let Some(mut aeron) = aeron() else { return };
+    let Some(mut aeron) = aeron_with_all_messages() else {
+        return;
+    };
     let mut on_streams = vectors();
     on_streams.retain(|vector| !is_node_state(vector));
     messages::check_against(&mut aeron, &table(), &on_streams).unwrap();
@@ -52,7 +61,7 @@ fn aeron_reads_what_we_write_as_we_mean_it() {
 
 /// 08, changes: a reader before version 17 takes the block length from the header and ignores the new field.
 #[test]
-fn aeron_before_version_17_reads_our_termination_position() {
+fn aeron_before_and_since_version_17_reads_our_termination_position() {
     let Some(mut aeron) = aeron() else { return };
     let ours = ServiceTerminationPosition {
         log_position: 4096,
@@ -64,8 +73,10 @@ fn aeron_before_version_17_reads_our_termination_position() {
         .send(&format!("decode {}", messages::hex(&bytes)))
         .unwrap();
     let theirs = messages::vector(&aeron.line(SOON).unwrap());
-    assert_eq!(
-        theirs.text,
+    let expected = if aeron_is_at_least("1.52.0") {
+        "ServiceTerminationPosition { log_position: 4096, ack_required: true }"
+    } else {
         "ServiceTerminationPosition { log_position: 4096 }"
-    );
+    };
+    assert_eq!(theirs.text, expected);
 }

@@ -4,7 +4,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::MutexGuard,
     thread,
     time::{Duration, Instant},
 };
@@ -12,7 +11,7 @@ use std::{
 use taranis_runtime::{
     mem::{Names, counters::CountersReader},
     signals::end_with_this_thread,
-    testing::{FreshDir, turn},
+    testing::FreshDir,
 };
 use taranis_transport::{
     cnc::{CNC_FILE, Glance, glance},
@@ -46,7 +45,6 @@ pub(crate) struct Nodes {
     /// One for each, and one for clients; none where all are on this machine.
     hosts: Option<Hosts>,
     pub(crate) ingress_endpoints: String,
-    _turn: MutexGuard<'static, ()>,
     _shm: FreshDir,
     _disk: FreshDir,
 }
@@ -95,7 +93,6 @@ impl Nodes {
         count: usize,
         more: &[(&str, &str)],
     ) -> Self {
-        let turn = turn();
         let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
         let ports = free_ports(count * PORTS);
         let endpoint = |id: usize, at: usize| {
@@ -131,7 +128,6 @@ impl Nodes {
             nodes: nodes.collect(),
             hosts,
             ingress_endpoints: ingress.join(","),
-            _turn: turn,
             _shm: shm,
             _disk: disk,
         }

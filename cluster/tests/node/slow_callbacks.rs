@@ -13,7 +13,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{
     halt::Halt,
-    testing::{FreshDir, free_ports, turn, until},
+    testing::{FreshDir, free_ports, until},
 };
 use taranis_transport::client::{Client, Context, Handlers, Millis};
 
@@ -112,7 +112,6 @@ fn hold(test: &str, threading_mode: &str) -> Held {
 }
 
 fn outlives_its_callback(test: &str, threading_mode: &str) {
-    let _turn = turn();
     let mut held = hold(test, threading_mode);
     let over = Instant::now() + 2 * Duration::from_millis(LIVENESS_MS) + Duration::from_secs(1);
     until("nobody would wait any longer", || {
@@ -148,7 +147,6 @@ fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() 
 /// A process is killed sooner or later when it does not end: here it does, and says who kept it from ending well.
 #[test]
 fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
-    let _turn = turn();
     for (threading_mode, thread) in [("DEDICATED", "thread service"), ("ONE_CORE", "thread node")] {
         let held = hold("slow-for-ever", threading_mode);
         held.halt.request("test", "does not wait");

@@ -6,7 +6,7 @@ use taranis_cluster::{
     node::NodeSettings,
     recording_log::layout::{self, Entry, FILE_NAME},
 };
-use taranis_runtime::testing::peer::Peer;
+use taranis_runtime::testing::peer::{Peer, needs_aeron};
 use taranis_transport::counters::type_id;
 
 use crate::{
@@ -241,7 +241,11 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
         return;
     };
     java.run(&format!("purge {}", own.recording_id));
-    has(&java.tool("validate", &dir), "applied successfully");
+    if needs_aeron("1.51.0", "ClusterTool's validate-recording-log") {
+        has(&java.tool("validate", &dir), "applied successfully");
+    } else {
+        ours("validate", &driver, 0);
+    }
     nodes.until("it is invalid", || snapshots(&dir).is_empty().then_some(()));
     let lost = format!("logPosition={} is marked as invalid", own.log_position);
     nodes.until("it is said", || {

@@ -12,7 +12,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{
     invoker::Cycled,
-    testing::{FreshDir, free_ports, turn, until},
+    testing::{FreshDir, free_ports, until},
 };
 use taranis_transport::client::{Client, Context, Handlers};
 
@@ -79,7 +79,6 @@ fn bid(driver: &FreshDir, ports: &[u16], answered: &AtomicUsize) {
 
 #[test]
 fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing() {
-    let _turn = turn();
     let test = "node-still-service";
     let (shm, disk, ports) = (
         FreshDir::in_shm(test),

@@ -1,6 +1,6 @@
 //! Members of ours and of Aeron's for Java in one cluster (09 §19.4, Mixed), each with a service of its own that is the same auction.
 
-use std::{fs, path::Path, process::Child, sync::OnceLock};
+use std::{fs, process::Child};
 
 use taranis_cluster::sim::Errands;
 use taranis_runtime::testing::peer::Java;
@@ -23,14 +23,9 @@ const SETTINGS: [(&str, &str); 3] = [
     ("cluster", "startup_canvass_timeout = \"4s\""),
 ];
 
-/// Aeron's member, compiled once. None where there is no Java.
-fn program() -> Option<Java> {
-    static PROGRAM: OnceLock<Option<Java>> = OnceLock::new();
-    let compile = || {
-        let classes = Path::new(env!("CARGO_TARGET_TMPDIR")).join("member-peer");
-        Java::new("tests/peers/MemberPeer.java").compile(&classes)
-    };
-    PROGRAM.get_or_init(compile).clone()
+/// Returns Aeron's member.
+fn program() -> Java {
+    Java::new("tests/peers/MemberPeer.java")
 }
 
 /// Which implementation a member runs.
@@ -65,7 +60,7 @@ fn child_that_is_a_service() {
 impl Mixed {
     /// Members of which those of one kind are the first to stand for election. None where there is no Java.
     fn start(test: &str, kinds: [Kind; MEMBERS], first: Kind, service: Service) -> Option<Self> {
-        program()?;
+        program().command()?;
         let beside = (service == Service::Beside).then_some(("cluster", "service = \"none\""));
         // Those of the other tests copy over response channels.
         let more = beside.unwrap_or(("responses", ""));
@@ -94,7 +89,7 @@ impl Mixed {
         match self.kinds[id] {
             Kind::Ours => self.nodes.start_node(id),
             Kind::Java => {
-                let java = program().unwrap();
+                let java = program();
                 let java = java.argument(self.nodes.config(id).to_str().unwrap());
                 self.nodes.spawn(id, java.command().unwrap());
             }

@@ -40,13 +40,11 @@ public class BidderPeer implements EgressListener
             .dirDeleteOnShutdown(true);
         final boolean isIpc = args[0].equals("ipc");
         try (MediaDriver embedded = isIpc ? null : MediaDriver.launch(driver);
-            AeronCluster cluster = AeronCluster.connect(new AeronCluster.Context()
+            AeronCluster cluster = AeronCluster.connect(ClientContexts.withLongTimeouts()
                 .aeronDirectoryName(args[2])
                 .ingressChannel(isIpc ? "aeron:ipc" : "aeron:udp?term-length=64k")
                 .ingressEndpoints(isIpc ? null : args[0])
                 .egressChannel(isIpc ? "aeron:ipc" : "aeron:udp?endpoint=127.0.0.1:0")
-                .messageTimeoutNs(30_000_000_000L)
-                .newLeaderTimeoutNs(30_000_000_000L)
                 .egressListener(bidder)))
         {
             say("READY " + cluster.leaderMemberId());

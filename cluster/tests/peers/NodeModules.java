@@ -59,7 +59,7 @@ public class NodeModules
         final String java = System.getProperty("java.home") + "/bin/java";
         return new ProcessBuilder(
             java, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "--add-opens", "java.base/jdk.internal.misc=ALL-UNNAMED",
-            "-cp", System.getProperty("java.class.path"), System.getProperty("program"), node.toString(), "" + pid)
+            "-cp", System.getProperty("java.class.path"), NodeModules.class.getName(), node.toString(), "" + pid)
             .redirectErrorStream(true)
             .redirectOutput(ProcessBuilder.Redirect.appendTo(node.resolve("module.log").toFile()))
             .start();

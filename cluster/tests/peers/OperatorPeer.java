@@ -52,7 +52,10 @@ public class OperatorPeer
             case "invalidate" -> ClusterTool.invalidateLatestSnapshot(System.out, directory);
             case "errors" -> ClusterTool.errors(System.out, directory);
             case "plan" -> ClusterTool.recoveryPlan(System.out, directory, 1);
-            case "validate" -> ClusterTool.validateRecordingLog(directory, System.out);
+            // By reflection, so that this file also compiles with releases before 1.51, which lack the command.
+            case "validate" -> ClusterTool.class
+                .getMethod("validateRecordingLog", File.class, java.io.PrintStream.class)
+                .invoke(null, directory, System.out);
             case "heartbeat" -> heartbeat(words[1]);
             case "standby" -> standby(words[1], words[2], new File(words[3]), Long.parseLong(words[4]));
             case "purge" ->

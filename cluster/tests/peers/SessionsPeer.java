@@ -51,12 +51,10 @@ public class SessionsPeer
 
     private static AeronCluster connect(final Aeron aeron, final String[] args)
     {
-        return AeronCluster.connect(new AeronCluster.Context()
+        return AeronCluster.connect(ClientContexts.withLongTimeouts()
             .aeron(aeron)
             .ingressChannel(args[0])
             .egressChannel(args[1])
-            .messageTimeoutNs(30_000_000_000L)
-            .newLeaderTimeoutNs(30_000_000_000L)
             .egressListener((session, timestamp, buffer, offset, length, header) ->
             {
                 if (session != bidder || buffer.getLong(offset) != BID.getLong(0))

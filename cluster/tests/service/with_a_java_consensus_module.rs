@@ -1,6 +1,6 @@
 //! Our container and the auction as the service of Aeron's own consensus module (08, check 17), with clients of ours.
 
-use std::{path::PathBuf, sync::MutexGuard, time::Instant};
+use std::{path::PathBuf, time::Instant};
 
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext, Egress},
@@ -13,7 +13,7 @@ use taranis_runtime::{
         FileNames, NameSource as _,
         mark_file::{Kind, MarkFileReader, Readiness},
     },
-    testing::{FreshDir, peer::Peer, turn},
+    testing::{FreshDir, peer::Peer},
 };
 use taranis_transport::{
     client::{Client, Context, Handlers},
@@ -31,7 +31,6 @@ use crate::{
 const BIDS: i64 = 10_000;
 
 pub(crate) struct JavaModules {
-    pub(crate) turn: MutexGuard<'static, ()>,
     pub(crate) peer: Peer,
     endpoints: String,
     pub(crate) fresh: FreshDir,
@@ -39,25 +38,20 @@ pub(crate) struct JavaModules {
 
 impl JavaModules {
     fn start(test: &str, nodes: usize) -> Option<Self> {
-        Self::start_in(FreshDir::on_disk(test), turn(), nodes)
+        Self::start_in(FreshDir::on_disk(test), nodes)
     }
 
-    fn start_in(fresh: FreshDir, turn: MutexGuard<'static, ()>, nodes: usize) -> Option<Self> {
-        Self::start_with(fresh, turn, (nodes, 1))
+    fn start_in(fresh: FreshDir, nodes: usize) -> Option<Self> {
+        Self::start_with(fresh, (nodes, 1))
     }
 
     /// So many nodes, of so many services each.
-    pub(crate) fn start_with(
-        fresh: FreshDir,
-        turn: MutexGuard<'static, ()>,
-        (nodes, services): (usize, usize),
-    ) -> Option<Self> {
+    pub(crate) fn start_with(fresh: FreshDir, (nodes, services): (usize, usize)) -> Option<Self> {
         let path = fresh.path().to_str().unwrap();
         let arguments = [path, &nodes.to_string(), &services.to_string()];
         let mut peer = Peer::java("tests/peers/ModulePeer.java", &arguments)?;
         let endpoints = peer.ready(PATIENCE).unwrap();
         Some(Self {
-            turn,
             peer,
             endpoints,
             fresh,
@@ -393,7 +387,7 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
     java.peer.finish(PATIENCE).unwrap();
     auction.join();
 
-    let Some(java) = JavaModules::start_in(java.fresh, java.turn, 1) else {
+    let Some(java) = JavaModules::start_in(java.fresh, 1) else {
         return;
     };
     let auction = java.auction(0);
@@ -433,7 +427,7 @@ fn a_service_starts_from_its_snapshot_with_aerons_module() {
     java.peer.finish(PATIENCE).unwrap();
     auction.join();
 
-    let Some(java) = JavaModules::start_in(java.fresh, java.turn, 1) else {
+    let Some(java) = JavaModules::start_in(java.fresh, 1) else {
         return;
     };
     let auction = java.auction(0);

@@ -6,7 +6,7 @@ use taranis_cluster::{
     client::AeronCluster,
     service::{ClusteredService, ServiceContext},
 };
-use taranis_runtime::testing::{FreshDir, turn};
+use taranis_runtime::testing::FreshDir;
 use taranis_transport::{client::Client, counters::type_id};
 
 use crate::{
@@ -48,7 +48,7 @@ fn shown(observer: &Client, count: i64) -> Shown {
 
 #[test]
 fn two_services_have_the_same_and_start_from_a_snapshot_each() {
-    let java = JavaModules::start_with(FreshDir::on_disk("two-on-java"), turn(), (1, 2));
+    let java = JavaModules::start_with(FreshDir::on_disk("two-on-java"), (1, 2));
     let Some(mut java) = java else {
         return;
     };
@@ -74,7 +74,7 @@ fn two_services_have_the_same_and_start_from_a_snapshot_each() {
         service.join();
     }
 
-    let Some(java) = JavaModules::start_with(java.fresh, java.turn, (1, 2)) else {
+    let Some(java) = JavaModules::start_with(java.fresh, (1, 2)) else {
         return;
     };
     let services = start(&java);

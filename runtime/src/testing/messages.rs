@@ -6,6 +6,7 @@
 //! # Panics
 //! Every function here panics when what it checks does not hold: it is called by tests.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::peer::{Peer, PeerError};
@@ -239,6 +240,23 @@ pub fn samples(aeron: &mut Peer, variant: u32) -> Result<Vec<Vector>, PeerError>
     }
 }
 
+/// Gives each sample the schema version of the stored vector with its name. Every release of Aeron
+/// writes its own version into all headers, also into those of messages that have not changed.
+#[doc(hidden)]
+pub fn with_versions_of(stored: &[Vector], samples: Vec<Vector>) -> Vec<Vector> {
+    let adjust = |sample: Vector| match stored.iter().find(|it| it.name == sample.name) {
+        Some(stored) => with_version_of(&stored.bytes, sample),
+        None => sample,
+    };
+    samples.into_iter().map(adjust).collect()
+}
+
+fn with_version_of(message: &[u8], mut vector: Vector) -> Vector {
+    const VERSION: Range<usize> = 6..MessageHeader::LENGTH;
+    vector.bytes[VERSION].copy_from_slice(&message[VERSION]);
+    vector
+}
+
 /// Changes bytes of each block in turn: Aeron reads from what we write the values that we do, or refuses it as we do.
 pub fn check_against(aeron: &mut Peer, table: &[Row], vectors: &[Vector]) -> Result<(), PeerError> {
     for vector in vectors {
@@ -261,6 +279,7 @@ pub fn check_against(aeron: &mut Peer, table: &[Row], vectors: &[Vector]) -> Res
             };
             let theirs = self::vector(&answer);
             assert_eq!(theirs.text, text, "changed at {at}");
+            let theirs = with_version_of(&sent, theirs);
             assert_eq!(hex(&theirs.bytes), hex(&sent), "changed at {at}");
         }
     }

@@ -25,4 +25,6 @@ pub use dir::FreshDir;
 #[cfg(target_os = "linux")]
 pub use instructions::instructions;
 pub use ports::free_ports;
-pub use waiting::{PATIENCE, turn, until, wait_for};
+#[expect(deprecated, reason = "it is released API")]
+pub use waiting::turn;
+pub use waiting::{PATIENCE, until, wait_for};

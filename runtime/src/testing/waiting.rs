@@ -31,8 +31,8 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Three nodes are as much as two cores carry: tests with whole clusters have their turns one after the other. It ends when
-/// the guard is dropped.
+/// Takes a lock that all tests of this process share, until the guard is dropped.
+#[deprecated(note = "tests run side by side; use `--test-threads` to limit how many")]
 pub fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)

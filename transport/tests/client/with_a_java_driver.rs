@@ -10,7 +10,14 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc::channel},
 };
 
-use taranis_runtime::{clock::Now, mem::Names, testing::allocations};
+use taranis_runtime::{
+    clock::Now,
+    mem::Names,
+    testing::{
+        allocations,
+        peer::{aeron_is_at_least, needs_aeron},
+    },
+};
 use taranis_transport::{
     client::{
         ChannelStatus, Client, ClientError, CounterEvent, DriverState, Handlers, ImageHandlers,
@@ -58,7 +65,8 @@ fn the_driver_knows_the_client_by_its_heartbeat_counter() {
         label.starts_with(&format!("client-heartbeat: id={id} name= version=")),
         "{label}"
     );
-    assert!(client.aeron().control_protocol_version().major() >= 1);
+    let has_version = client.aeron().control_protocol_version().major() >= 1;
+    assert_eq!(has_version, aeron_is_at_least("1.49.0"));
 }
 
 #[test]
@@ -401,6 +409,10 @@ fn a_rejected_image_tells_its_publisher_why() {
 fn session_ids_are_given_out_once() {
     let Some(driver) = driver() else { return };
     let mut client = client(&driver);
+    if !needs_aeron("1.49.0", "the request for a session id") {
+        let refused = client.aeron().async_next_session_id(11).unwrap_err();
+        return assert!(matches!(refused, ClientError::DriverTooOld { .. }));
+    }
     let mut next = || {
         let pending = client.aeron().async_next_session_id(11).unwrap();
         client.wait(pending).unwrap()

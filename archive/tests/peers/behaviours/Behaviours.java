@@ -6,6 +6,7 @@
 // Prints OK or FAILED for each, then DONE. STOP and START ask for that of the main archive, and wait for a line.
 
 import io.aeron.Aeron;
+import io.aeron.ChannelUri;
 import io.aeron.archive.ArchiveCounters;
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.archive.client.ArchiveException;
@@ -21,6 +22,8 @@ public class Behaviours
 {
     static final String IPC = "aeron:ipc", ANY_PORT = "aeron:udp?endpoint=127.0.0.1:0";
     static final int FRAME = 1024, TERM = 64 * FRAME, SEGMENT = 2 * TERM;
+    /// `ArchiveException.INVALID_POSITION`, which Aeron defines since 1.51.
+    static final int INVALID_POSITION = 16;
     static final long PATIENCE_NS = 30_000_000_000L;
 
     static Aeron aeron, second, lossy, hasty;
@@ -38,6 +41,11 @@ public class Behaviours
 
     public static void main(final String[] args) throws Exception
     {
+        run(args, Recordings.class, Replays.class, Segments.class, Replications.class, Merges.class);
+    }
+
+    static void run(final String[] args, final Class<?>... groups) throws Exception
+    {
         aeron = client(args[0]);
         control = args[1];
         directory = new File(args[2]);
@@ -46,7 +54,7 @@ public class Behaviours
         guarded = args[5];
         hasty = client(args[6]);
         ports = Arrays.asList(args).listIterator(7);
-        for (final Class<?> group : List.of(Recordings.class, Replays.class, Segments.class, Replications.class, Followers.class, Reconnections.class))
+        for (final Class<?> group : groups)
         {
             final Method[] methods = group.getDeclaredMethods();
             Arrays.sort(methods, Comparator.comparing(Method::getName));
@@ -126,6 +134,12 @@ public class Behaviours
     static String newCast()
     {
         return "aeron:udp?control-mode=dynamic|fc=min|control=" + newEndpoint();
+    }
+
+    static String destinationOf(final Source cast)
+    {
+        final String control = ChannelUri.parse(cast.base).get("control");
+        return control == null ? cast.base : ANY_PORT + "|control=" + control;
     }
 
     static void order(final String what)

@@ -53,6 +53,17 @@ class Reader extends Behaviours implements FragmentHandler
     void isRevoked()
     {
         await("revoked", image::isClosed);
-        equal(true, image.isPublicationRevoked());
+        try
+        {
+            equal(true, Image.class.getMethod("isPublicationRevoked").invoke(image));
+        }
+        catch (final NoSuchMethodException before148)
+        {
+            // Before Aeron 1.48, a client sees only that the image has closed.
+        }
+        catch (final ReflectiveOperationException failed)
+        {
+            throw new AssertionError(failed);
+        }
     }
 }

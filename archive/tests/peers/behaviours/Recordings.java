@@ -68,34 +68,4 @@ class Recordings extends Behaviours
         equal(0, archive.listRecordingsForUri(0, 9, "alias=red", stream + 1, note));
         equal(List.of(ids.get(1), ids.get(0), ids.get(2)), listed);
     }
-
-    static void aChannelIsUpdatedAndFound()
-    {
-        final Source source = Source.stopped(0, FRAME);
-        final String channel = "aeron:ipc?alias=" + "longer".repeat(40);
-        final int session = source.publication.sessionId();
-        equal(-1, archive.findLastMatchingRecording(0, channel, source.stream, session));
-        archive.updateChannel(source.id, channel);
-        contains("]" + channel, describe(archive, source.id));
-        equal(source.id, archive.findLastMatchingRecording(0, channel, source.stream, session));
-        equal(-1, archive.findLastMatchingRecording(source.id + 1, channel, source.stream, session));
-        refused(0, "RECORDING_UNKNOWN", () -> archive.updateChannel(4711, channel));
-    }
-
-    static void noChannelIsUpdatedDuringAListing()
-    {
-        final long first = Source.stopped(0, 0).id;
-        for (int count = 0; count < 80; count++)
-        {
-            Source.on("aeron:ipc?alias=" + "x".repeat(3000), 0).stop();
-        }
-        // Nobody takes the descriptors, more than window and queue hold, until the last request has had its effect.
-        final AeronArchive slow = connect(aeron, IPC, IPC);
-        final long session = slow.controlSessionId();
-        await("list", () -> slow.archiveProxy().listRecordings(first, 99, 1, session));
-        await("update", () -> slow.archiveProxy().updateChannel(first + 1, IPC, 2, session));
-        await("purge", () -> slow.archiveProxy().purgeRecording(first, 3, session));
-        await("purged", () -> describe(archive, first).isEmpty());
-        refused(ArchiveException.ACTIVE_LISTING, "active listing already in progress", () -> hear(slow, "DELETE"));
-    }
 }

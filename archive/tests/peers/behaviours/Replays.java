@@ -5,19 +5,6 @@ import java.io.*;
 /// How replays begin and end.
 class Replays extends Behaviours
 {
-    static void anEmptyRecordingCanOnlyBeFollowed()
-    {
-        final Source live = Source.on(IPC, 0);
-        for (final long id : new long[]{ live.id, Source.stopped(0, 0).id })
-        {
-            refused(15, "length must be non-zero", () -> archive.startReplay(id, -1, AeronArchive.REPLAY_ALL_AND_STOP, IPC, 1));
-        }
-        final Reader follower = Reader.of(archive, live.id, 0, -1);
-        follower.reaches(live.fill(3 * TERM).end);
-        Reader.of(archive, live.id, 0, AeronArchive.REPLAY_ALL_AND_STOP).endsAt(live.end);
-        follower.endsAt(live.fill(4 * TERM).stop().end);
-    }
-
     static void aBoundIsFollowed()
     {
         final Source source = Source.stopped(0, SEGMENT);

@@ -87,7 +87,7 @@ class Replications extends Behaviours
         {
             final AeronArchive to = destination();
             final Source source = Source.on(newCast(), 0).fill(before);
-            to.replicate(source.id, 10, control, params().liveDestination(Followers.destinationOf(source)));
+            to.replicate(source.id, 10, control, params().liveDestination(destinationOf(source)));
             hear(to, "REPLICATE EXTEND MERGE REPLICATE_END");
             copied(source.fill(3 * TERM).stop(), to, "STOP");
         }
@@ -99,7 +99,7 @@ class Replications extends Behaviours
         final Source source = Source.on(newCast(), 0).fill(8 * FRAME);
         final Subscription along = own(second.addSubscription(
             "aeron:udp?control-mode=manual|rejoin=false|tags=333,777|session-id=" + source.publication.sessionId(), source.stream));
-        to.taggedReplicate(source.id, -1, 333, 777, 10, control, Followers.destinationOf(source));
+        to.taggedReplicate(source.id, -1, 333, 777, 10, control, destinationOf(source));
         hear(to, "REPLICATE EXTEND MERGE REPLICATE_END");
         final Reader reader = new Reader(0);
         source.fill(16 * FRAME);

@@ -17,25 +17,29 @@
 //! # Ok::<(), taranis_runtime::testing::peer::PeerError>(())
 //! ```
 //!
-//! Java is `$JAVA_HOME/bin/java` or `java`; the library is the jar named by `TARANIS_AERON_JAR`, or the one Maven keeps. Where
-//! one is missing a test is skipped, saying so; with `TARANIS_REQUIRE_PEERS=1` it fails instead.
+//! Java is `$JAVA_HOME/bin/java` or `java`. Aeron is the jar that `TARANIS_AERON_JAR` names, else the
+//! release that `TARANIS_AERON_VERSION` names, else the newest release in the local Maven repository
+//! or in `target/aeron`. If Java or Aeron is missing, a test is skipped and prints the reason; with
+//! `TARANIS_REQUIRE_PEERS=1` it fails instead.
 #![expect(
     clippy::disallowed_methods,
     reason = "a test's peers live in real time, in real processes, and are found through the environment"
 )]
 
+mod classes;
+mod installation;
+mod java;
+
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::skip::skipped;
-
-/// The Aeron release that peers run.
-pub const AERON_VERSION: &str = "1.51.0";
+pub use installation::{AERON_VERSION, aeron_is_at_least, needs_aeron};
+pub use java::Java;
 
 /// The line that says that a program can be talked to begins with this word.
 pub const READY: &str = "READY";
@@ -105,132 +109,10 @@ pub enum PeerError {
     },
 }
 
-/// A Java program to be started: one source file, run with Aeron's jar on its class path.
-#[derive(Clone, Debug)]
-pub struct Java {
-    program: PathBuf,
-    options: Vec<String>,
-    arguments: Vec<String>,
-    /// Where its classes are; without it is compiled at each start.
-    classes: Option<PathBuf>,
-}
-
 enum Event {
     Line(String),
     Complaint(String),
     LinesEnded,
-}
-
-impl Java {
-    /// A program in the file `program`; a test's working directory is its crate's folder.
-    pub fn new(program: impl AsRef<Path>) -> Self {
-        Self {
-            program: program.as_ref().to_owned(),
-            options: Vec::new(),
-            arguments: Vec::new(),
-            classes: None,
-        }
-    }
-
-    /// Compiles it into a directory, for a program that is started often, or uses classes in files beside it.
-    /// `None` as for [`Self::start`].
-    ///
-    /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
-    pub fn compile(mut self, classes: &Path) -> Option<Self> {
-        let (java, jar) = self.find()?;
-        let compiled = Command::new(java.with_file_name("javac"))
-            .args(["-J-XX:TieredStopAtLevel=1", "-sourcepath"])
-            .arg(self.program.with_file_name("."))
-            .arg("-cp")
-            .arg(jar)
-            .arg("-d")
-            .args([classes, &self.program])
-            .output();
-        let name = self.program.display();
-        match compiled {
-            Ok(output) if output.status.success() => {}
-            Ok(output) => panic!("{name}: {}", String::from_utf8_lossy(&output.stderr)),
-            Err(error) => panic!("javac {name}: {error}"),
-        }
-        self.classes = Some(classes.to_owned());
-        Some(self)
-    }
-
-    fn find(&self) -> Option<(PathBuf, PathBuf)> {
-        let name = self.program.display();
-        match find() {
-            Ok(found) => Some(found),
-            Err(missing) => {
-                skipped(&format!("{name} cannot run: {missing}"));
-                None
-            }
-        }
-    }
-
-    /// Adds an option of the virtual machine, such as `-Daeron.dir=…`.
-    #[must_use]
-    pub fn option(mut self, option: impl Into<String>) -> Self {
-        self.options.push(option.into());
-        self
-    }
-
-    /// Adds an argument of the program.
-    #[must_use]
-    pub fn argument(mut self, argument: impl Into<String>) -> Self {
-        self.arguments.push(argument.into());
-        self
-    }
-
-    /// Starts it. `None` where there is no Java or no Aeron, which has then been said on standard error.
-    ///
-    /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does not start: this is for tests.
-    pub fn start(self) -> Option<Peer> {
-        let name = self.program.display().to_string();
-        match Peer::start(name, self.command()?) {
-            Ok(peer) => Some(peer),
-            Err(error) => panic!("{error}"),
-        }
-    }
-
-    /// The same as a command, for a test that minds the process itself.
-    ///
-    /// # Panics
-    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1.
-    pub fn command(self) -> Option<Command> {
-        let (java, jar) = self.find()?;
-        let name = self.program.display();
-        assert!(
-            self.program.is_file(),
-            "{name} is not a file in {:?}",
-            std::env::current_dir()
-        );
-        let (path, program) = match (self.classes, self.program.file_stem()) {
-            (Some(classes), Some(class)) => (
-                format!("{}:{}", jar.display(), classes.display()),
-                class.to_owned(),
-            ),
-            _ => (jar.display().to_string(), self.program.into_os_string()),
-        };
-        let mut command = Command::new(java);
-        command
-            .args([
-                "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1",
-                "-Xshare:auto",
-            ])
-            .args([
-                "--add-opens",
-                "java.base/jdk.internal.misc=ALL-UNNAMED",
-                "-cp",
-            ])
-            .arg(path)
-            .args(self.options)
-            .arg(program)
-            .args(self.arguments);
-        Some(command)
-    }
 }
 
 impl Peer {
@@ -412,42 +294,6 @@ fn forward(stream: impl Read, events: &Sender<Event>, wrap: fn(String) -> Event)
             return;
         }
     }
-}
-
-/// The Java command and Aeron's jar, or what is missing and how to get it.
-fn find() -> Result<(PathBuf, PathBuf), String> {
-    let java = match std::env::var("JAVA_HOME") {
-        Ok(home) => Path::new(&home).join("bin/java"),
-        Err(_) => PathBuf::from("java"),
-    };
-    let answers = Command::new(&java)
-        .arg("-version")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    if !answers.is_ok_and(|status| status.success()) {
-        return Err(format!("{} -version does not work", java.display()));
-    }
-    let jar = match std::env::var("TARANIS_AERON_JAR") {
-        Ok(jar) => PathBuf::from(jar),
-        Err(_) => maven_jar(std::env::var("HOME").unwrap_or_default()),
-    };
-    if !jar.is_file() {
-        return Err(format!(
-            "{} is missing; TARANIS_AERON_JAR may name another place; \
-             mvn org.apache.maven.plugins:maven-dependency-plugin:3.6.1:get -Dartifact=io.aeron:aeron-all:{AERON_VERSION} fetches it",
-            jar.display()
-        ));
-    }
-    Ok((java, jar))
-}
-
-fn maven_jar(home: String) -> PathBuf {
-    let folder = format!(".m2/repository/io/aeron/aeron-all/{AERON_VERSION}");
-    Path::new(&home)
-        .join(folder)
-        .join(format!("aeron-all-{AERON_VERSION}.jar"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,105 @@
+//! The command line of a Java peer.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{Peer, classes, installation::Installation};
+
+/// A Java program to be started: one source file, run with Aeron's jar on its class path.
+///
+/// Tests compile each program once and share its classes.
+#[derive(Clone, Debug)]
+pub struct Java {
+    program: PathBuf,
+    options: Vec<String>,
+    arguments: Vec<String>,
+    /// The directory that [`Self::compile`] has filled.
+    classes: Option<PathBuf>,
+}
+
+impl Java {
+    /// A program in the file `program`; a test's working directory is its crate's folder.
+    pub fn new(program: impl AsRef<Path>) -> Self {
+        Self {
+            program: program.as_ref().to_owned(),
+            options: Vec::new(),
+            arguments: Vec::new(),
+            classes: None,
+        }
+    }
+
+    /// Compiles the program now, into a directory of the caller's choice. Returns `None` in the same
+    /// cases as [`Self::start`].
+    ///
+    /// # Panics
+    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
+    pub fn compile(mut self, classes: &Path) -> Option<Self> {
+        let installation = Installation::for_use_by(self.program.display())?;
+        classes::compile(installation, &self.program, classes);
+        self.classes = Some(classes.to_owned());
+        Some(self)
+    }
+
+    /// Adds an option of the virtual machine, such as `-Daeron.dir=…`.
+    #[must_use]
+    pub fn option(mut self, option: impl Into<String>) -> Self {
+        self.options.push(option.into());
+        self
+    }
+
+    /// Adds an argument of the program.
+    #[must_use]
+    pub fn argument(mut self, argument: impl Into<String>) -> Self {
+        self.arguments.push(argument.into());
+        self
+    }
+
+    /// Starts the program. If Java or Aeron is missing, this says so on standard error and returns
+    /// `None`.
+    ///
+    /// # Panics
+    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if the program does not
+    /// compile or start.
+    pub fn start(self) -> Option<Peer> {
+        let name = self.program.display().to_string();
+        match Peer::start(name, self.command()?) {
+            Ok(peer) => Some(peer),
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// Returns the command that [`Self::start`] runs, for a test that manages the process itself.
+    ///
+    /// # Panics
+    /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.
+    pub fn command(self) -> Option<Command> {
+        let name = self.program.display();
+        let installation = Installation::for_use_by(&name)?;
+        assert!(
+            self.program.is_file(),
+            "{name} is not a file in {:?}",
+            env::current_dir()
+        );
+        let jar = installation.jar.display();
+        let classes = self
+            .classes
+            .or_else(|| classes::cached(installation, &self.program));
+        let (path, program) = match (classes, self.program.file_stem()) {
+            (Some(classes), Some(class)) => (format!("{jar}:{}", classes.display()), class),
+            // The launcher compiles a source file by itself.
+            _ => (jar.to_string(), self.program.as_os_str()),
+        };
+        let mut command = Command::new(&installation.java);
+        command
+            .args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
+            .args(["-Xshare:auto", "--add-opens"])
+            .args(["java.base/jdk.internal.misc=ALL-UNNAMED", "-cp", &path])
+            .args(self.options)
+            .arg(program)
+            .args(self.arguments);
+        Some(command)
+    }
+}
