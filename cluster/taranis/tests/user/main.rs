@@ -2,3 +2,4 @@
 
 mod clients;
 mod programs;
+mod released_paths;

@@ -1,0 +1,60 @@
+# Functions that the scripts in this folder share. They expect the repository as working directory.
+
+SBE_TOOL=uk.co.real-logic:sbe-tool:1.38.1
+AGRONA=org.agrona:agrona:2.6.0
+
+# Installs Debian packages for the commands that are missing. Each argument is COMMAND:PACKAGE.
+require_commands() {
+    local pair missing=()
+    for pair in "$@"; do
+        command -v "${pair%:*}" > /dev/null || missing+=("${pair#*:}")
+    done
+    ((${#missing[@]})) || return 0
+    apt-get update -qq
+    apt-get install -y -qq "${missing[@]}"
+} >&2
+
+# Prints the path of GROUP:ARTIFACT:VERSION in the local Maven repository, and fetches it if needed.
+maven_jar() {
+    local group artifact version
+    IFS=: read -r group artifact version <<< "$1"
+    local jar=$HOME/.m2/repository/${group//.//}/$artifact/$version/$artifact-$version.jar
+    [[ -f $jar ]] || MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -q -B \
+        org.apache.maven.plugins:maven-dependency-plugin:3.6.1:get \
+        -Dartifact="$1" -Dtransitive=false >&2 || return
+    echo "$jar"
+}
+
+# Prints the folder with Aeron's sources. They come with the crate that bench/c-driver pins.
+aeron_sources() {
+    local manifest
+    manifest=$(cargo metadata --quiet --locked --format-version 1 \
+        --manifest-path bench/c-driver/Cargo.toml --filter-platform "$(rustc --print host-tuple)" |
+        grep -o '[^"]*/rusteron-client-[^/"]*/Cargo.toml') || return
+    echo "$(dirname "$manifest")/aeron"
+}
+
+# Generates SBE codecs. The arguments are system properties (-D…) and schemas.
+sbe_tool() {
+    local argument tool agrona properties=() schemas=()
+    for argument in "$@"; do
+        if [[ $argument == -D* ]]; then properties+=("$argument"); else schemas+=("$argument"); fi
+    done
+    tool=$(maven_jar "$SBE_TOOL") && agrona=$(maven_jar "$AGRONA") || return
+    java -XX:TieredStopAtLevel=1 --add-opens java.base/jdk.internal.misc=ALL-UNNAMED \
+        "${properties[@]}" -cp "$tool:$agrona" uk.co.real_logic.sbe.SbeTool "${schemas[@]}"
+}
+
+# Prints the folder with the sources of the released commit, and unpacks them if needed.
+released_sources() {
+    local commit=${TARANIS_RELEASED:-bb080b1}
+    local folder=$PWD/target/released/$commit
+    if [[ ! -d $folder ]]; then
+        git cat-file -e "$commit^{commit}" ||
+            { echo "This clone lacks the released commit $commit: run git fetch --unshallow." >&2; return 1; }
+        local unpacked
+        mkdir -p target/released && unpacked=$(mktemp -d -p target/released) || return
+        git archive "$commit" | tar -x -C "$unpacked" && mv -T "$unpacked" "$folder" || return
+    fi
+    echo "$folder"
+}
