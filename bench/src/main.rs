@@ -281,3 +281,44 @@ fn measure(
 fn prepare(path: &Path) -> Result<ResultFile, BenchError> {
     ResultFile::prepare(path).map_err(BenchError::system(path.display().to_string()))
 }
+
+#[cfg(test)]
+#[path = "../../cluster/src/bin/taranis/released/commands.rs"]
+mod released_commands;
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    const RELEASED: &str = include_str!("released_commands.txt");
+
+    #[test]
+    fn every_released_command_and_flag_is_accepted() {
+        let rejected = released_commands::rejected(Command::command(), RELEASED);
+        assert!(rejected.is_empty(), "no longer accepted: {rejected:#?}");
+    }
+
+    /// The parser takes any word as the name of a row, so the test above does not check these.
+    #[test]
+    fn every_released_row_of_a_comparison_exists() {
+        let rows: Vec<&str> = released_commands::entries(RELEASED)
+            .filter_map(|entry| entry.strip_prefix("taranis-bench compare <"))
+            .map(|row| row.trim_end_matches('>'))
+            .collect();
+        assert!(!rows.is_empty());
+        for row in rows {
+            assert!(row_names().contains(&row), "no longer accepted: {row}");
+        }
+    }
+
+    #[test]
+    fn unknown_commands_flags_and_values_are_reported() {
+        let list = "taranis-bench made-up\n\
+                    taranis-bench rtt --made-up\n\
+                    taranis-bench rtt --channel=made-up";
+        let rejected = released_commands::rejected(Command::command(), list);
+        assert_eq!(rejected, list.lines().collect::<Vec<_>>());
+    }
+}

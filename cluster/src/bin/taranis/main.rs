@@ -24,6 +24,8 @@ mod log_file;
 mod loss;
 mod manual;
 mod node;
+#[cfg(test)]
+mod released;
 mod settings;
 mod sim;
 mod stat;
