@@ -43,6 +43,7 @@ mod slow_snapshots;
 mod snapshots;
 mod snapshots_with_java;
 mod tally;
+mod timer_service;
 mod tools;
 mod transfers;
 mod with_a_java_client;
