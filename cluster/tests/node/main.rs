@@ -46,6 +46,7 @@ mod tally;
 mod timer_service;
 mod tools;
 mod transfers;
+mod upgrade;
 mod with_a_java_client;
 mod with_a_java_service;
 mod with_a_service_of_its_own;
