@@ -122,8 +122,9 @@ impl Told {
 
     /// What is there, if it is a snapshot of so many services, and of all that is committed here.
     pub(crate) fn into_offer(self, services: usize, committed: i64) -> Result<Offer, &'static str> {
-        let module = self.snapshots.last().copied();
-        let module = module.filter(|module| module.service_id == NO_SERVICE);
+        // Aeron 1.47 lists the consensus module's entry first, and newer releases list it last.
+        let mut entries = self.snapshots.iter().copied();
+        let module = entries.rfind(|entry| entry.service_id == NO_SERVICE);
         let module = module.ok_or("it has none")?;
         let place = |one: &Snapshot| (one.leadership_term_id, one.log_position);
         let part = |service_id| {
