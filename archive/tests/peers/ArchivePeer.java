@@ -25,6 +25,7 @@ public class ArchivePeer
         final String aeronDirectory = args[0] + "/driver";
         final String channel = "aeron:udp?endpoint=127.0.0.1:" + freePort();
         final MediaDriver.Context driver = new MediaDriver.Context()
+            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
             .aeronDirectoryName(aeronDirectory)
             .threadingMode(ThreadingMode.SHARED)
             .publicationTermBufferLength(1024 * 1024)

@@ -43,13 +43,11 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     let log_position = committed(&nodes);
-    loop {
+    nodes.until("Aeron's backup has the snapshot and the whole log", || {
         let said = await_line(&mut java, "AT ");
         let numbers: Vec<i64> = said.split(' ').map(|one| one.parse().unwrap()).collect();
-        if numbers[0] == 5 && numbers[1] >= log_position && numbers[2] >= 1 {
-            break;
-        }
-    }
+        (numbers[0] == 5 && numbers[1] >= log_position && numbers[2] >= 1).then_some(())
+    });
     java.finish(PATIENCE).unwrap();
     let (archive, cluster) = (theirs.join("archive"), theirs.join("cluster"));
     delete_marks((&archive, &cluster));
@@ -83,7 +81,7 @@ fn bid(endpoints: &str, driver: &Path) -> String {
 #[test]
 fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
     let fresh = FreshDir::on_disk("backup-of-java");
-    // Its turn is this test's.
+    // This member stays down until it is restored from the backup.
     let mut nodes = Nodes::start("backup-of-java", 1, &[("cluster", "service = \"none\"")]);
     nodes.kill(0);
     let start = |name: &str| {

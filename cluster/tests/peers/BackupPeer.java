@@ -25,6 +25,7 @@ public class BackupPeer
         final String directory = args[0];
         final String driver = directory + "/driver";
         final MediaDriver.Context driverContext = new MediaDriver.Context()
+            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
             .aeronDirectoryName(driver)
             .threadingMode(ThreadingMode.SHARED)
             .termBufferSparseFile(true)

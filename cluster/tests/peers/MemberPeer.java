@@ -53,6 +53,7 @@ public class MemberPeer
         // What a test shows when it fails.
         final ErrorHandler complain = (error) -> System.err.println(LocalTime.now() + " " + error);
         final MediaDriver.Context driver = new MediaDriver.Context()
+            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
             .aeronDirectoryName(driverDir)
             .threadingMode(ThreadingMode.SHARED)
             .termBufferSparseFile(true)

@@ -44,6 +44,7 @@ public class DriverPeer
     {
         final String directory = args[0];
         final MediaDriver.Context context = new MediaDriver.Context()
+            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
             .aeronDirectoryName(directory)
             .threadingMode(ThreadingMode.SHARED)
             .sharedIdleStrategy(idleStrategy())
