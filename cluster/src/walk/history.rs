@@ -177,6 +177,20 @@ impl History {
         }
     }
 
+    /// The first answered frame that the violation shows to be lost or replaced, if it is a loss.
+    pub(crate) fn first_lost(&self) -> Option<Block> {
+        let mut blocks = self.answered.iter().map(|answered| answered.block);
+        match self.violation? {
+            Violation::Lost { has, .. } => blocks.find(|block| block.end > has),
+            Violation::Diverged { position, .. } => blocks.find(|block| block.end == position),
+            Violation::TwoLeaders { .. }
+            | Violation::Restored { .. }
+            | Violation::Purged { .. }
+            | Violation::Stopped { .. }
+            | Violation::NotLive { .. } => None,
+        }
+    }
+
     pub(crate) fn not_live(&mut self, rounds: u64) {
         self.broken(Violation::NotLive { rounds });
     }

@@ -13,6 +13,7 @@
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 mod archive;
+mod audit;
 mod disk;
 mod drama;
 mod history;

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::archive::Planted;
+use super::audit::Audit;
 use super::disk::Disk;
 use super::drama;
 use super::history::Violation;
@@ -116,6 +117,10 @@ pub fn run(plan: &Plan, first: u64, walks: u64) -> Report {
 }
 
 /// One walk again, told event by event.
+///
+/// If the walk loses bytes that were committed only because a Java leader counted a report that
+/// it should not count (09 §19.3 A1 to A3), the last line begins with `miscounted:` and names
+/// that report.
 #[must_use]
 pub fn replay(plan: &Plan, seed: u64) -> (Report, Vec<String>) {
     let mut report = Report::default();
@@ -130,6 +135,7 @@ fn walk(
     trace: Option<Vec<String>>,
 ) -> Option<Vec<String>> {
     let mut world = World::new(plan.members, plan.rules, seed);
+    world.audit = trace.is_some().then(Audit::default);
     world.trace = trace;
     world.planted = plan.planted;
     world.needs_readers = true;
@@ -176,6 +182,9 @@ fn walk(
         .extend(world.edges.iter().copied().collect::<BTreeSet<Edge>>());
     if let Some(violation) = world.history.violation {
         report.broken.push((seed, violation));
+        if let (Some(audit), Some(trace)) = (&world.audit, &mut world.trace) {
+            trace.extend(audit.explain(&world.history));
+        }
     }
     world.trace
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::archive::Planted;
+use super::audit::Audit;
 use super::disk::{Block, Disk, TERM_EVENT_LENGTH};
 use super::history::History;
 use super::member::{Chore, Member, Replaying};
@@ -53,6 +54,8 @@ pub(crate) struct World {
     pub(crate) edges: BTreeSet<Edge>,
     /// What happened, for a script; none in a walk.
     pub(crate) trace: Option<Vec<String>>,
+    /// Records what each commit rested on, while a random walk is replayed.
+    pub(crate) audit: Option<Audit>,
     /// Members whose state has just changed.
     pub(crate) changed: Vec<(usize, Code)>,
     next_id: u64,
@@ -104,6 +107,7 @@ impl World {
             planted: None,
             edges: BTreeSet::new(),
             trace: None,
+            audit: None,
             changed: Vec::new(),
             next_id: 0,
             next_session: 0,
@@ -216,6 +220,9 @@ impl World {
 
     /// Takes an effect: at once, or as a chore.
     fn take(&mut self, index: usize, effect: Effect) {
+        if let Some(audit) = &mut self.audit {
+            audit.on_effect(&self.members, index, &effect);
+        }
         if Member::is_chore(&effect) {
             let due = self.round + 1 + self.rng.below(self.chore_delay.max(1));
             if let Some(process) = &mut self.members[index].process {

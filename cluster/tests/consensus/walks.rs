@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use taranis_cluster::election::Code;
 use taranis_cluster::rules::Rules;
-use taranis_cluster::walk::Planted;
 use taranis_cluster::walk::links::{longest_pause, one_or_two_cut};
 use taranis_cluster::walk::random::{Java, Plan, Report, replay, run};
+use taranis_cluster::walk::{Planted, Violation};
 use taranis_runtime::testing::skip::say;
 
 /// Walks of a plan in a full run, for which `TARANIS_WALKS` asks.
@@ -101,26 +101,71 @@ fn the_same_walks_find_the_losses_of_aeron_rules_09_19_3() {
     }
 }
 
-/// Among Java members answered bytes can be lost where messages are (09 §19.3). Where links hold, none are in a full run, be members killed, or moved from one
-/// implementation to the other one after the other. Longer runs find what a Java leader answers too early, which nobody else can prevent (09 §19.4, Mixed clusters).
+fn with_java(java: Java) -> Plan {
+    Plan {
+        java,
+        ..Plan::new(3, Rules::Mixed)
+    }
+}
+
+/// The seeds and violations of the walks that broke a safety rule.
+fn losses(report: &Report) -> impl Iterator<Item = (u64, Violation)> {
+    let broken = report.broken.iter().copied();
+    broken.filter(|(_, violation)| !matches!(violation, Violation::NotLive { .. }))
+}
+
+/// Replays a walk. If it loses bytes that were committed only because a Java leader counted a
+/// report that it should not count (09 §19.3 A1 to A3), the result names that report.
+fn miscount(plan: &Plan, seed: u64) -> Option<String> {
+    let (_, mut trace) = replay(plan, seed);
+    trace.pop().filter(|line| line.starts_with("miscounted:"))
+}
+
+/// Links hold in these walks, and members are killed or moved from one implementation to the
+/// other. With two fixed Java members a loss must be traced to a Java leader's miscount, which no
+/// other member can prevent (09 §19.4, Mixed clusters). The other plans may lose nothing.
 #[test]
-fn a_cluster_with_java_members_is_moved_and_killed_and_loses_nothing_09_19_4() {
+fn a_cluster_with_java_members_loses_only_what_a_java_leader_miscounted_09_19_4() {
     for java in [Java::Fixed(1), Java::Fixed(2), Java::Moving(2)] {
-        let report = walk(&Plan {
-            java,
-            ..Plan::new(3, Rules::Mixed)
-        });
-        let of_java = match java {
-            Java::Fixed(2) => report.walks / 25_000,
-            _ => 0,
-        };
-        let lost = report.unsafe_walks() as u64;
-        assert!(lost <= of_java, "{java:?}: {:?}", report.broken);
+        let plan = with_java(java);
+        let report = walk(&plan);
+        for (seed, violation) in losses(&report) {
+            let cause = miscount(&plan, seed).filter(|_| java == Java::Fixed(2));
+            let cause = cause.unwrap_or_else(|| panic!("{java:?}, seed {seed}: {violation}"));
+            say(&format!("{java:?}, seed {seed}: {cause}"));
+        }
         // Now and then a Java member waits for ever for a leader that is gone: whoever would release it runs Java by now, or knows of nothing committed.
         let stuck = report.broken.len() as u64;
         assert!(stuck * 100 <= report.walks, "{java:?}: {:?}", report.broken);
         assert!(report.terms > report.walks && report.answered > 0);
     }
+}
+
+/// Walks a seed that must lose answered bytes, and returns the miscount behind the loss.
+fn miscount_of_loss(plan: &Plan, seed: u64) -> Option<String> {
+    let broken = run(plan, seed, 1).broken;
+    assert!(
+        matches!(broken[..], [(_, Violation::Lost { .. })]),
+        "seed {seed} no longer loses bytes, so this test needs another seed: {broken:?}"
+    );
+    miscount(plan, seed)
+}
+
+/// Such losses are too rare for a short run to meet one. A long run prints their seeds.
+#[test]
+fn known_losses_with_two_java_members_are_traced_to_a_miscount_09_19_3() {
+    for (seed, flaw) in [(26_504, "(A1)"), (120_817, "(A2)"), (51_385, "(A3)")] {
+        let cause = miscount_of_loss(&with_java(Java::Fixed(2)), seed);
+        let is_expected = cause.as_ref().is_some_and(|cause| cause.ends_with(flaw));
+        assert!(is_expected, "seed {seed}: {cause:?}");
+    }
+}
+
+/// All members run Java, and links are cut. Member 1 votes for member 2 and then follows member 3
+/// in an older term (A8). Its reports to member 3 are sound, so they do not explain the loss.
+#[test]
+fn a_loss_from_a_broken_promise_is_not_traced_to_a_miscount_09_19_3() {
+    assert_eq!(miscount_of_loss(&Plan::new(3, Rules::Aeron), 91), None);
 }
 
 #[test]
