@@ -15,7 +15,7 @@ use crate::service::{
 
 /// Errands that are done. With the digest it is equal on all members that have applied the same log.
 const DONE_TYPE: i32 = 1_211;
-const DIGEST_TYPE: i32 = 1_212;
+pub(super) const DIGEST_TYPE: i32 = 1_212;
 /// Errands that are not done yet.
 const LEFT_TYPE: i32 = 1_213;
 /// The number of those that are done is stored last.

@@ -1,7 +1,7 @@
 //! A whole cluster in virtual time (09 §20): every seed comes to a good end, and tells the same story again.
 //!
-//! A debug build runs a few short seeds; `cargo test --profile sim -p taranis-cluster --test sim -- --include-ignored` runs
-//! twenty of full length, each in two processes.
+//! These tests run a few short seeds; `taranis sim --seeds A..B` runs seeds of full length. A test
+//! that needs one particular sequence of faults is a scripted scene in `src/sim/scenes`.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -77,15 +77,6 @@ fn three_members_elect_lose_their_leader_and_a_follower_and_agree() {
     assert!(told.matches("240 bids answered").count() == 2, "{told}");
 }
 
-/// 09 §19.4 D: their disks tear messages, nothing is forced, and frames have no checksums.
-#[test]
-fn members_that_lose_their_power_take_no_damaged_message_for_their_own() {
-    for seed in [8, 104, 110] {
-        let told = told(&format!("--bids 240 --seed {seed} --quiet"));
-        assert!(told.contains("240 bids answered"), "{told}");
-    }
-}
-
 /// Members purge their logs, and a follower loses its disk: the log that it lacks is gone (09 §19.4 S).
 #[test]
 fn a_member_that_is_wiped_after_a_purge_takes_the_leaders_snapshot() {
@@ -119,11 +110,4 @@ fn a_bit_of_a_bid_that_is_not_sent_is_refused() {
         complaint.contains("--flip: `60` is refused; allowed is 0 to 59"),
         "{complaint}"
     );
-}
-
-/// One follower is killed, the other has lost the stream, and the log fills up behind what is committed.
-#[test]
-fn a_leader_that_waits_for_followers_does_not_blame_its_service() {
-    let told = told("--seed 285 --quiet");
-    assert!(told.contains("2000 bids answered"), "{told}");
 }

@@ -13,8 +13,6 @@ use crate::{
     auction::{Auction, COUNT_TYPE, POSITION_TYPE},
 };
 
-/// The errands' digest.
-const ERRANDS_DIGEST_TYPE: i32 = 1_212;
 const LEADER: i64 = 2;
 
 /// An auction with a bug. It is told how many bids there were in this life.
@@ -23,7 +21,7 @@ struct Buggy {
     bids: u32,
     /// What it makes of a bid before it applies it.
     alter: fn(&Cluster<'_>, u32, &mut [u8]),
-    /// What else it does behind one, and before the first where it starts from a snapshot.
+    /// What else it does behind one.
     meddle: fn(&mut Cluster<'_>, u32) -> Result<(), ServiceError>,
 }
 
@@ -76,8 +74,7 @@ impl ClusteredService for Buggy {
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotReader<'_>,
     ) -> Result<(), ServiceError> {
-        self.auction.on_load_snapshot(cluster, snapshot)?;
-        (self.meddle)(cluster, 0)
+        self.auction.on_load_snapshot(cluster, snapshot)
     }
 }
 
@@ -114,10 +111,7 @@ fn found(members: usize, service: fn() -> Box<dyn ClusteredService>) -> SimError
 
 /// One of the rules that broke says so.
 fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: &str) {
-    has_broken(found(members, service), expected);
-}
-
-fn has_broken(found: SimError, expected: &str) {
+    let found = found(members, service);
     let SimError::Broken(broken) = found else {
         panic!("{found}");
     };
@@ -290,30 +284,6 @@ fn whoever_deposes_a_healthy_leader_is_found() {
         })
     };
     breaks(3, service, "and was healthy");
-}
-
-/// A member that starts from a snapshot, which not every seed has.
-#[test]
-fn errands_that_went_another_way_are_found() {
-    let service = || {
-        meddling(|cluster, bids| {
-            if bids == 0 {
-                forge(cluster, ERRANDS_DIGEST_TYPE, 1);
-            }
-            Ok(())
-        })
-    };
-    let run = |seed| {
-        let options = Options {
-            seed,
-            ..options(3, service)
-        };
-        sim::run(&options, None).err()
-    };
-    has_broken(
-        (1..=10).find_map(run).unwrap(),
-        "errands, where another had",
-    );
 }
 
 #[test]

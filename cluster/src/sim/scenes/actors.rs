@@ -153,3 +153,44 @@ impl Agent for Caller {
         Ok(Turn::Worked(polled.unwrap()))
     }
 }
+
+/// Every byte of a [`Streamer`]'s messages. It is not zero, so that a lost sector shows.
+pub(super) const FILL: u8 = 0xA5;
+
+/// Sends messages as fast as the cluster takes them, and discards the answers.
+pub(super) struct Streamer {
+    aeron: Aeron,
+    connect: Connect,
+    session: Option<ClusterSession>,
+    unsent: Shared,
+}
+
+impl Streamer {
+    pub(super) fn new(aeron: Aeron, connect: Connect, unsent: Shared) -> Self {
+        Self {
+            aeron,
+            connect,
+            session: None,
+            unsent,
+        }
+    }
+}
+
+impl Agent for Streamer {
+    fn name(&self) -> &str {
+        "streamer"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let now = cycle.now;
+        let Some(session) = &mut self.session else {
+            self.session = self.connect.poll(&self.aeron, now).unwrap();
+            return Ok(Turn::Worked(0));
+        };
+        if self.unsent.get() > 0 && session.offer(&[FILL; LENGTH], now).is_ok() {
+            self.unsent.add(-1);
+            return Ok(Turn::Worked(1));
+        }
+        Ok(Turn::Worked(session.poll(now, |_| {}).unwrap()))
+    }
+}

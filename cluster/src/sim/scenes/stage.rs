@@ -9,11 +9,12 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Aeron;
 
-use super::actors::{Caller, Calls, Counting, Shared};
+use super::actors::{Caller, Calls, Counting, Shared, Streamer};
 use crate::{
     client::{ClusterContext, Connect},
     node::{Members, NodeSettings, Parts, ThreadingMode},
     recording_log::layout::{self, Entry},
+    service::ClusteredService,
     sim::{
         configs::{self, CLIENT, DATA_DIR, machine_of},
         machine::{Machine, add_member},
@@ -40,6 +41,8 @@ pub(super) struct Stage {
     pub(super) prepare: fn(&mut Parts),
     /// The same for its settings.
     pub(super) set: fn(&mut NodeSettings),
+    /// Makes the service of each member that starts from now on.
+    pub(super) service: fn(Counting) -> Box<dyn ClusteredService>,
     pub(super) calls: Calls,
     client: Machine,
     counts: [Shared; 3],
@@ -70,6 +73,7 @@ impl Stage {
             pieces: 1,
             prepare: |_| {},
             set: |_| {},
+            service: |counting| Box::new(counting),
             calls: Calls::default(),
             counts: Default::default(),
         }
@@ -103,7 +107,7 @@ impl Stage {
         let machine = &mut self.machines[member];
         let started = machine.start(&mut self.simulation, &settings, |parts| {
             (self.prepare)(parts);
-            add_member(parts, &settings, Box::new(service))
+            add_member(parts, &settings, (self.service)(service))
         });
         started.unwrap();
         let names = self.simulation.names(machine.host);
@@ -221,6 +225,16 @@ impl Stage {
         }
         self.calls.left.set(count);
         self.until("all is answered", |stage| stage.calls.left.get() == 0);
+    }
+
+    /// Starts a client that does not wait for answers. It sends as many messages as are added to
+    /// the returned number.
+    pub(super) fn start_streamer(&mut self) -> Shared {
+        let (context, unsent) = (configs::client(&self.members), Shared::default());
+        self.start_client(context, |aeron, connect| {
+            Streamer::new(aeron, connect, unsent.clone())
+        });
+        unsent
     }
 
     /// These members take one.
