@@ -1,9 +1,6 @@
 //! What an operator wants of one node, leader or not: its own toggle (09 §4.3, §17.6).
 
-use super::{
-    archive_link::Request, error::ModuleError, member::Member, retention::Retention,
-    standby::Fetching,
-};
+use super::{archive_link::Request, error::ModuleError, member::Member, standby::Fetching};
 use crate::{election::State, recording_log::SnapshotSet};
 
 /// Values of counter 233.
@@ -91,7 +88,7 @@ impl Member {
             Ok(Some(_)) => {
                 self.files.log.invalidate_snapshot(set.at);
                 // A purge that is due may count on it.
-                self.retention = Retention::new();
+                self.retention.cancel();
                 self.begin_to_tidy();
                 self.node.report(ModuleError::SnapshotLost {
                     log_position: set.at.log_position,

@@ -21,6 +21,8 @@ const PACER: Pacer = Pacer::forgiving(1_000_000_000, 60_000_000_000);
 #[derive(Debug)]
 pub(crate) struct Retention {
     step: Step,
+    /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
+    next: Option<Step>,
     pacer: Pacer,
     /// Since when a member that is behind is waited for.
     held_ns: Option<i64>,
@@ -46,12 +48,23 @@ enum Step {
     /// The log before it is next: where it begins, and in which files it is.
     Look(i64, Request),
     Log(i64, Request),
+    /// The archive has answered a purge with an error. It may have moved the start of the log
+    /// before it failed, so it is asked where the log starts.
+    Verify(i64, Request),
+}
+
+impl Step {
+    /// Whether the archive may have moved the start of the log without this node's knowledge.
+    const fn is_purge_in_flight(&self) -> bool {
+        matches!(self, Self::Log(_, Request::Sent(_)) | Self::Verify(..))
+    }
 }
 
 impl Retention {
     pub(crate) const fn new() -> Self {
         Self {
             step: Step::Rest,
+            next: None,
             pacer: PACER,
             held_ns: None,
             log_start: 0,
@@ -76,7 +89,23 @@ impl Retention {
         let snapshots = log.snapshots(services);
         let mut kept = snapshots.iter().skip(last);
         if let Some(oldest) = kept.find(|set| set.at.timestamp <= settled) {
-            self.step = Step::Due(oldest.at.log_position);
+            self.switch_to(Step::Due(oldest.at.log_position));
+        }
+    }
+
+    /// Gives up whatever the archive has not been asked to delete yet.
+    pub(super) fn cancel(&mut self) {
+        self.held_ns = None;
+        self.switch_to(Step::Rest);
+    }
+
+    /// Ends the present round. A purge in flight is followed to its end first: the archive carries
+    /// it out in any case, and the node has to learn where its log starts afterwards.
+    fn switch_to(&mut self, step: Step) {
+        if self.step.is_purge_in_flight() {
+            self.next = Some(step);
+        } else {
+            self.step = step;
         }
     }
 
@@ -90,6 +119,9 @@ impl Retention {
         let polled = self.go_on(archive, (log, recording_id), now_ns);
         if polled.is_err() {
             self.step = Step::Rest;
+        }
+        if let Some(next) = self.next.take() {
+            self.switch_to(next);
         }
         polled
     }
@@ -142,14 +174,29 @@ impl Retention {
                         self.log_start = log_start;
                         return Ok(Some(Purged { log_start, files }));
                     }
-                    // Somebody reads it: a member that is behind, a backup, or a service.
+                    // Usually somebody reads it: a member that is behind, a backup, or a service.
                     Err(error) if is(&error, ErrorCode::Generic) => {
-                        *request = Request::default();
+                        self.step = Step::Verify(log_start, Request::default());
                         self.pacer.failed(now_ns);
                         tracing::debug!("{error}");
                     }
                     Err(error) => return Err(error),
                 }
+            }
+            Step::Verify(base, request) => {
+                let Some(log) = archive.describe(request, recording_id.unwrap_or(-1))? else {
+                    return Ok(None);
+                };
+                let log_start = log.map_or(0, |log| log.start_position);
+                if log_start >= *base {
+                    self.step = Step::Rest;
+                    self.log_start = log_start;
+                    return Ok(Some(Purged {
+                        log_start,
+                        files: 0,
+                    }));
+                }
+                self.step = Step::Log(*base, Request::default());
             }
         }
         Ok(None)
@@ -205,9 +252,12 @@ impl Member {
             Ok(Some(Purged { log_start, files })) => {
                 let member = node.context.member_id;
                 tracing::info!(member, log_position = log_start, files, "purged its log");
-                self.step(cycle, Input::Purged(log_start));
             }
             Err(error) => self.node.report(error),
+        }
+        // The election follows what the archive has said last, whoever has purged the log.
+        if self.retention.log_start > self.common.log_start {
+            self.step(cycle, Input::Purged(self.retention.log_start));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod ended_orders;
 mod fired_timers;
+mod purges;
 mod replays;
 mod scripted_archive;
 mod world;

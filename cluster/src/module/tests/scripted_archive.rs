@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 
 use taranis_archive::{
     client::{ArchiveContext, Connect, Session},
-    codecs::{ControlRequest, ControlResponseCode, PROTOCOL_VERSION, response::ControlResponse},
+    codecs::{
+        ControlRequest, ControlResponseCode, PROTOCOL_VERSION, catalog::RecordingDescriptor,
+        response::ControlResponse,
+    },
     error::ErrorCode,
 };
 use taranis_runtime::{clock::Now, sbe::Message};
@@ -18,12 +21,18 @@ use crate::test_driver::{TURNS_MAX, Turns};
 const CONTROL: &str = "aeron:ipc?term-length=64k";
 const SESSION: i64 = 77;
 pub(super) const ARCHIVE_ID: i64 = 5;
+/// The length of the recording's terms and of its segment files.
+pub(super) const SEGMENT_LENGTH: i32 = 64 << 10;
 
 pub(super) struct ScriptedArchive {
     requests: Subscription,
     answers: ExclusivePublication,
     /// It reads nothing.
     pub(super) is_stalled: bool,
+    /// Where the recording starts.
+    pub(super) start_position: i64,
+    /// The correlation id of a request to purge segments that has not been answered.
+    pub(super) purge: Option<i64>,
     /// Where the recording stops.
     pub(super) stop_position: i64,
     /// Ids of replications that were granted and not stopped.
@@ -59,6 +68,8 @@ impl ScriptedArchive {
                     requests,
                     answers: answers.unwrap(),
                     is_stalled: false,
+                    start_position: 0,
+                    purge: None,
                     stop_position: 0,
                     replications: Vec::new(),
                     recordings: Vec::new(),
@@ -125,6 +136,33 @@ impl ScriptedArchive {
         answer(&mut self.answers, correlation_id, refusal);
     }
 
+    /// Answers the request to purge segments.
+    pub(super) fn finish_purge(&mut self, result: Result<i64, (ErrorCode, &str)>) {
+        answer(&mut self.answers, self.purge.take().unwrap(), result);
+    }
+
+    fn describe(&mut self, correlation_id: i64) {
+        let descriptor = RecordingDescriptor {
+            control_session_id: SESSION,
+            correlation_id,
+            recording_id: 0,
+            start_timestamp: 0,
+            stop_timestamp: 0,
+            start_position: self.start_position,
+            stop_position: self.stop_position,
+            initial_term_id: 0,
+            segment_file_length: SEGMENT_LENGTH,
+            term_buffer_length: SEGMENT_LENGTH,
+            mtu_length: 1_408,
+            session_id: 0,
+            stream_id: 100,
+            stripped_channel: CONTROL,
+            original_channel: CONTROL,
+            source_identity: "",
+        };
+        self.answers.offer(&descriptor.to_vec()).unwrap();
+    }
+
     fn take(&mut self, request: &ControlRequest<'_>) {
         self.next_id += 1;
         let id = self.next_id;
@@ -166,6 +204,20 @@ impl ScriptedArchive {
             ControlRequest::StopPositionRequest(one) => {
                 (one.correlation_id, Ok(self.stop_position))
             }
+            ControlRequest::ListRecordingRequest(one) => return self.describe(one.correlation_id),
+            ControlRequest::PurgeRecordingRequest(one) => (one.correlation_id, Ok(0)),
+            // An archive moves the start at once, and answers when it has found the files.
+            ControlRequest::PurgeSegmentsRequest(one)
+                if one.new_start_position > self.start_position =>
+            {
+                self.start_position = one.new_start_position;
+                self.purge = Some(one.correlation_id);
+                return;
+            }
+            ControlRequest::PurgeSegmentsRequest(one) => (
+                one.correlation_id,
+                Err((ErrorCode::Generic, "invalid detach")),
+            ),
             other => panic!("{other:?}"),
         };
         answer(&mut self.answers, correlation_id, result);

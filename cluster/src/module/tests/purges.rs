@@ -1,0 +1,122 @@
+//! A member learns where its log starts after every purge, whatever happens while the archive
+//! works on it. Otherwise it offers no snapshot to a member that needs one (09 §19.4 S).
+
+use taranis_archive::error::ErrorCode;
+use taranis_runtime::{
+    io::{Durability, OsDisk},
+    testing::FreshDir,
+};
+
+use super::{scripted_archive::SEGMENT_LENGTH, world::World};
+use crate::{
+    module::retention::Retention,
+    recording_log::{Part, RecordingLog, SnapshotSet},
+    snapshot::At,
+};
+
+const SEGMENT: i64 = SEGMENT_LENGTH as i64;
+/// After this many turns, everything has happened that can happen without the test.
+const TURNS: usize = 200;
+
+/// A member that keeps one snapshot.
+struct Purger {
+    world: World,
+    log: RecordingLog,
+    retention: Retention,
+    _directory: FreshDir,
+}
+
+impl Purger {
+    /// The archive has removed the first segment from the log, and has not answered yet.
+    fn with_purge_in_flight(test: &str) -> Self {
+        let directory = FreshDir::on_disk(test);
+        let mut purger = Self {
+            world: World::new(test, 4 * SEGMENT),
+            log: RecordingLog::open(&mut OsDisk, directory.path(), Durability::Taken).unwrap(),
+            retention: Retention::new(),
+            _directory: directory,
+        };
+        purger.take_snapshot(1);
+        assert_eq!(purger.run(), []);
+        assert_eq!(purger.world.archive.start_position, SEGMENT);
+        assert!(purger.world.archive.purge.is_some());
+        purger
+    }
+
+    fn take_snapshot(&mut self, segment: i64) {
+        self.log.write_snapshot(&SnapshotSet {
+            at: At {
+                leadership_term_id: 0,
+                log_position: segment * SEGMENT + 96,
+                timestamp: 0,
+            },
+            parts: vec![Part {
+                service_id: -1,
+                recording_id: segment,
+                end: Some(96),
+            }],
+        });
+        self.begin();
+    }
+
+    /// A member does this after each snapshot and at the end of each election.
+    fn begin(&mut self) {
+        self.retention.begin(&self.log, (1, 0), i64::MAX);
+    }
+
+    /// Returns the start positions of the log that the member learns of.
+    fn run(&mut self) -> Vec<i64> {
+        let turn = |_| {
+            self.world.turn(&mut []);
+            let node = &mut self.world.node;
+            let log = (&mut self.log, Some(0));
+            let polled = self
+                .retention
+                .poll(&mut node.archive, log, node.now.mono_ns);
+            polled.unwrap().map(|purged| purged.log_start)
+        };
+        (0..TURNS).filter_map(turn).collect()
+    }
+}
+
+#[test]
+fn a_purge_is_reported_although_an_election_ends_during_it() {
+    let mut purger = Purger::with_purge_in_flight("purge-election");
+    purger.begin();
+    assert_eq!(purger.run(), []);
+    purger.world.archive.finish_purge(Ok(1));
+    assert_eq!(purger.run(), [SEGMENT]);
+    assert!(!purger.retention.is_busy());
+}
+
+#[test]
+fn a_snapshot_during_a_purge_starts_the_next_purge_after_it() {
+    let mut purger = Purger::with_purge_in_flight("purge-snapshot");
+    purger.take_snapshot(3);
+    assert_eq!(purger.run(), []);
+    assert_eq!(purger.world.archive.start_position, SEGMENT);
+    purger.world.archive.finish_purge(Ok(1));
+    assert_eq!(purger.run(), [SEGMENT]);
+    purger.world.archive.finish_purge(Ok(2));
+    assert_eq!(purger.run(), [3 * SEGMENT]);
+}
+
+/// A member cancels its round when it finds that one of its snapshots is lost.
+#[test]
+fn a_purge_is_reported_although_its_round_is_cancelled() {
+    let mut purger = Purger::with_purge_in_flight("purge-cancel");
+    purger.take_snapshot(3);
+    purger.retention.cancel();
+    purger.world.archive.finish_purge(Ok(1));
+    assert_eq!(purger.run(), [SEGMENT]);
+    assert_eq!(purger.world.archive.start_position, SEGMENT);
+}
+
+#[test]
+fn a_purge_is_reported_although_it_fails_after_the_start_has_moved() {
+    let mut purger = Purger::with_purge_in_flight("purge-failure");
+    let failure = (ErrorCode::Generic, "the directory cannot be read");
+    purger.world.archive.finish_purge(Err(failure));
+    assert_eq!(purger.run(), [SEGMENT]);
+    assert!(!purger.retention.is_busy());
+}
