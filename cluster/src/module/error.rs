@@ -11,6 +11,14 @@ use taranis_transport::{
 
 use crate::{election::Fatal, file_writer::WriteFailed, snapshot::SnapshotError};
 
+const SERVICE_FAILED: &str = "failed to start clustered service";
+const SERVICE_GONE: &str = "Aeron client in service closed unexpectedly";
+
+/// Whether the text of a fault says only that the consensus module has lost a service.
+pub(crate) fn is_loss_of_service(fault: &str) -> bool {
+    fault.starts_with(SERVICE_GONE) || fault.ends_with(SERVICE_FAILED)
+}
+
 /// A failure of the consensus module.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -66,7 +74,7 @@ pub enum ModuleError {
         cluster_id: i32,
     },
     /// A service said that it did not start.
-    #[error("service={service_id} failed to start clustered service")]
+    #[error("service={service_id} {SERVICE_FAILED}")]
     ServiceFailed {
         /// Which.
         service_id: i32,
@@ -177,7 +185,7 @@ pub enum ModuleError {
     #[error("this member gives its leadership up: none of its services has come to the log")]
     LeadsWithoutServices,
     /// The Aeron client of a service is gone.
-    #[error("Aeron client in service closed unexpectedly: serviceId={service_id}")]
+    #[error("{SERVICE_GONE}: serviceId={service_id}")]
     ServiceGone {
         /// Which.
         service_id: i32,

@@ -90,6 +90,7 @@ pub use agent::ConsensusModule;
 pub use context::ModuleContext;
 pub(crate) use context::SERVICES_MAX;
 pub use error::ModuleError;
+pub(crate) use error::is_loss_of_service;
 pub use files::ModuleFiles;
 pub(crate) use healing::{Offer, Told};
 pub(crate) use node_control::NodeToggle;

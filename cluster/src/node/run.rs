@@ -32,7 +32,7 @@ use super::{
     process::{Crew, Process},
     resolvers,
 };
-use crate::module::BEGINS_ANEW;
+use crate::module::{BEGINS_ANEW, is_loss_of_service};
 
 /// Roles by what stands on what: a thread stops before those that its agents need. Whatever has another role is below.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
@@ -315,8 +315,10 @@ impl Running {
         if self.ending.is_some() {
             return self.ending.clone();
         }
-        // The lowest first: what fails below is the cause of what fails above.
-        let fault = self.layers.iter().rev().find_map(Layer::fault);
+        // The lowest first: what fails below is the cause of what fails above. The exception is a
+        // consensus module that stops because a service has failed.
+        let faults = self.layers.iter().rev().filter_map(Layer::fault);
+        let fault = faults.min_by_key(|fault| is_loss_of_service(&fault.why));
         let wish = self.wish.reason();
         // A conductor that a client may end does so as by a fault, after it has said who asked.
         let asked = wish.filter(|wish| wish.by == BY_CLIENT);

@@ -4,7 +4,7 @@ use taranis_runtime::{
     clock::Now,
     cycle::{Cycle, Stopping},
 };
-use taranis_transport::client::{Aeron, ClientError, Pending};
+use taranis_transport::client::{Aeron, ClientError, Pending, Refused};
 
 use super::{
     clustered_service::{Role, ServiceError},
@@ -97,16 +97,21 @@ impl<'a> Cluster<'a> {
     /// Sends a message through the log to all services of the cluster, this one too: once, in the order in which they were sent. Every member's service has to
     /// send it, whoever leads.
     ///
+    /// While the consensus module is busy, the call idles ([`Self::idle`]) and tries again.
+    ///
     /// # Errors
-    /// [`NotSent`]; [`NotSent::is_worth_a_retry`] says whether to [`Self::idle`] and try again.
+    /// [`NotSent`], but never one that is worth a retry. [`Refused::Closed`] means that the node is
+    /// stopping: the callback must return, and its error is not counted as a failure.
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, NotSent> {
         self.ensure_may_send()?;
-        self.node.send_to_cluster(message)
+        self.send_to_module(|node| node.send_to_cluster(message))
     }
 
     /// Has [`ClusteredService::on_timer_event`] called on all members once the cluster's time has come to `deadline`, in [`Self::time_unit`]s. One that has
     /// passed already is due at once. A timer of the same id that is still to come is moved. Ids are one namespace for all services of the cluster, and may be
     /// used again. Every member's service has to schedule it.
+    ///
+    /// Like [`Self::offer`], the call waits while the consensus module is busy.
     ///
     /// [`ClusteredService::on_timer_event`]: super::ClusteredService::on_timer_event
     ///
@@ -120,7 +125,7 @@ impl<'a> Cluster<'a> {
             correlation_id,
             deadline,
         };
-        self.node.ask((correlation_id, Some(deadline)), &request)
+        self.send_to_module(|node| node.ask((correlation_id, Some(deadline)), &request))
     }
 
     /// Cancels a timer, if there is one. Its event may be on its way already, and comes then.
@@ -131,7 +136,7 @@ impl<'a> Cluster<'a> {
         ensure_number("correlation_id", correlation_id)?;
         self.ensure_may_send()?;
         let request = CancelTimer { correlation_id };
-        self.node.ask((correlation_id, None), &request)
+        self.send_to_module(|node| node.ask((correlation_id, None), &request))
     }
 
     /// Lets the thread's other agents work for a turn, for a callback that has to try again. To be called in every loop of a
@@ -182,6 +187,26 @@ impl<'a> Cluster<'a> {
             Some(callback) => Err(NotSent::NotAllowed { callback }),
             None => Ok(()),
         }
+    }
+
+    /// Sends a request to the consensus module, and idles until the stream takes it. Back pressure
+    /// depends on this member's timing alone, so a deterministic service must not see it. The
+    /// consensus module reads this stream in every turn, also during elections and snapshots.
+    #[inline]
+    pub(super) fn send_to_module<T>(
+        &mut self,
+        send: impl Fn(&mut Node) -> Result<T, NotSent>,
+    ) -> Result<T, NotSent> {
+        // No request may follow one that was given up: the module numbers them as they arrive.
+        while !self.node.was_stopped {
+            match send(self.node) {
+                Err(not_sent) if not_sent.is_worth_a_retry() => {
+                    self.idle().map_err(|Stopping| Refused::Closed)?;
+                }
+                sent => return sent,
+            }
+        }
+        Err(Refused::Closed.into())
     }
 
     fn on_client_error(&mut self, error: ClientError) -> ServiceError {

@@ -23,8 +23,9 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 /// waits for it for five seconds, and for `on_terminate` for sixty.
 ///
 /// # Errors
-/// Any error stops the node. An error that comes of [`Cluster::idle`] saying that the node is stopping is not counted as one,
-/// so `?` is the right thing to do with it.
+/// An error stops the node if the callback may have left the replicated state incomplete; each
+/// callback says whether it does. An error that comes of [`Cluster::idle`] saying that the node is
+/// stopping is not counted as one, so `?` is the right thing to do with it.
 pub trait ClusteredService: Send {
     /// Once, before anything else. Sending is not allowed here; asking for counters is.
     ///
@@ -127,7 +128,8 @@ pub trait ClusteredService: Send {
     /// is not allowed here.
     ///
     /// # Errors
-    /// The node stops.
+    /// The error is recorded and the node goes on, because the replicated state must not depend on
+    /// this callback.
     fn on_role_change(
         &mut self,
         _cluster: &mut Cluster<'_>,

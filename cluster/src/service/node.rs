@@ -18,9 +18,6 @@ use crate::mark::ClusterMark;
 use crate::snapshot::{At, SERVICE_STREAM};
 use crate::time_unit::Convention;
 
-/// Attempts of a request to the consensus module.
-const ATTEMPTS: usize = 3;
-
 /// A service's place in its cluster.
 pub(super) struct Node {
     pub(super) aeron: Aeron,
@@ -184,13 +181,7 @@ impl Node {
         if session.is_closing {
             return Ok(());
         }
-        for attempt in 1..=ATTEMPTS {
-            match self.module.close_session(session_id) {
-                Ok(_) => break,
-                Err(refused) if refused.is_temporary() && attempt < ATTEMPTS => {}
-                Err(refused) => return Err(refused.into()),
-            }
-        }
+        self.module.close_session(session_id)?;
         session.is_closing = true;
         Ok(())
     }

@@ -403,10 +403,16 @@ impl Running {
             return Ok(());
         }
         self.node.role = role;
-        self.node
-            .call_silently(cycle, "on_role_change", |cluster| {
-                service.on_role_change(cluster, role)
-            })
-            .map_err(End::from)
+        let changed = self.node.call_silently(cycle, "on_role_change", |cluster| {
+            service.on_role_change(cluster, role)
+        });
+        match changed {
+            // The replicated state does not depend on the role, so nothing has diverged. If the
+            // node stopped, each member would stop in turn as it takes that role.
+            Err(Broken::Failed(error)) => self.node.faults.push(error),
+            Err(Broken::Stopped) => return Err(End::Stopped),
+            Ok(()) => {}
+        }
+        Ok(())
     }
 }

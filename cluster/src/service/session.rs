@@ -155,7 +155,7 @@ impl ClientSession {
                 done => return Ok(done.map(drop)),
             };
             if until_ns.is_some_and(|until_ns| cluster.mono_ns() >= until_ns) {
-                // Where the module does not take that either, the next message asks again.
+                // This fails only if the session is closed already or the node is stopping.
                 let _ = self.close(cluster);
                 return Ok(Err(not_sent));
             }
@@ -169,10 +169,11 @@ impl ClientSession {
     /// Asks the consensus module to close the session; it ends with a session close event in the log.
     ///
     /// # Errors
-    /// [`NotSent`], as [`Self::offer`].
+    /// [`NotSent::UnknownSession`] if it is closed already; otherwise as [`Cluster::offer`], which
+    /// also waits while the consensus module is busy.
     pub fn close(self, cluster: &mut Cluster<'_>) -> Result<(), NotSent> {
         cluster.ensure_may_send()?;
-        cluster.node.close_session(self.id)
+        cluster.send_to_module(|node| node.close_session(self.id))
     }
 
     /// Channel of its answers; `None` once it is closed.
@@ -335,7 +336,14 @@ impl Session {
             }
         }
         match &self.egress {
-            Egress::Open(publication) => publication.offer_parts(&[&encoded(header), message]),
+            Egress::Open(publication) => {
+                let parts = [&encoded(header), message];
+                match publication.offer_parts(&parts) {
+                    // The term has been rotated, and the next one is ready.
+                    Err(Refused::AdminAction) => publication.offer_parts(&parts),
+                    offered => offered,
+                }
+            }
             Egress::Ask | Egress::Adding(_) => Err(Refused::BackPressured),
             Egress::None => Err(Refused::NotConnected),
         }

@@ -2,6 +2,7 @@
 
 mod actors;
 mod breaks;
+mod callbacks;
 mod carrying;
 mod commits;
 mod errands;

@@ -34,6 +34,13 @@ impl ClusteredService for Lengths {
 }
 
 fn start(place: &Place) -> (Running, SharedClient) {
+    start_with(place, Lengths)
+}
+
+pub fn start_with(
+    place: &Place,
+    service: impl ClusteredService + 'static,
+) -> (Running, SharedClient) {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(place.shm.join("driver"));
     settings.driver.term_buffer_length = "64k".parse().unwrap();
@@ -42,13 +49,13 @@ fn start(place: &Place) -> (Running, SharedClient) {
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());
     settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
-    let parts = Parts::of_node(&settings, Lengths).unwrap();
+    let parts = Parts::of_node(&settings, service).unwrap();
     let node = parts.run(&settings.process).unwrap();
     let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
     (node, client.unwrap())
 }
 
-fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> AeronCluster<'static> {
+pub fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> AeronCluster<'static> {
     let context = ClusterContext {
         message_timeout: PATIENCE.into(),
         request_timeout: timeout.into(),

@@ -3,3 +3,4 @@
 mod clients;
 mod programs;
 mod released_paths;
+mod services;
