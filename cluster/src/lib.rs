@@ -68,6 +68,7 @@ pub mod command_line;
 mod cycle_time;
 pub mod demo;
 pub mod diverged;
+mod dropped;
 pub mod election;
 pub mod evidence;
 mod file_writer;

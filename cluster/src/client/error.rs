@@ -63,7 +63,8 @@ pub enum ClusterError {
         /// The request timeout.
         timeout: Nanos,
     },
-    /// The service has applied a request, and can't send its answer.
+    /// The service has applied a request and can't send its answer, or the request was too long
+    /// for the log and was not applied. The detail says which.
     #[error("the cluster can't answer: {detail}")]
     Unanswerable {
         /// The cluster's words.

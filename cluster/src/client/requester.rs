@@ -9,7 +9,7 @@ use taranis_runtime::clock::Now;
 use taranis_transport::client::Refused;
 
 use super::{egress::Egress, error::ClusterError, session::ClusterSession};
-use crate::codecs::EventCode;
+use crate::{codecs::EventCode, dropped};
 
 /// One request at a time, for a loop of one's own: the form of [`AeronCluster::request`](super::AeronCluster::request) that never waits.
 ///
@@ -49,6 +49,8 @@ struct Answers {
     stage: Stage,
     /// In which the last request was sent.
     term: i64,
+    /// The length of the last request.
+    length: usize,
     /// Requests of that term without an answer, those that were given up too.
     owed: usize,
     last: Vec<u8>,
@@ -175,6 +177,7 @@ impl Requester {
                     1
                 };
                 (answers.stage, answers.term) = (Stage::Sent, term);
+                answers.length = self.request.len();
                 Ok(true)
             }
             Err(Refused::MessageTooLong { .. }) => {
@@ -201,12 +204,22 @@ impl Answers {
                     self.stage = Stage::Answered;
                 }
             }
-            Egress::Session { code, detail, .. } => {
-                if code == EventCode::Error && self.settles(term, None) {
+            Egress::Session {
+                code: EventCode::Error,
+                detail,
+                ..
+            } => {
+                let is_last = self.settles(term, None);
+                // The consensus module reports a dropped message at once, possibly before the
+                // service has answered earlier ones. So its length identifies it, not its order.
+                let ends_request = dropped::length(detail).map_or(is_last, |length| {
+                    (term, length) == (self.term, self.length) && self.stage == Stage::Sent
+                });
+                if ends_request {
                     self.stage = Stage::Unanswerable(detail.to_owned());
                 }
             }
-            Egress::NewLeader { .. } => {}
+            Egress::Session { .. } | Egress::NewLeader { .. } => {}
         }
     }
 
@@ -221,5 +234,46 @@ impl Answers {
             None => self.owed.saturating_sub(1),
         };
         self.owed == 0 && self.stage == Stage::Sent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERM: i64 = 3;
+
+    /// The last of `owed` requests has 9,000 bytes, and the leader drops a message of `length`.
+    fn after_drop(owed: usize, length: usize) -> Answers {
+        let mut answers = Answers {
+            stage: Stage::Sent,
+            term: TERM,
+            length: 9_000,
+            owed,
+            last: Vec::new(),
+        };
+        let event = Egress::Session {
+            correlation_id: -1,
+            code: EventCode::Error,
+            detail: &dropped::detail(1, length, length - 1),
+        };
+        answers.on_egress(TERM, event, &mut None);
+        answers
+    }
+
+    #[test]
+    fn a_dropped_request_ends_although_an_earlier_answer_is_still_to_come() {
+        let answers = after_drop(2, 9_000);
+        assert!(matches!(answers.stage, Stage::Unanswerable(_)));
+        assert_eq!(answers.owed, 1);
+    }
+
+    #[test]
+    fn another_dropped_message_does_not_end_the_request() {
+        for owed in [1, 2] {
+            let mut answers = after_drop(owed, 20_000);
+            assert_eq!(answers.stage, Stage::Sent);
+            assert!(answers.settles(TERM, None));
+        }
     }
 }

@@ -49,7 +49,7 @@ pub enum SessionFault {
     /// Clients ask faster than they listen to what they are told. Said once, until one is told again.
     #[error("too many requests for sessions: some are not answered")]
     Flood,
-    /// The log can never take a client's message; it was dropped.
+    /// The log can never take a client's message; it was dropped, and the client was told.
     #[error("message of clusterSessionId={id}: {refused}")]
     Message {
         /// The session.

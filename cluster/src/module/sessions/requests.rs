@@ -15,8 +15,10 @@ use super::{
     table::{PROTOCOL_VERSION, Post, Sessions, Time},
 };
 use crate::codecs::{
-    CloseReason, EventCode, IngressMessage, SessionMessage, ingress::SessionConnectRequest,
+    CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
+    ingress::SessionConnectRequest,
 };
+use crate::dropped;
 
 /// Redirects and refusals that may wait for one client to listen.
 const ANSWERS_OF_CLIENT: usize = 16;
@@ -146,8 +148,16 @@ impl Sessions {
                 session.ingress_image.get_or_insert(image);
                 Action::Continue
             }
-            // Again and again it would come, and nothing behind it.
-            Err(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
+            // The log never takes it, so it is dropped, but only once its client has been told. The
+            // session of a client that does not listen times out meanwhile.
+            Err(NotAppended::Refused(refused @ Refused::MessageTooLong { max, .. })) => {
+                if !self.tell_too_long(id, message.payload.len(), max) {
+                    return Action::Abort;
+                }
+                if let Some(session) = self.open_session(id) {
+                    session.heard_ns = time.mono_ns;
+                    session.taken = taken;
+                }
                 self.report(SessionFault::Message { id, refused });
                 Action::Continue
             }
@@ -156,6 +166,16 @@ impl Sessions {
                 Action::Abort
             }
         }
+    }
+
+    /// Tells a client that its message is dropped, and returns whether the event was sent. `max` is
+    /// the limit of the log, which counts the session header too.
+    #[cold]
+    fn tell_too_long(&self, id: i64, length: usize, max: usize) -> bool {
+        let max = max.saturating_sub(SessionMessageHeader::LENGTH);
+        let detail = dropped::detail(id, length, max);
+        let session = self.by_id.get(id);
+        session.is_some_and(|it| self.send_event(&it.egress, (id, -1), EventCode::Error, &detail))
     }
 
     fn on_connect(

@@ -79,6 +79,26 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
     });
 }
 
+#[test]
+fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() {
+    let place = Place::new("user-long-request");
+    let (_node, client) = start(&place);
+    let context = ClusterContext {
+        ingress_channel: "aeron:udp?term-length=2m".to_owned(),
+        message_timeout: PATIENCE.into(),
+        request_timeout: PATIENCE.into(),
+        ..ClusterContext::new(&place.ingress)
+    };
+    let mut cluster = AeronCluster::over(&client, context).unwrap();
+    let expected = "131041 bytes from clusterSessionId=1 is too long for the log";
+    let error = cluster
+        .request(&vec![b'0'; 131_041])
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains(expected), "{error}");
+    assert_eq!(cluster.request(b"7").unwrap().len(), 7);
+}
+
 /// How often this thread has slept: spinning and yielding don't count.
 fn sleeps() -> u64 {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap();

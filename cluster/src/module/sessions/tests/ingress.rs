@@ -255,6 +255,43 @@ fn a_message_too_long_for_the_log_is_dropped_and_reported() {
     assert_eq!(world.events().len(), 1);
 }
 
+#[test]
+fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
+    let mut world = World::leader("sessions-too-long-told");
+    let id = world.open(1);
+    world.offer_long(TERM, id, 8_161);
+    world.send(TERM, id, &[1; 8_160]);
+    world.until("the second message is in the log", |world| {
+        world.lead();
+        world.events().pop()
+    });
+    let expected = "a message of 8161 bytes from clusterSessionId=1 is too long for the log and \
+                    was dropped; allowed are 8160";
+    let heard = world.heard();
+    let is_told = |event: &str| event.contains("code: Error") && event.contains(expected);
+    assert!(matches!(&heard[..], [event] if is_told(event)), "{heard:?}");
+}
+
+/// The client must not take the answer to a later message as a sign that all went well.
+#[test]
+fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
+    let mut world = World::leader("sessions-too-long-untold");
+    let id = world.open(1);
+    world.deafen();
+    world.offer_long(TERM, id, 16 << 10);
+    world.send(TERM, id, b"next");
+    for _ in 0..10 {
+        world.lead();
+        assert_eq!(world.events(), []);
+    }
+    world.pass(60);
+    world.lead();
+    world.lead();
+    let events = world.events();
+    let is_closed = matches!(&events[..], [(_, event)] if event.contains("SessionCloseEvent"));
+    assert!(is_closed, "{events:?}");
+}
+
 /// 09 §19.4 G.
 #[test]
 fn nothing_is_appended_or_answered_before_the_terms_first_event() {

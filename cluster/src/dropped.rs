@@ -1,0 +1,18 @@
+//! The text of the session event that tells a client that its message was too long for the log.
+//! Aeron's event has no field that names a message, so our client reads the length from the text.
+
+const PREFIX: &str = "a message of ";
+
+/// The leader's text for a message of `length` bytes, where the log takes at most `max`.
+pub(crate) fn detail(session_id: i64, length: usize, max: usize) -> String {
+    format!(
+        "{PREFIX}{length} bytes from clusterSessionId={session_id} is too long for the log and was \
+         dropped; allowed are {max}, or more with a larger term-length of the log channel"
+    )
+}
+
+/// The length of the dropped message, if the text was made by [`detail`].
+pub(crate) fn length(detail: &str) -> Option<usize> {
+    let (length, _) = detail.strip_prefix(PREFIX)?.split_once(' ')?;
+    length.parse().ok()
+}
