@@ -1,5 +1,5 @@
 //! Power cuts of real file systems under load: what was acknowledged at sync level 1 is there, and every archive starts without a hand
-//! (07 §9; what survives what: `docs/running.md`).
+//! (07 §9; what survives what: `docs/durability.md`).
 
 use std::{env, fs, path::Path, process::Command};
 

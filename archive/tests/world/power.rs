@@ -1,4 +1,4 @@
-//! What is left of an archive when its machine loses its power (07 §9; what survives what: `docs/running.md`).
+//! What is left of an archive when its machine loses its power (07 §9; what survives what: `docs/durability.md`).
 
 use taranis_archive::{
     checksum::Checksum,

@@ -96,7 +96,7 @@ fn upgrade(nodes: &mut Nodes, bidder: &Bidder, id: usize, released: &Path) {
     });
 }
 
-/// Follows the procedure in `docs/running.md`: one member at a time, and the leader last.
+/// Follows the procedure in `docs/operations.md`: one member at a time, and the leader last.
 #[test]
 #[ignore = "needs TARANIS_RELEASED_BINARY; `.ci/run full` builds that binary and runs this test"]
 fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
