@@ -378,6 +378,9 @@ fn destinations_are_added_and_removed() {
 
 #[test]
 fn a_rejected_image_tells_its_publisher_why() {
+    if !needs_aeron("1.48.0", "the rejection of an IPC image") {
+        return;
+    }
     let Some(driver) = driver() else { return };
     let (tell, told) = channel();
     let mut publisher = driver.client_with(Handlers {
