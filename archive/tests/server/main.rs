@@ -7,6 +7,7 @@
     reason = "a test with real processes lives in real time, and asks the system for a free port"
 )]
 
+mod client_of_java;
 mod full_disk;
 mod harness;
 mod java;

@@ -20,6 +20,7 @@ mod backups;
 mod backups_with_java;
 mod bidder;
 mod budgets;
+mod client_of_java;
 mod customers;
 mod dictionary;
 mod errands;

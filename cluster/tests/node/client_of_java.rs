@@ -1,11 +1,5 @@
 //! The cluster client against Aeron's own cluster (08 §4).
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a test with a real cluster lives in real time"
-)]
-
 use std::time::{Duration, Instant};
 
 use taranis_cluster::{

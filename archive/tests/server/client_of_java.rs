@@ -1,7 +1,5 @@
 //! The archive client against Aeron's own archive (06 §5–§8).
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
-
 use taranis_archive::{
     client::{Archive, ArchiveContext, ArchiveError, Replay},
     codecs::SourceLocation,
