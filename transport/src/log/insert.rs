@@ -71,6 +71,8 @@ impl Inserter {
         if !self.is_untouched(position) {
             let term = self.terms.term(place.partition);
             if term.frame_word(place.offset) != 0 {
+                // The packet may end with frames that have not arrived. They are missing now.
+                self.reach(position.saturating_add(room.min(left).into()));
                 return Inserted::Duplicate;
             }
         }
@@ -88,6 +90,12 @@ impl Inserter {
     /// Whether nothing has arrived, nor is known to be missing, at `position` or behind it.
     pub(crate) fn is_untouched(&self, position: i64) -> bool {
         self.frontier.is_none_or(|frontier| position >= frontier)
+    }
+
+    /// Returns the position up to which the terms hold nothing of an earlier round. The frame word
+    /// at that position is zero. The high-water mark must never pass it.
+    pub(crate) fn frontier(&self) -> Option<i64> {
+        self.frontier
     }
 
     /// The stream is known to come as far as `position`, which may be said to others afterwards: what has not arrived before it is

@@ -229,6 +229,12 @@ impl Image {
             let whole = if self.inserter.is_untouched(position) {
                 let room = self.over_run_position - position;
                 joined::extend(datagram, walked, run, (shape.term_length(), room))
+            } else if position < self.complete {
+                // The datagram is a duplicate, or it begins inside padding. Subscribers may be
+                // polling the bytes that it covers, so none of it is copied.
+                self.inserter.reach(proposed);
+                self.raise_high_water_mark();
+                return Received::Joined(walked.copied);
             } else {
                 // What came before must stay as it is, so each datagram finds its own place.
                 walked
@@ -236,7 +242,7 @@ impl Image {
             let bytes = &run.bytes[..whole.copied];
             let end = position + i64::from(whole.length);
             let inserted = self.inserter.insert_frames(position, bytes, whole.length);
-            self.has_reached(end);
+            self.raise_high_water_mark();
             if inserted == Inserted::Copied {
                 self.is_there(position, end);
             }
@@ -245,8 +251,12 @@ impl Image {
         Received::Taken
     }
 
-    fn has_reached(&mut self, position: i64) {
-        if position > self.highest {
+    /// Raises the high-water mark to the inserter's frontier. The mark has no other source, because
+    /// a gap scan takes every frame below the mark for one of this round.
+    fn raise_high_water_mark(&mut self) {
+        if let Some(position) = self.inserter.frontier()
+            && position > self.highest
+        {
             self.highest = position;
             self.state.set_high_water_mark(position);
             self.high_water_mark.store_release(position);
@@ -296,7 +306,7 @@ impl Image {
         }
         self.state.set_last_packet_ns(now_ns);
         self.inserter.reach(position);
-        self.has_reached(position);
+        self.raise_high_water_mark();
         system.heartbeats_received.increment();
     }
 

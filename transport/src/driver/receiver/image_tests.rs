@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-const TERM: i32 = 64 * 1024;
+pub(super) const TERM: i32 = 64 * 1024;
 const INITIAL_TERM: i32 = -3;
 const WINDOW: i32 = 32 * 1024;
 const MS: i64 = 1_000_000;
@@ -40,12 +40,12 @@ pub(super) struct Fixture {
     desk: HeldNet,
     endpoint: Endpoint,
     image: Image,
-    conductor: ConductorImageState,
+    pub(super) conductor: ConductorImageState,
     system: ReceiverSystem,
     high_water_mark: Word64,
     status: Status,
-    scanner: GapScanner,
-    log: Region,
+    pub(super) scanner: GapScanner,
+    pub(super) log: Region,
     socket: Socket,
 }
 
@@ -87,7 +87,7 @@ impl Fixture {
         Self::with(true)
     }
 
-    fn with(reliable: bool) -> Self {
+    pub(super) fn with(reliable: bool) -> Self {
         let constants = Constants {
             kind: Kind::Image,
             session_id: 5,
@@ -159,7 +159,7 @@ impl Fixture {
     }
 
     /// One datagram.
-    fn receive(&mut self, bytes: &[u8], destination: i64, now_ns: i64) -> Received {
+    pub(super) fn receive(&mut self, bytes: &[u8], destination: i64, now_ns: i64) -> Received {
         let datagram = DataDatagram::decode(bytes).unwrap();
         let run = Run {
             socket: self.socket(),
@@ -216,11 +216,11 @@ impl Fixture {
         bytes
     }
 
-    fn data(&mut self, position: i64, lengths: &[usize]) -> Received {
+    pub(super) fn data(&mut self, position: i64, lengths: &[usize]) -> Received {
         self.receive(&datagram(position, lengths), FIRST, 0)
     }
 
-    fn heartbeat(&mut self, position: i64, state: StreamState, destination: i64) {
+    pub(super) fn heartbeat(&mut self, position: i64, state: StreamState, destination: i64) {
         let mut bytes = [0; 32];
         let heartbeat = Heartbeat {
             session_id: 5,
@@ -233,7 +233,7 @@ impl Fixture {
         assert_eq!(self.receive(&bytes, destination, 0), Received::Taken);
     }
 
-    fn highest(&self) -> i64 {
+    pub(super) fn highest(&self) -> i64 {
         self.high_water_mark.load_acquire()
     }
 

@@ -11,6 +11,8 @@
 //! conductor's side of an image, kept here because they belong to the same stream: each cycle it scans (`rebuild.scan`), lets
 //! the detector see what is missing (`loss.on_scan`), and promises what it has cleaned (`rebuild.promise`).
 
+#[cfg(test)]
+mod cleaning_tests;
 mod commands;
 pub(crate) mod congestion;
 mod dispatcher;
