@@ -3,6 +3,9 @@
 //! The system writes the pages of files when it likes, within half a minute or so: any page may be the one that is missing, not only
 //! the last. What was never written reads as zeros; file systems that tell one from the other ([`Disk::next_unwritten`]) leave no doubt of
 //! it. But a page that was written when it was half full may lack the rest, which only its frames tell.
+//!
+//! Segment files are allocated in full, so a lost write leaves an unwritten extent and never a
+//! hole. A file with holes is a sparse copy or was written by Aeron, and only its frames count.
 
 use std::{
     io,
@@ -32,16 +35,18 @@ const WRITTEN_WITHIN_MS: i64 = 60_000;
 pub(super) struct Unwritten {
     ranges: Vec<Range<u64>>,
     /// Whether the file system tells.
-    pub(super) is_known: bool,
+    is_known: bool,
+    /// Whether the file has holes, so that the ranges may be zeros that were written.
+    is_sparse: bool,
+    /// The length of a file that is shorter than it should be.
+    short_length: Option<u64>,
 }
 
 impl Unwritten {
     /// Of the bytes up to `to` of a file with `length` bytes: it may be one that was made just before the power failed, and has lost its length.
     fn of_short(disk: &dyn Disk, path: &Path, length: u64, to: u64) -> io::Result<Self> {
         let mut unwritten = Self::of(disk, path, to)?;
-        if length < to {
-            unwritten.ranges.push(length..to);
-        }
+        unwritten.short_length = (length < to).then_some(length);
         Ok(unwritten)
     }
 
@@ -63,13 +68,37 @@ impl Unwritten {
             }
         }
         Ok(Self {
+            is_sparse: !ranges.is_empty() && disk.is_sparse(path)?,
             ranges,
             is_known: true,
+            short_length: None,
         })
     }
 
-    /// Whether some of these bytes are among them.
-    pub(super) fn has_some_of(&self, bytes: &Range<u64>) -> bool {
+    /// Returns whether the file system shows that some of these bytes never reached the disk.
+    pub(super) fn proves_lost(&self, bytes: &Range<u64>) -> bool {
+        self.short_length.is_some_and(|length| length < bytes.end)
+            || (!self.is_sparse && self.overlaps(bytes))
+    }
+
+    /// Returns whether the file system shows that all of these bytes were written.
+    pub(super) fn proves_written(&self, bytes: &Range<u64>) -> bool {
+        self.is_known && !self.overlaps(bytes)
+    }
+
+    /// Returns the offset from which the bytes up to `length` are known to read as zeros.
+    pub(super) fn written_end(&self, length: u64) -> u64 {
+        let trailing = self.ranges.iter().rev();
+        trailing.fold(length, |end, range| {
+            if range.end >= end {
+                end.min(range.start)
+            } else {
+                end
+            }
+        })
+    }
+
+    fn overlaps(&self, bytes: &Range<u64>) -> bool {
         let mut ranges = self.ranges.iter();
         ranges.any(|range| range.start < bytes.end && bytes.start < range.end)
     }
@@ -94,7 +123,7 @@ pub(super) fn end_before(
         let path = path_of(directory, recording.id, base);
         let length = u64::from(geometry.segment_length().unsigned_abs());
         let unwritten = Unwritten::of_short(disk, &path, there, length)?;
-        let lacks_some = unwritten.has_some_of(&(from.offset..length));
+        let lacks_some = unwritten.proves_lost(&(from.offset..length));
         let is_suspect = lacks_some || base >= synced;
         if !is_suspect {
             continue;
@@ -114,13 +143,13 @@ pub(super) fn end_before(
 }
 
 /// The same for a recording that had stopped, of the files that may not have been synced by then. Files that are not there were taken
-/// away by hand. Those without a hole are read only if it `is_recent`.
+/// away by hand.
 pub(super) fn end_of_stopped(
     disk: &dyn Disk,
     directory: &Path,
     recording: &Recording,
     files: &SegmentFiles,
-    (stop, is_recent, checksum): (i64, bool, Option<Checksum>),
+    (stop, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
     let back = length_of(geometry, UNSYNCED_SEGMENTS - 1);
@@ -134,9 +163,6 @@ pub(super) fn end_of_stopped(
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
         let unwritten = Unwritten::of_short(disk, &path, there, limit)?;
-        if !is_recent && !unwritten.has_some_of(&(from.offset..limit)) {
-            continue;
-        }
         let Frames { end, .. } = frames(
             disk,
             &path,

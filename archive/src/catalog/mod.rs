@@ -18,6 +18,7 @@
 //! | [`setup`] | opening or creating, at start |
 //! | [`recover`], [`walk`], [`repair`] | stop positions after a crash: the rule, the frames, the doing |
 //! | `losses` | what a power cut took of the files |
+//! | `remnants` | keeps the bytes that recovery cuts off |
 //! | `migration` | segments that move between recordings |
 //! | `upkeep` | what only tools do to entries |
 
@@ -29,6 +30,7 @@ mod losses;
 pub(crate) mod migration;
 pub mod recording;
 pub mod recover;
+mod remnants;
 pub mod repair;
 pub mod setup;
 pub(crate) mod upkeep;

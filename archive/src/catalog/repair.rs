@@ -13,7 +13,7 @@ use super::{
     losses::{end_before, end_of_stopped, path_of, written_until_ms},
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
-    setup,
+    remnants, setup,
     walk::{Marks, Tail, has_frames_up_to, walk_marked},
 };
 use crate::{
@@ -85,8 +85,12 @@ pub struct Repair {
 }
 
 /// Gives every valid recording without a stop position one: first judges all of them, then changes files and catalog. What a
-/// purge that was killed has left goes, too. After a power cut a recording ends before the first bytes that it lacks, also one that
-/// had stopped: what is behind them stays until the recording goes on.
+/// purge that was killed has left goes, too.
+///
+/// After a power cut a recording ends before the first bytes that it lacks. That includes a
+/// recording that stopped so shortly before that its stop position may have reached the disk ahead
+/// of its frames. No other stopped recording is cut. The bytes that are cut off are saved in files
+/// named `cut-<recording id>-<position>.dat`.
 ///
 /// # Errors
 /// [`RepairError`]; nothing was changed if it is [`RepairError::Torn`] or [`RepairError::Name`].
@@ -111,13 +115,9 @@ pub fn repair(
     for recording in catalog.from(i64::MIN) {
         match recording.stop {
             None => repairs.push(plan(disk, directory, recording, &files, evidence, rules)?),
-            Some(_) if evidence.is_of_this_boot() => {}
+            Some(stop) if evidence.is_of_this_boot() || stop.timestamp_ms < written_ms => {}
             Some(stop) => {
-                let how = (
-                    stop.position,
-                    stop.timestamp_ms >= written_ms,
-                    rules.checksum,
-                );
+                let how = (stop.position, rules.checksum);
                 let end = end_of_stopped(disk, directory, recording, &files, how);
                 repairs.extend(
                     end.map_err(failed(directory))?
@@ -131,16 +131,30 @@ pub fn repair(
     let changes = catalog.id_taken(highest.unwrap_or(-1));
     let is_changed = !repairs.is_empty() || !changes.is_empty();
     setup::write(disk, &path, changes).map_err(failed(&path))?;
+    // A new stop timestamp would make the stopped recordings look old to the next recovery, if this
+    // one were interrupted. So these are cut first, and keep their timestamps.
     for repair in &repairs {
-        let Some(recording) = catalog.get(repair.recording_id) else {
+        let id = repair.recording_id;
+        let Some(recording) = catalog.get(id).filter(|it| it.stop.is_some()) else {
             continue;
         };
-        mend_files(disk, directory, recording, repair).map_err(failed(directory))?;
+        mend_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
+        if let Ok(changes) = catalog.stop_moved(id, repair.stop) {
+            setup::write(disk, &path, changes).map_err(failed(&path))?;
+            disk.sync(&path).map_err(failed(&path))?;
+        }
+    }
+    for repair in &repairs {
+        let id = repair.recording_id;
+        let Some(recording) = catalog.get(id).filter(|it| it.stop.is_none()) else {
+            continue;
+        };
+        mend_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
         let stop = Stop {
             position: repair.stop,
             timestamp_ms: rules.now_ms,
         };
-        if let Ok(changes) = catalog.stopped(repair.recording_id, stop) {
+        if let Ok(changes) = catalog.stopped(id, stop) {
             setup::write(disk, &path, changes).map_err(failed(&path))?;
         }
     }
@@ -296,12 +310,23 @@ fn must_be_borne_out(
     }
 }
 
+/// Saves the bytes after the new stop position, and then makes the files end there.
 pub(crate) fn mend_files(
     disk: &mut dyn Disk,
     directory: &Path,
     recording: &Recording,
+    files: &SegmentFiles,
     repair: &Repair,
 ) -> io::Result<()> {
+    // The recorder's own position shows that no later byte was acknowledged. Such bytes are no
+    // reason to keep an archive from starting on a full disk.
+    let is_unacknowledged = repair.cut.is_some() && !repair.torn;
+    match remnants::keep(disk, directory, recording, files, repair.stop) {
+        Err(error) if is_unacknowledged && is_full(error.kind()) => {
+            tracing::warn!("{error}; these bytes were never acknowledged, and are discarded");
+        }
+        kept => kept?,
+    }
     if let Some(place) = repair.cut {
         let path = path_of(directory, recording.id, place.base);
         disk.zero_from(&path, place.offset)?;

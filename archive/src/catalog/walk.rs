@@ -38,10 +38,12 @@ pub enum Tail {
 
 /// Walks from `from` to the end of the frames.
 ///
-/// Where the file system tells what was written, a frame that lacks some of its bytes ends them, and there is no doubt; nor is there where
-/// frames have checksums, and one that is torn follows one that is right. Elsewhere the last
-/// frame is doubtful if it straddles a page of the file, and a page that it reaches into has nothing but zeros of
-/// it, unless its checksum is right. A padding frame never is: its header is all that is ever written, and lies in one page.
+/// A frame ends the walk if it reaches into an unwritten extent of a fully allocated file, or if it
+/// is torn and follows a frame with a correct checksum. A correct checksum always keeps a frame.
+///
+/// Unless the file system shows that it was written, the last frame is doubtful if it straddles a
+/// page of the file and has only zeros in one of its later pages. A padding frame is never
+/// doubtful, because only its header is written, and that lies in one page.
 ///
 /// # Errors
 /// As the system reports it.
@@ -89,7 +91,8 @@ pub(super) fn walk_marked(
     let unwritten = Unwritten::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
     let Frames { end, last } = file.frames(geometry, (from, limit), (&unwritten, marks))?;
-    let doubtful = last.filter(|frame| frame.may_be_torn() && !unwritten.is_known);
+    let doubtful =
+        last.filter(|frame| frame.may_be_torn() && !unwritten.proves_written(&frame.bytes()));
     match doubtful {
         Some(frame) if !file.is_whole(&frame, marks.checksum)? => Ok(Tail::Doubtful {
             begin: frame.begin,
@@ -227,7 +230,7 @@ impl<'a> Window<'a> {
                     Some(checksum) => self.has_checksum(&frame, checksum)?,
                     None => false,
                 };
-                if unwritten.has_some_of(&frame.bytes()) {
+                if unwritten.proves_lost(&frame.bytes()) && !self.has_any_checksum(&frame)? {
                     break;
                 }
                 if let Some(before) = last_checksum

@@ -220,8 +220,14 @@ impl ArchiveTool<'_> {
     ) -> Result<Finding, ToolError> {
         self.check_files(recording, repair.stop, grounds)?;
         if self.may_write {
-            mend_files(self.disk, &self.directory, recording, repair)
-                .map_err(at(&self.directory))?;
+            mend_files(
+                self.disk,
+                &self.directory,
+                recording,
+                &grounds.files,
+                repair,
+            )
+            .map_err(at(&self.directory))?;
         }
         self.mark_valid(recording.id)?;
         let stop = Stop {

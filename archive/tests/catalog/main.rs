@@ -8,6 +8,7 @@ mod peer;
 mod plain;
 mod recorder;
 mod repair;
+mod sparse;
 mod stream;
 
 use taranis_runtime::testing::CountingAllocator;

@@ -1,6 +1,9 @@
 //! Recovery without evidence: Aeron's rule, on made-up files (07 §9, C028).
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use taranis_archive::{
     catalog::{
@@ -13,7 +16,7 @@ use taranis_archive::{
     recorder::{Evidence, Progress, UNSYNCED_SEGMENTS, progress},
 };
 use taranis_runtime::{
-    io::{Disk, MemoryDisk},
+    io::{Disk, Entry, MemoryDisk},
     mem::FileNames,
     testing::dir::FreshDir,
 };
@@ -21,7 +24,7 @@ use taranis_runtime::{
 use super::stream::{INITIAL_TERM_ID, TERM, new_recording};
 
 const ROOT: &str = "/archive";
-const SEGMENT: usize = 2 * TERM as usize;
+pub(super) const SEGMENT: usize = 2 * TERM as usize;
 
 /// A directory with one recording that was cut off.
 struct Case {
@@ -67,18 +70,22 @@ impl Case {
 
     /// With a recorder that said it had written everything before `recorded`.
     fn repair_recorded(&mut self, recorded: i64) -> Result<Repair, RepairError> {
-        let (directory, boot) = (FreshDir::in_shm("evidence"), Some(1));
-        let words = directory.join(progress::FILE_NAME);
-        let mut progress = Progress::create(&FileNames, &words, boot).unwrap();
-        let tag = run_tag(self.catalog.get(0).unwrap());
-        progress.claim(0, tag, recorded).unwrap();
-        let evidence = Evidence::read(&FileNames, &words, boot).unwrap();
+        let evidence = self.evidence(recorded);
         let rules = Rules {
             torn_tail: TornTail::Refuse,
             checksum: None,
             now_ms: 55,
         };
         self.repair_by(&evidence, rules)
+    }
+
+    fn evidence(&self, recorded: i64) -> Evidence {
+        let (directory, boot) = (FreshDir::in_shm("evidence"), Some(1));
+        let words = directory.join(progress::FILE_NAME);
+        let mut progress = Progress::create(&FileNames, &words, boot).unwrap();
+        let tag = run_tag(self.catalog.get(0).unwrap());
+        progress.claim(0, tag, recorded).unwrap();
+        Evidence::read(&FileNames, &words, boot).unwrap()
     }
 
     fn repair_by(&mut self, evidence: &Evidence, rules: Rules) -> Result<Repair, RepairError> {
@@ -97,7 +104,7 @@ fn path(name: &str) -> PathBuf {
 }
 
 /// A frame at a position of the stream.
-fn frame(position: i64, payload: &[u8]) -> Vec<u8> {
+pub(super) fn frame(position: i64, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; 32];
     frame[..4].copy_from_slice(&(32 + payload.len() as i32).to_le_bytes());
     frame[5] = 0xC0;
@@ -113,7 +120,7 @@ fn frame(position: i64, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Frames of 1,024 bytes up to `position`, from a segment's base on.
-fn frames(base: i64, position: i64) -> Vec<u8> {
+pub(super) fn frames(base: i64, position: i64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while base + (bytes.len() as i64) < position {
         bytes.extend(frame(base + bytes.len() as i64, &[3; 992]));
@@ -421,4 +428,62 @@ fn a_misnamed_segment_stops_the_start() {
     case.disk.create(&path("x-0.rec"), &[], 0).unwrap();
     let refused = case.repair(TornTail::Refuse).unwrap_err().to_string();
     assert!(refused.starts_with("/archive: x-0.rec: "), "{refused}");
+}
+
+/// A disk that has no space for another file.
+struct Full<'a>(&'a mut MemoryDisk);
+
+impl Disk for Full<'_> {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.0.read(path)
+    }
+    fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(path, at, into)
+    }
+    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
+        self.0.list(directory)
+    }
+    fn create_directory(&mut self, path: &Path) -> io::Result<()> {
+        self.0.create_directory(path)
+    }
+    fn create(&mut self, _: &Path, _: &[u8], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::StorageFull.into())
+    }
+    fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_at(path, at, bytes)
+    }
+    fn zero_from(&mut self, path: &Path, at: u64) -> io::Result<()> {
+        self.0.zero_from(path, at)
+    }
+    fn sync(&mut self, path: &Path) -> io::Result<()> {
+        self.0.sync(path)
+    }
+    fn remove(&mut self, path: &Path) -> io::Result<()> {
+        self.0.remove(path)
+    }
+    fn boot_id(&self) -> Option<u128> {
+        self.0.boot_id()
+    }
+}
+
+#[test]
+fn on_a_full_disk_recovery_discards_only_bytes_that_were_never_acknowledged() {
+    let mut case = Case::new(0);
+    let file = case.segment(0, &[frames(0, 3072), frame(3072, &[0; 3000])].concat());
+    let before = case.disk.read(&file).unwrap();
+    let (nothing, recorded) = (Evidence::default(), case.evidence(3072));
+    let rules = Rules {
+        torn_tail: TornTail::Cut,
+        checksum: None,
+        now_ms: 55,
+    };
+    let (root, mut full) = (Path::new(ROOT), Full(&mut case.disk));
+
+    let refused = repair(&mut full, root, &mut case.catalog, &nothing, rules).unwrap_err();
+    assert!(refused.to_string().contains("cut-0-3072.dat"), "{refused}");
+    assert!(full.read(&file).unwrap() == before);
+    assert_eq!(case.catalog.get(0).unwrap().stop, None);
+
+    let done = repair(&mut full, root, &mut case.catalog, &recorded, rules).unwrap();
+    assert_eq!(done[0].stop, 3072);
 }

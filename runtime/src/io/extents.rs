@@ -2,6 +2,8 @@
 //!
 //! Bytes that are missing and bytes that are zeros read alike. A file system can tell them apart: a block that was allocated is marked
 //! as unwritten until its first write has come to the disk, so a power cut can't leave one that is half new.
+//!
+//! A hole has no blocks at all, and proves nothing: a sparse copy turns written zeros into holes.
 
 use std::{io, ops::Range, os::fd::AsRawFd};
 
@@ -47,9 +49,27 @@ pub(super) fn next_unwritten(
     at: u64,
     len: u64,
 ) -> io::Result<Option<Range<u64>>> {
-    let mut from = at;
+    next_without(file, at..len, FLAG_SYNC, UNWRITTEN)
+}
+
+/// Returns the next bytes from `at` on, before `len`, that have no blocks. It flushes nothing.
+///
+/// # Errors
+/// As [`next_unwritten`].
+pub(super) fn next_hole(file: &impl AsRawFd, at: u64, len: u64) -> io::Result<Option<Range<u64>>> {
+    next_without(file, at..len, 0, 0)
+}
+
+/// Returns the first part of `range` that has no extent, or an extent with an `excluded` flag.
+fn next_without(
+    file: &impl AsRawFd,
+    range: Range<u64>,
+    flags: u32,
+    excluded: u32,
+) -> io::Result<Option<Range<u64>>> {
+    let (mut from, len) = (range.start, range.end);
     while from < len {
-        let written = written_from(file, from, len)?;
+        let written = extents_from(file, from, len, flags)?;
         let extents = &written.extents[..written.mapped_extents as usize];
         if extents.is_empty() {
             return Ok(Some(from..len));
@@ -59,7 +79,7 @@ pub(super) fn next_unwritten(
                 return Ok(Some(from..extent.logical.min(len)));
             }
             let end = extent.logical.saturating_add(extent.length);
-            if extent.flags & UNWRITTEN != 0 && from < end.min(len) {
+            if extent.flags & excluded != 0 && from < end.min(len) {
                 return Ok(Some(from..end.min(len)));
             }
             from = from.max(end);
@@ -68,11 +88,11 @@ pub(super) fn next_unwritten(
     Ok(None)
 }
 
-fn written_from(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<Fiemap> {
+fn extents_from(file: &impl AsRawFd, from: u64, to: u64, flags: u32) -> io::Result<Fiemap> {
     let mut map = Fiemap {
         start: from,
         length: to - from,
-        flags: FLAG_SYNC,
+        flags,
         extent_count: EXTENTS as u32,
         ..Fiemap::default()
     };

@@ -14,7 +14,7 @@ use std::{
 
 use super::{
     chores::{Entry, read_directory, rename, sync_directory_of, unlink},
-    extents::next_unwritten,
+    extents::{next_hole, next_unwritten},
 };
 use crate::mem::space::allocate;
 
@@ -74,6 +74,16 @@ pub trait Disk {
     /// [`io::ErrorKind::Unsupported`] where the system does not tell; else as it reports.
     fn next_unwritten(&self, _path: &Path, _at: u64) -> io::Result<Option<Range<u64>>> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Returns whether a file has holes. In such a file, [`Self::next_unwritten`] also reports
+    /// zeros that were written once and then left out by a sparse copy.
+    ///
+    /// # Errors
+    /// As [`Self::next_unwritten`].
+    #[doc(hidden)]
+    fn is_sparse(&self, _path: &Path) -> io::Result<bool> {
+        Ok(false)
     }
 
     /// Makes what was written to a file survive a power cut.
@@ -151,7 +161,8 @@ impl Disk for OsDisk {
 
     fn zero_from(&mut self, path: &Path, at: u64) -> io::Result<()> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
-        if zero_range(&file, at, file.metadata()?.len()).is_ok() {
+        let len = file.metadata()?.len();
+        if fill_holes(path, at).is_ok() && zero_range(&file, at, len).is_ok() {
             return Ok(());
         }
         // Not every file system can, and none that is full. Only what is not zero is written: blocks stay allocated, holes stay
@@ -172,6 +183,11 @@ impl Disk for OsDisk {
         next_unwritten(&file, at, file.metadata()?.len())
     }
 
+    fn is_sparse(&self, path: &Path) -> io::Result<bool> {
+        let file = OpenOptions::new().read(true).open(path)?;
+        Ok(next_hole(&file, 0, file.metadata()?.len())?.is_some())
+    }
+
     fn sync(&mut self, path: &Path) -> io::Result<()> {
         OpenOptions::new().write(true).open(path)?.sync_all()
     }
@@ -188,6 +204,29 @@ impl Disk for OsDisk {
         let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
     }
+}
+
+/// Allocates all blocks of a sparse file, after it has written zeros into the holes before `end`.
+///
+/// Allocation alone would turn those holes into unwritten extents, which stand for lost writes.
+pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let len = file.metadata()?.len();
+    let mut next = match next_hole(&file, 0, len) {
+        Ok(None) => return Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => return Ok(()),
+        found => found?,
+    };
+    while let Some(hole) = next.filter(|hole| hole.start < end) {
+        let hole_end = hole.end.min(end);
+        for at in (hole.start..hole_end).step_by(ZERO_BYTES) {
+            let length = (hole_end - at).min(ZERO_BYTES as u64) as usize;
+            file.write_all_at(&[0; ZERO_BYTES][..length], at)?;
+        }
+        next = next_hole(&file, hole.end, len)?;
+    }
+    file.sync_data()?;
+    allocate(&file, len)
 }
 
 /// Makes a range zero without reading or writing it.

@@ -18,7 +18,7 @@ use crate::{
         interfaces,
         mail::Outcome,
         plain::bind::bind,
-        setup::{Disk, OsDisk, is_zero_from},
+        setup::{Disk, OsDisk, fill_holes, is_zero_from},
         socket::IoFailure,
     },
     mem::{FileNames, NameSource, space::allocate},
@@ -125,6 +125,8 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn zero_from(path: &Path, at: u64, durability: Durability) -> io::Result<()> {
+    // The file is about to be appended to. On a full disk it stays sparse, and the append fails.
+    let _ = fill_holes(path, at);
     // Most often there is nothing behind: a sync would wait for what is before.
     if is_zero_from(path, at).unwrap_or(false) {
         return Ok(());
@@ -178,4 +180,32 @@ fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
         return Err(io::Error::from_raw_os_error(libc::EADDRNOTAVAIL));
     }
     Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{dir::FreshDir, skip::left_out};
+
+    /// These are the chores with which a recording is extended in direct mode.
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn appending_to_a_sparse_file_leaves_no_unwritten_extent_before_its_end() {
+        const END: u64 = 4 * 4096 + 32;
+        let directory = FreshDir::on_disk("sparse-append");
+        let path = directory.join("segment");
+        fs::write(&path, [7; 32]).unwrap();
+        OsDisk.write_at(&path, 2 * 4096, &[7; 32]).unwrap();
+        let file = OpenOptions::new().write(true).open(&path).unwrap();
+        file.set_len(16 * 4096).unwrap();
+        if !OsDisk.is_sparse(&path).unwrap_or(false) {
+            return left_out("this file system does not report holes");
+        }
+        let before = fs::read(&path).unwrap();
+        zero_from(&path, END, Durability::OnDisk).unwrap();
+        clear_way(&file, 16 * 4096).unwrap();
+        let unwritten = OsDisk.next_unwritten(&path, 0).unwrap();
+        assert_eq!(unwritten, Some(5 * 4096..16 * 4096));
+        assert!(fs::read(&path).unwrap() == before);
+    }
 }

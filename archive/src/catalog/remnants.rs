@@ -1,0 +1,104 @@
+//! Keeps the bytes that recovery cuts off a recording, until an operator removes them.
+//!
+//! The next extension of a recording erases everything after its stop position. Recovery therefore
+//! saves those bytes first, in files named `cut-<recording id>-<position>.dat`. The position is
+//! that of the file's first byte. Neither Taranis nor Aeron reads or deletes these files.
+
+use std::{
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+};
+
+use taranis_runtime::io::Disk;
+
+use super::{losses::Unwritten, recording::Recording};
+use crate::segment::{SegmentFiles, SegmentName};
+
+/// The number of bytes that are read at once.
+const CHUNK: usize = 64 * 1024;
+
+/// Saves the bytes of a recording from `stop` on, unless all of them are zero.
+///
+/// The rest of the segment that contains `stop` is copied. Later segments are renamed, which needs
+/// no space. The last one goes first, so that a crash leaves no gap between the others.
+pub(super) fn keep(
+    disk: &mut dyn Disk,
+    directory: &Path,
+    recording: &Recording,
+    files: &SegmentFiles,
+    stop: i64,
+) -> io::Result<()> {
+    let recording_id = recording.id;
+    let stop_base = recording.segment_base(stop);
+    let segments = files.of(recording_id).rev();
+    for (base, length) in segments.take_while(|(base, _)| *base >= stop_base) {
+        let segment = SegmentName { recording_id, base }.path_in(directory);
+        let position = stop.max(base);
+        let from = (position - base).unsigned_abs();
+        let Some(end) = end_of_data(disk, &segment, from..length)? else {
+            continue;
+        };
+        let kept = unused_path(disk, directory, recording_id, position)?;
+        let saved = if base == stop_base {
+            copy(disk, &segment, from..end, &kept)
+        } else {
+            disk.rename(&segment, &kept)
+        };
+        let kept = kept.display();
+        saved.map_err(|error| {
+            let message = format!("recovery can't save what it cuts off in {kept}: {error}");
+            io::Error::new(error.kind(), message)
+        })?;
+        tracing::warn!(
+            "recovery cut off the bytes of recording {recording_id} from position {position} on \
+             and saved them in {kept}; remove that file if you don't need it"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the end of the last chunk of `range` that is not all zeros.
+fn end_of_data(disk: &dyn Disk, path: &Path, range: Range<u64>) -> io::Result<Option<u64>> {
+    let unwritten = Unwritten::of(disk, path, range.end)?;
+    let (mut buffer, zeros) = (vec![0; CHUNK], vec![0; CHUNK]);
+    let mut end = unwritten.written_end(range.end);
+    while end > range.start {
+        let at = end.saturating_sub(CHUNK as u64).max(range.start);
+        let count = disk.read_at(path, at, &mut buffer[..(end - at) as usize])?;
+        if buffer[..count] != zeros[..count] {
+            return Ok(Some(end));
+        }
+        end = at;
+    }
+    Ok(None)
+}
+
+/// Returns a path that no earlier recovery has used.
+fn unused_path(
+    disk: &dyn Disk,
+    directory: &Path,
+    recording_id: i64,
+    position: i64,
+) -> io::Result<PathBuf> {
+    let entries = disk.list(directory)?;
+    let stem = format!("cut-{recording_id}-{position}");
+    let (mut name, mut number) = (format!("{stem}.dat"), 0);
+    while entries.iter().any(|entry| entry.name == name) {
+        number += 1;
+        name = format!("{stem}.{number}.dat");
+    }
+    Ok(directory.join(name))
+}
+
+/// Copies a range of a file into a new file, and syncs the new file.
+fn copy(disk: &mut dyn Disk, from: &Path, range: Range<u64>, to: &Path) -> io::Result<()> {
+    disk.create(to, &[], range.end - range.start)?;
+    let mut buffer = vec![0; CHUNK];
+    for at in range.clone().step_by(CHUNK) {
+        let length = (range.end - at).min(CHUNK as u64) as usize;
+        let count = disk.read_at(from, at, &mut buffer[..length])?;
+        disk.write_at(to, at - range.start, &buffer[..count])?;
+    }
+    disk.sync(to)
+}
