@@ -85,6 +85,11 @@ impl Properties {
                 "can't be read: {error}; allowed is a properties file on this machine"
             ))
         })?;
+        if bytes.contains(&0) {
+            return Err(refused(
+                "contains zero bytes, as UTF-16 does; save it as UTF-8".to_owned(),
+            ));
+        }
         for (number, line) in logical_lines(&String::from_utf8_lossy(&bytes)) {
             let is_end = |c: char| c == '=' || c == ':' || c.is_whitespace();
             let (name, rest) = line.split_at(line.find(is_end).unwrap_or(line.len()));
@@ -107,9 +112,18 @@ impl Properties {
     }
 }
 
+/// Returns whether a file that was refused as TOML seems to hold Aeron's properties.
+pub(super) fn is_properties_file(path: &Path, text: &str) -> bool {
+    let lines = logical_lines(text);
+    let has_line = |start| lines.iter().any(|(_, line)| line.starts_with(start));
+    !has_line("[") && (has_line("aeron.") || path.extension().is_some_and(|it| it == "properties"))
+}
+
 /// Lines with their numbers, without comments, and joined where one ends with a backslash.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+    // As in Java, a line ends with LF, CR or CR LF.
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
     let mut logical = Vec::new();
     while let Some((number, first)) = lines.next() {
         if first.is_empty() || first.starts_with(['#', '!']) {

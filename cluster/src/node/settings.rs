@@ -22,6 +22,7 @@ use super::{
     flag::{Flag, take},
     origins::Origins,
     process::{Process, ThreadingMode},
+    properties::is_properties_file,
     toml_text,
     variables::unused_variables,
 };
@@ -284,7 +285,20 @@ impl NodeSettings {
                 }];
             }
         };
-        let mut file = match TomlFile::parse(&name, &text) {
+        let faults = self.take_toml(path, &name, &text);
+        if faults.is_empty() || !is_properties_file(path, &text) {
+            return faults;
+        }
+        let problem = "holds Aeron's properties, but --config takes TOML; \
+                       give it as an argument without --config";
+        vec![ConfigError::Syntax {
+            file: name,
+            problem: problem.to_owned(),
+        }]
+    }
+
+    fn take_toml(&mut self, path: &Path, name: &str, text: &str) -> Vec<ConfigError> {
+        let mut file = match TomlFile::parse(name, text) {
             Ok(file) => file,
             Err(error) => return vec![error],
         };

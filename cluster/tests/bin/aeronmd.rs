@@ -56,6 +56,48 @@ fn files_go_over_definitions_and_those_over_variables() {
 }
 
 #[test]
+fn a_properties_file_may_end_its_lines_with_cr_lf_or_both() {
+    let fresh = FreshDir::in_shm("bin-line-ends");
+    let file = fresh.join("my.properties");
+    for end in ["\n", "\r", "\r\n"] {
+        let lines = ["# a comment", "", "aeron.mtu.length=\\", "  1000", ""];
+        fs::write(&file, lines.join(end)).unwrap();
+        refused(
+            &["driver", "--print-config", file.to_str().unwrap()],
+            "my.properties:3: aeron.mtu.length: `1000` is refused",
+        );
+    }
+}
+
+#[test]
+fn a_properties_file_in_utf_16_is_refused() {
+    let fresh = FreshDir::in_shm("bin-utf-16");
+    let file = fresh.join("my.properties");
+    let units = "\u{feff}aeron.mtu.length=8k\r\n".encode_utf16();
+    fs::write(&file, units.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    let arguments = ["driver", "--print-config", file.to_str().unwrap()];
+    refused(&arguments, "save it as UTF-8");
+}
+
+#[test]
+fn a_properties_file_that_is_given_to_config_gets_a_hint() {
+    let fresh = FreshDir::in_shm("bin-properties-as-config");
+    for (name, lines) in [
+        ("my.properties", "! a comment\nagrona.any=yes\n"),
+        ("driver.conf", "# a comment\raeron.mtu.length=8k\r"),
+        ("valid.conf", "aeron.mtu.length=8192\n"),
+    ] {
+        let file = fresh.join(name);
+        fs::write(&file, lines).unwrap();
+        let path = file.to_str().unwrap();
+        refused(
+            &["driver", "--print-config", "--config", path],
+            "give it as an argument without --config",
+        );
+    }
+}
+
+#[test]
 fn what_could_not_work_is_refused_at_the_start() {
     let fresh = FreshDir::in_shm("bin-contradictions");
     let (dir, file) = (fresh.join("driver"), fresh.join("my.properties"));
