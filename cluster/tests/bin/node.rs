@@ -21,6 +21,23 @@ pub(crate) fn config(disk: &FreshDir) -> String {
 }
 
 #[test]
+fn the_printed_configuration_has_no_passwords() {
+    let printed = taranis(&[
+        "node",
+        "--print-config",
+        "--set=backup.credentials=bob:swordfish",
+    ])
+    .env("TARANIS_ARCHIVE_CREDENTIALS", "alice:swordfish")
+    .output()
+    .unwrap();
+    assert_eq!(printed.status.code(), Some(0));
+    let all = text(&printed.stdout) + &text(&printed.stderr);
+    assert!(!all.contains("swordfish"));
+    let notes = all.matches("# credentials is set, but it is not printed");
+    assert_eq!(notes.count(), 2);
+}
+
+#[test]
 fn it_prints_a_configuration_that_it_takes() {
     let disk = FreshDir::on_disk("bin-print");
     let printed = output(&["node", "--print-config"]);

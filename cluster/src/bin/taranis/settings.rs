@@ -38,7 +38,7 @@ impl SettingsFlags {
         let placed = |error| properties.place(error);
         if self.print_config {
             let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
-            crate::VOICE.say(&settings.to_toml())?;
+            crate::VOICE.say(&without_passwords(&settings.to_toml()))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
@@ -76,6 +76,17 @@ impl SettingsFlags {
         }
         Ok(flags)
     }
+}
+
+/// Replaces each `credentials` setting that has a value with a comment.
+fn without_passwords(toml: &str) -> String {
+    let lines = toml.split_inclusive('\n').map(|line| {
+        match line.trim_end().strip_prefix("credentials = ") {
+            None | Some("\"\"") => line,
+            Some(_) => "# credentials is set, but it is not printed.\n",
+        }
+    });
+    lines.collect()
 }
 
 /// A section's values, without the sentences about them.
