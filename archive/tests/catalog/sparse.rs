@@ -49,7 +49,7 @@ impl Directory {
         let _ = catalog.added(new_recording(0, SEGMENT as i32, 7)).unwrap();
         let root = FreshDir::on_disk("sparse");
         for (index, segment) in stream.chunks(SEGMENT).enumerate() {
-            let path = root.join(&format!("0-{}.rec", index * SEGMENT));
+            let path = root.join(format!("0-{}.rec", index * SEGMENT));
             match zeros {
                 Zeros::Holes => std::fs::OpenOptions::new()
                     .write(true)
