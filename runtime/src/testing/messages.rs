@@ -240,13 +240,20 @@ pub fn samples(aeron: &mut Peer, variant: u32) -> Result<Vec<Vector>, PeerError>
     }
 }
 
-/// Gives each sample the schema version of the stored vector with its name. Every release of Aeron
+/// Gives each sample the schema version of the same message in `stored`. Every release of Aeron
 /// writes its own version into all headers, also into those of messages that have not changed.
 #[doc(hidden)]
 pub fn with_versions_of(stored: &[Vector], samples: Vec<Vector>) -> Vec<Vector> {
-    let adjust = |sample: Vector| match stored.iter().find(|it| it.name == sample.name) {
-        Some(stored) => with_version_of(&stored.bytes, sample),
-        None => sample,
+    const TEMPLATE_AND_SCHEMA: Range<usize> = 2..6;
+    let adjust = |sample: Vector| {
+        let id = &sample.bytes[TEMPLATE_AND_SCHEMA];
+        match stored
+            .iter()
+            .find(|it| it.bytes[TEMPLATE_AND_SCHEMA] == *id)
+        {
+            Some(stored) => with_version_of(&stored.bytes, sample),
+            None => sample,
+        }
     };
     samples.into_iter().map(adjust).collect()
 }
