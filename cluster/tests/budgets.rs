@@ -8,3 +8,8 @@ mod instructions;
 #[path = "../../transport/tests/driver/turns.rs"]
 #[expect(dead_code, reason = "the driver's other tests use the rest")]
 mod turns;
+
+/// `turns` counts allocations.
+#[global_allocator]
+static ALLOCATOR: taranis_runtime::testing::CountingAllocator =
+    taranis_runtime::testing::CountingAllocator;
