@@ -46,6 +46,19 @@ impl Machine {
         }
     }
 
+    /// Returns a handle for one more process on the same host.
+    #[cfg(test)]
+    pub(super) fn another_process(&self, name: &str) -> Self {
+        Self {
+            name: format!("{}-{name}", self.name),
+            host: self.host,
+            process: None,
+            before: None,
+            halt: None,
+            lives: 0,
+        }
+    }
+
     /// Starts the process, on whatever the one before has left. `add` gives it its parts; the settings say on which threads.
     pub(super) fn start(
         &mut self,

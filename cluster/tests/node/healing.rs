@@ -58,27 +58,3 @@ fn a_follower_that_was_away_for_segments_of_the_log_catches_up_under_load() {
     let segments = nodes.log_segments(follower);
     assert!(segments > 4, "only {segments} segments: nothing shown");
 }
-
-#[test]
-fn a_follower_that_missed_two_terms_gets_them_from_the_leaders_archive() {
-    let mut nodes = Nodes::start("node-terms", 3, SMALL_SEGMENTS);
-    let follower = (nodes.await_first_leader() + 1) % 3;
-    let bidder = Bidder::start("node-terms", &nodes, LONG_BIDS);
-    bidder.await_more(&nodes, SOME);
-    nodes.kill(follower);
-    for _ in 0..2 {
-        let leader = nodes.await_leader();
-        bidder.await_more(&nodes, SOME);
-        nodes.kill(leader);
-        nodes.start_node(leader);
-        bidder.await_more(&nodes, SOME);
-    }
-    nodes.start_node(follower);
-    bidder.await_more(&nodes, SOME);
-    nodes.until("the follower is out of its election", || {
-        nodes.has_settled(follower).then_some(())
-    });
-    bidder.hold_and_compare(&nodes);
-    let log = nodes.log(follower);
-    assert!(log.contains("FOLLOWER_LOG_REPLICATION"), "{log}");
-}

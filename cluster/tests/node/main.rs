@@ -57,6 +57,5 @@ mod with_java_members;
 mod with_machines_of_their_own;
 mod with_several_services;
 mod with_stopped_services;
-mod with_wiped_disks;
 
 use auction::bid;

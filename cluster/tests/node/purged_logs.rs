@@ -89,27 +89,3 @@ fn a_node_that_is_wiped_after_a_purge_is_back_from_snapshot_and_tail() {
         bidder.go_on();
     }
 }
-
-#[test]
-fn a_node_that_was_down_during_a_purge_takes_the_snapshot_in_the_place_of_its_log() {
-    let mut nodes = Nodes::start("node-purged-away", 3, SETTINGS);
-    let leader = nodes.await_first_leader();
-    let bidder = Bidder::start("node-purged-away", &nodes, SIZES);
-    let (away, there) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
-    bidder.await_more(&nodes, SOME);
-    nodes.kill(away);
-    purge(&nodes, &bidder, &there);
-    nodes.start_node(away);
-    bidder.await_more(&nodes, SOME);
-    bidder.hold_and_compare(&nodes);
-    let log = nodes.log(away);
-    assert!(log.contains("its snapshot is copied"), "{log}");
-    // What it had is gone: its log, and nothing else was there.
-    assert!(!nodes.archive_dir(away).join("0-0.rec").exists());
-    // It is a whole member: with one of the others it goes on.
-    bidder.go_on();
-    nodes.kill(leader);
-    bidder.await_more(&nodes, SOME);
-    nodes.start_node(leader);
-    bidder.hold_and_compare(&nodes);
-}

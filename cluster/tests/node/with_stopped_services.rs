@@ -1,18 +1,12 @@
 //! Nodes whose second service stands still, as a process that was stopped (C042, C058): the others serve, and it misses nothing in the end.
 
-use std::{
-    process::{Child, Command},
-    thread,
-    time::Duration,
-};
-
-use taranis_transport::counters::type_id;
+use std::process::{Child, Command};
 
 use crate::{
     bidder::Bidder,
     harness::{CALM, Nodes},
     purged_logs::{SETTINGS, log_start_in},
-    snapshots::{order_to, take_snapshot, taken},
+    snapshots::take_snapshot,
     tally::Shown,
     with_several_services::{end, start_services},
 };
@@ -20,8 +14,6 @@ use crate::{
 const SOME: usize = 400;
 /// So many bids are more than half a term of the log, which would stop for whoever reads it live.
 const MANY: usize = 4_000;
-/// One that does not stop before the service goes on.
-const LONG_LOG: &str = "log_channel = \"aeron:udp?term-length=64m\"";
 
 /// The second services of all nodes, each a process of its own.
 struct Second(Vec<Option<Child>>);
@@ -88,50 +80,6 @@ fn a_new_leader_serves_without_a_service_that_stands_still_c042() {
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     await_all(&nodes, &bidder);
-}
-
-/// It reads the live log, which stops when it has half a term that nobody has read.
-#[test]
-fn a_leader_whose_service_holds_up_its_log_hands_over() {
-    let test = "node-stopped-leader";
-    let (nodes, second) = start(test, &[]);
-    let bidder = Bidder::start(test, &nodes, (32, 288));
-    bidder.await_more(&nodes, SOME);
-    let leader = nodes.await_leader();
-    second.signal(&[leader], "STOP");
-    bidder.await_more(&nodes, MANY);
-    let log = nodes.log(leader);
-    assert!(log.contains("serviceId=1 stands still"), "{log}");
-    second.signal(&[leader], "CONT");
-    bidder.await_more(&nodes, SOME);
-    bidder.hold_and_compare(&nodes);
-    await_all(&nodes, &bidder);
-}
-
-#[test]
-fn clients_are_served_while_a_snapshot_waits_for_a_service_c058() {
-    let test = "node-stopped-snapshot";
-    let (nodes, second) = start(test, &[("cluster", LONG_LOG)]);
-    let bidder = Bidder::start(test, &nodes, (32, 288));
-    bidder.await_more(&nodes, SOME);
-    let leader = nodes.await_leader();
-    let terms = || [0, 1, 2].map(|id| nodes.counter(id, type_id::LEADERSHIP_TERM_ID));
-    let (before, driver) = (terms(), nodes.driver_dir(leader));
-    second.signal(&[leader], "STOP");
-    thread::scope(|scope| {
-        let order = scope.spawn(|| order_to(&nodes, "snapshot", &driver).unwrap());
-        thread::sleep(Duration::from_secs(1));
-        bidder.await_more(&nodes, SOME);
-        assert_eq!(taken(&nodes, leader), 0, "one service is missing");
-        second.signal(&[leader], "CONT");
-        order.join().unwrap();
-    });
-    nodes.until("all have it", || {
-        (0..3).all(|id| taken(&nodes, id) == 1).then_some(())
-    });
-    bidder.hold_and_compare(&nodes);
-    await_all(&nodes, &bidder);
-    assert_eq!((terms(), bidder.sessions()), (before, 1));
 }
 
 #[test]

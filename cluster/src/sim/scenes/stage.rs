@@ -5,9 +5,13 @@ use std::path::{Path, PathBuf};
 use taranis_runtime::{
     agent::Agent,
     config::{Bytes, Nanos},
+    mem::counters::CountersReader,
     sim::Simulation,
 };
-use taranis_transport::client::Aeron;
+use taranis_transport::{
+    client::Aeron,
+    cnc::{CNC_FILE, Glance, glance},
+};
 
 use super::actors::{Caller, Calls, Counting, Shared, Streamer};
 use crate::{
@@ -16,7 +20,7 @@ use crate::{
     recording_log::layout::{self, Entry},
     service::ClusteredService,
     sim::{
-        configs::{self, CLIENT, DATA_DIR, machine_of},
+        configs::{self, AERON_DIR, CLIENT, DATA_DIR, machine_of},
         machine::{Machine, add_member},
         observer::Observer,
         slow_names::{SECOND_NS, TYPES},
@@ -80,7 +84,7 @@ impl Stage {
     }
 
     /// Small segments, two snapshots, short time-outs.
-    fn settings(&self, at: usize) -> NodeSettings {
+    pub(super) fn settings(&self, at: usize) -> NodeSettings {
         let mut settings = configs::node(&self.members, at, self.mode);
         settings.archive.storage.segment_file_length = Bytes(64 << 10);
         let cluster = &mut settings.cluster.context;
@@ -192,6 +196,23 @@ impl Stage {
         let counts = self.counts.each_ref().map(Shared::get);
         assert_eq!(counts, [self.count(); 3], "services differ");
         self.observer.leader().unwrap()
+    }
+
+    /// The counters of a member's driver.
+    pub(super) fn counters(&self, member: usize) -> CountersReader {
+        let names = self.simulation.names(self.machines[member].host);
+        let Ok(Glance::Found(cnc)) = glance(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
+            panic!("member {member} has no CnC file");
+        };
+        let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
+        CountersReader::open(values.clone(), metadata.clone()).unwrap()
+    }
+
+    /// The value of a member's first counter of this type, if the member runs and has one.
+    pub(super) fn counter(&self, member: usize, type_id: i32) -> Option<i64> {
+        let counters = self.is_alive(member).then(|| self.counters(member))?;
+        let found = counters.iter().find(|it| it.type_id() == type_id);
+        found.map(|counter| counter.value())
     }
 
     pub(super) fn count(&self) -> i64 {

@@ -1,20 +1,12 @@
 //! The leader's log fills up behind the commit position because no follower receives it.
 
-use std::path::Path;
-
-use taranis_runtime::{mem::counters::CountersReader, sim::Fate};
-use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
-    counters::{StreamKey, type_id},
-};
+use taranis_runtime::sim::Fate;
+use taranis_transport::counters::{StreamKey, type_id};
 
 use super::stage::Stage;
 use crate::{
     module::ModuleContext,
-    sim::{
-        configs::{AERON_DIR, LOG_PORT},
-        slow_names::SECOND_NS,
-    },
+    sim::{configs::LOG_PORT, slow_names::SECOND_NS},
 };
 
 /// The term length of the log on a [`Stage`].
@@ -22,18 +14,9 @@ const TERM_LENGTH: i64 = 64 << 10;
 /// This many messages are more than the log takes without a follower.
 const MESSAGES: i64 = 40;
 
-fn counters_of(stage: &Stage, member: usize) -> CountersReader {
-    let names = stage.simulation.names(stage.machines[member].host);
-    let Ok(Glance::Found(cnc)) = glance(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
-        panic!("member {member} has no CnC file");
-    };
-    let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
-    CountersReader::open(values.clone(), metadata.clone()).unwrap()
-}
-
 /// How many errors a member's consensus module has reported. Blaming a service counts as one.
 fn errors_of(stage: &Stage, member: usize) -> i64 {
-    let counters = counters_of(stage, member);
+    let counters = stage.counters(member);
     let mut all = counters.iter();
     let errors = all.find(|counter| counter.type_id() == type_id::CONSENSUS_MODULE_ERRORS);
     errors.unwrap().value()
@@ -41,7 +24,7 @@ fn errors_of(stage: &Stage, member: usize) -> i64 {
 
 /// Reads a counter of a member's log publication.
 fn log_counter(stage: &Stage, member: usize, type_id: i32) -> i64 {
-    let counters = counters_of(stage, member);
+    let counters = stage.counters(member);
     let log = ModuleContext::default().log_stream_id;
     let of_log = counters.iter().filter(|counter| {
         counter.type_id() == type_id

@@ -1,0 +1,83 @@
+//! Captures the log messages of a scene's members, which all run on the test's thread.
+
+use std::{cell::RefCell, fmt::Debug, sync::Once};
+
+use tracing::{
+    Event, Level, Metadata, Subscriber,
+    field::Field,
+    span::{Attributes, Id, Record},
+    subscriber::{Interest, set_global_default},
+};
+
+thread_local! {
+    /// The fields of each event, as `name=value`. It is `None` unless this thread captures.
+    static EVENTS: RefCell<Option<Vec<Vec<String>>>> = const { RefCell::new(None) };
+}
+
+/// Captures the messages that this thread logs, until it is dropped.
+pub(super) struct Messages(());
+
+impl Messages {
+    pub(super) fn capture() -> Self {
+        // A subscriber for one thread would miss events: `tracing` caches for all threads that
+        // an event is disabled if a thread without a subscriber reaches it first.
+        static INSTALL: Once = Once::new();
+        INSTALL.call_once(|| set_global_default(Collector).unwrap());
+        EVENTS.set(Some(Vec::new()));
+        Self(())
+    }
+
+    /// Asserts that a message contains `text`. If `member` is given, the message must name it.
+    #[track_caller]
+    pub(super) fn assert_logged(&self, member: Option<usize>, text: &str) {
+        let events = EVENTS.with_borrow(Clone::clone).unwrap();
+        let member = member.map(|member| format!("member={member}"));
+        let is_logged = events.iter().any(|fields| {
+            member.as_ref().is_none_or(|it| fields.contains(it))
+                && fields.iter().any(|field| field.contains(text))
+        });
+        assert!(is_logged, "no message contains `{text}`: {events:?}");
+    }
+}
+
+impl Drop for Messages {
+    fn drop(&mut self) {
+        EVENTS.set(None);
+    }
+}
+
+struct Collector;
+
+impl Subscriber for Collector {
+    fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
+        Interest::sometimes()
+    }
+
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        *metadata.level() <= Level::INFO && EVENTS.with_borrow(Option::is_some)
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut fields = Vec::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            fields.push(format!("{field}={value:?}"));
+        });
+        EVENTS.with_borrow_mut(|events| {
+            if let Some(events) = events {
+                events.push(fields);
+            }
+        });
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
