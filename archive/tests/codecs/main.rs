@@ -1,6 +1,7 @@
 //! The archive's messages against Aeron's own codecs (06 §1 to §3).
 //!
-//! `aeron.txt` is what `peers/SbeCodecs.java` prints with Aeron 1.51.0; `TARANIS_REWRITE=1` writes it anew.
+//! `aeron.txt` is what `peers/SbeCodecs.java` prints with Aeron 1.51.0.
+//! `TARANIS_REWRITE=1` writes it again, and must be used with that release.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod peer;

@@ -174,7 +174,7 @@ impl Retention {
                         self.log_start = log_start;
                         return Ok(Some(Purged { log_start, files }));
                     }
-                    // Usually somebody reads it: a member that is behind, a backup, or a service.
+                    // Usually a member that is behind, a backup or a service is reading the log.
                     Err(error) if is(&error, ErrorCode::Generic) => {
                         self.step = Step::Verify(log_start, Request::default());
                         self.pacer.failed(now_ns);
@@ -255,7 +255,7 @@ impl Member {
             }
             Err(error) => self.node.report(error),
         }
-        // The election follows what the archive has said last, whoever has purged the log.
+        // The election takes the archive's latest answer, even if an operator purged the log.
         if self.retention.log_start > self.common.log_start {
             self.step(cycle, Input::Purged(self.retention.log_start));
         }
