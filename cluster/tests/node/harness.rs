@@ -216,8 +216,16 @@ impl Nodes {
 
     /// Waits until a node has ended by itself, as its cluster was to.
     pub(crate) fn await_good_end(&mut self, id: usize) {
-        let mut child = self.nodes[id].child.take().unwrap();
-        let status = until("a node ends with its cluster", || child.try_wait().unwrap());
+        let deadline = Instant::now() + PATIENCE;
+        while !self.nodes[id].has_ended() {
+            assert!(
+                Instant::now() < deadline,
+                "node {id} did not end with its cluster\n{}",
+                self.logs()
+            );
+            thread::sleep(Duration::from_millis(20));
+        }
+        let status = self.nodes[id].child.take().unwrap().wait().unwrap();
         assert!(status.success(), "{status}: {}", self.log(id));
     }
 

@@ -206,6 +206,10 @@ fn lose_nothing(test: &str, kinds: [Kind; MEMBERS], order: [Kind; 2], service: S
     cluster.kill_leader(order[1], &bidder, 1);
     bidder.go_on();
     let leader = cluster.await_leader_of(order[0], &bidder);
+    // A quorum answers bids while the third member is still in its election. A shutdown does not
+    // wait for that member beyond the termination timeout, and would leave it running.
+    bidder.hold_and_compare(&cluster.nodes);
+    (0..MEMBERS).for_each(|id| cluster.await_member(id));
     row(&bidder, test);
     drop(bidder);
     cluster.shut_down(leader);
