@@ -119,7 +119,15 @@ fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     backup.await_snapshots(1);
     backup.kill();
+    // The first purge may end before the backup's position, and the restarted backup's replay would
+    // then hold back the next one.
+    let commits = ALL.map(|id| nodes.counter(id, type_id::COMMIT_POSITION).unwrap());
+    let backup_end = commits.into_iter().max().unwrap().unsigned_abs();
     purged_logs::purge(&nodes, &bidder, &ALL);
+    nodes.until("all members have purged what the backup needs next", || {
+        let starts = ALL.map(|id| purged_logs::log_start_in(&nodes.archive_dir(id)));
+        starts.iter().all(|start| *start > backup_end).then_some(())
+    });
     backup.start_again();
     backup.await_snapshots(1);
     let first = purged_logs::log_start_in(&backup.archive_dir());
