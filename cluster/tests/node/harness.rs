@@ -4,7 +4,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{Mutex, MutexGuard, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -46,7 +45,6 @@ pub(crate) struct Nodes {
     /// One for each, and one for clients; none where all are on this machine.
     hosts: Option<Hosts>,
     pub(crate) ingress_endpoints: String,
-    _only_cluster: MutexGuard<'static, ()>,
     _shm: FreshDir,
     _disk: FreshDir,
 }
@@ -95,9 +93,6 @@ impl Nodes {
         count: usize,
         more: &[(&str, &str)],
     ) -> Self {
-        // Some tests depend on timing that several clusters on two cores do not keep.
-        static CLUSTER: Mutex<()> = Mutex::new(());
-        let only_cluster = CLUSTER.lock().unwrap_or_else(PoisonError::into_inner);
         let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
         let ports = free_ports(count * PORTS);
         let endpoint = |id: usize, at: usize| {
@@ -133,7 +128,6 @@ impl Nodes {
             nodes: nodes.collect(),
             hosts,
             ingress_endpoints: ingress.join(","),
-            _only_cluster: only_cluster,
             _shm: shm,
             _disk: disk,
         }

@@ -111,5 +111,6 @@ fn a_leader_purges_nothing_that_a_member_lacks_which_it_hears() {
     second.0[behind] = Some(start_services(&nodes, behind, "1"));
     bidder.hold_and_compare(&nodes);
     nodes.until("the leader purges", || has_purged(leader).then_some(()));
-    assert!(!nodes.log(behind).contains("its snapshot is copied"));
+    let has_installed = nodes.log(behind).contains("its snapshot is copied");
+    assert!(!has_installed, "{}", nodes.logs());
 }
