@@ -398,5 +398,5 @@ fn a_request_that_is_too_long_is_refused_and_later_ones_allocate_nothing() {
         asking.world.leaders[0].offer(&answer).unwrap();
         assert_eq!(asking.poll().unwrap(), Some("TWO"));
     });
-    assert_eq!(made, allocations(|| {}));
+    assert_eq!(made.here, 0);
 }
