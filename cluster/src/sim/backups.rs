@@ -186,9 +186,10 @@ impl World {
 
     fn until(&mut self, what: &str, mut holds: impl FnMut(&mut Observer) -> bool) {
         let until_ns = self.simulation.now_ns() + 60 * SECOND_NS;
+        let mut faults = Vec::new();
         while !holds(&mut self.observer) {
             self.simulation.run_for(SECOND_NS / 10);
-            let faults = self.simulation.take_faults();
+            faults.extend(self.simulation.take_faults());
             assert!(self.simulation.now_ns() < until_ns, "{what}: {faults:?}");
         }
     }

@@ -9,7 +9,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Aeron;
 
-use super::plan::Plan;
+use super::{linearizability::RealTimeOrder, plan::Plan};
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
     demo::{Application, bids::Bids, schedule::Schedule, workload::Workload},
@@ -32,6 +32,8 @@ pub(super) enum Heard {
     Answered(usize),
     /// The bid with this index was answered while that member was the session's leader.
     Answer { bid: usize, leader: usize },
+    /// An answer contradicts the order of earlier bids and answers.
+    Violation(String),
     /// The session is over; another one is opened.
     Lost(String),
     /// It takes answers again, after a time in which it took none.
@@ -62,6 +64,7 @@ pub(super) struct Bidder {
     link: Link,
     /// From the first session on, until all are answered.
     bids: Option<Box<Bids>>,
+    order: RealTimeOrder,
     has_begun: bool,
     /// The first unanswered bid, and since when it is that one.
     settled: (usize, i64),
@@ -94,6 +97,7 @@ impl Bidder {
             deaf_until_ns: None,
             link: Link::Idle,
             bids: None,
+            order: RealTimeOrder::default(),
             has_begun: false,
             settled: (0, 0),
             last_word_ns: 0,
@@ -114,6 +118,7 @@ impl Bidder {
                 Order::Send(count) => bids.hold_from(count),
                 Order::KeepOnly(count) => {
                     bids.forget_above(count);
+                    self.order.forget_above(count);
                     let answered = bids.acknowledged();
                     self.link = Link::Idle;
                     self.tell(Heard::Answered(answered));
@@ -188,11 +193,12 @@ impl Bidder {
         let mut has_new_leader = false;
         // Nothing has been sent to a later one.
         let leader = session.leader_member_id().unsigned_abs() as usize;
-        let mut latest = None;
+        let (mut latest, mut violations) = (None, Vec::new());
         let polled = session.poll(now, |egress| match egress {
             Egress::Message { payload, .. } => {
                 if let Some(answered) = answer(payload) {
                     bids.on_answer(answered.id, answered.number, now.mono_ns);
+                    violations.extend(self.order.on_answer(answered.id, answered.number));
                     latest = latest.max(usize::try_from(answered.id).ok());
                 }
             }
@@ -213,6 +219,9 @@ impl Bidder {
         if has_new_leader {
             self.tell(Heard::Leader);
         }
+        for violation in violations {
+            self.tell(Heard::Violation(violation));
+        }
         if let Some(bid) = latest {
             self.tell(Heard::Answer { bid, leader });
         }
@@ -232,6 +241,7 @@ impl Bidder {
             && session.offer(&self.workload.bid(index), now).is_ok()
         {
             bids.on_sent();
+            self.order.on_sent(index);
             sent += 1;
         }
         let is_silent = now.mono_ns - self.last_word_ns > KEEP_ALIVE_NS;

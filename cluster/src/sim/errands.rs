@@ -8,8 +8,9 @@ use taranis_runtime::{
 };
 use taranis_transport::client::Counter;
 
+use super::burden::Burden;
 use crate::service::{
-    ClientSession, Cluster, ClusteredService, NotSent, ServiceError, Snapshot, SnapshotReader,
+    ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
     SnapshotWriter,
 };
 
@@ -38,6 +39,7 @@ pub struct Errands {
     service: Box<dyn ClusteredService>,
     ledger: Ledger,
     counters: Vec<Counter>,
+    burden: Burden,
 }
 
 /// The counters of a member's errands.
@@ -65,6 +67,7 @@ impl Errands {
             service,
             ledger: Ledger::default(),
             counters: Vec::new(),
+            burden: Burden::default(),
         }
     }
 
@@ -75,17 +78,27 @@ impl Errands {
         self
     }
 
+    pub(super) const fn with_burden(mut self, burden: Burden) -> Self {
+        self.burden = burden;
+        self
+    }
+
     fn begin(&mut self, cluster: &mut Cluster<'_>, timestamp: i64) -> Result<(), ServiceError> {
         let (id, plan) = self.ledger.begin(timestamp);
-        send(cluster, |it| it.schedule_timer(id, plan.deadline))?;
+        cluster.schedule_timer(id, plan.deadline)?;
         if let Some(deadline) = plan.moved_to {
-            send(cluster, |it| it.schedule_timer(id, deadline))?;
+            cluster.schedule_timer(id, deadline)?;
         }
         if plan.is_called_off {
-            send(cluster, |it| it.cancel_timer(id))?;
+            cluster.cancel_timer(id)?;
         }
         self.show();
         Ok(())
+    }
+
+    fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        let ledger = self.ledger.to_pieces();
+        ledger.into_iter().chain(self.burden.padding())
     }
 
     fn show(&self) {
@@ -121,20 +134,6 @@ impl ErrandsCounters {
     }
 }
 
-/// Tries until the consensus module takes it.
-fn send(
-    cluster: &mut Cluster<'_>,
-    mut ask: impl FnMut(&mut Cluster<'_>) -> Result<i64, NotSent>,
-) -> Result<(), ServiceError> {
-    loop {
-        match ask(cluster) {
-            Ok(_) => return Ok(()),
-            Err(not_sent) if not_sent.is_worth_a_retry() => cluster.idle()?,
-            Err(not_sent) => return Err(not_sent.into()),
-        }
-    }
-}
-
 impl ClusteredService for Errands {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         let key = [cluster.cluster_id(), cluster.service_id()].map(i32::to_le_bytes);
@@ -150,7 +149,7 @@ impl ClusteredService for Errands {
     }
 
     fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
-        let own = self.ledger.to_pieces().into_iter();
+        let own = self.pieces();
         Ok(match self.service.on_take_snapshot(cluster)? {
             Snapshot::InPieces(pieces) => Snapshot::InPieces(Box::new(own.chain(pieces))),
             other => other,
@@ -162,7 +161,7 @@ impl ClusteredService for Errands {
         cluster: &mut Cluster<'_>,
         snapshot: &mut SnapshotWriter<'_>,
     ) -> Result<(), ServiceError> {
-        for piece in self.ledger.to_pieces() {
+        for piece in self.pieces() {
             snapshot.write(cluster, &piece)?;
         }
         self.service.write_snapshot(cluster, snapshot)
@@ -177,6 +176,7 @@ impl ClusteredService for Errands {
             moves_none: self.ledger.moves_none,
             ..Ledger::read(cluster, snapshot)?
         };
+        self.burden.read_padding(cluster, snapshot)?;
         self.show();
         self.service.on_load_snapshot(cluster, snapshot)
     }
@@ -199,6 +199,9 @@ impl ClusteredService for Errands {
             .on_session_message(cluster, session, timestamp, message)?;
         if session.is_some() {
             self.begin(cluster, timestamp)?;
+            for _ in 0..self.burden.timers_after(self.ledger.begun, cluster)? {
+                self.begin(cluster, timestamp)?;
+            }
         }
         Ok(())
     }
@@ -215,7 +218,7 @@ impl ClusteredService for Errands {
             .on_timer((correlation_id, timestamp), position)?;
         if is_due {
             let message = [MARK, &correlation_id.to_le_bytes()].concat();
-            send(cluster, |it| it.offer(&message))?;
+            cluster.offer(&message)?;
         }
         Ok(())
     }

@@ -18,10 +18,13 @@ mod asking_services;
 mod backups;
 mod bidder;
 mod bug;
+mod burden;
 mod configs;
 mod errands;
 mod errands_snapshot;
 mod error;
+mod leaks;
+mod linearizability;
 mod machine;
 #[cfg(test)]
 mod moved_member;

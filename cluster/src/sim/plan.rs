@@ -2,7 +2,10 @@
 
 use taranis_runtime::cycle::Rng;
 
-use super::story::{Blackout, Cut, Trouble};
+use super::{
+    burden::{Burden, Flood},
+    story::{Blackout, Cut, SlowInstall, Trouble},
+};
 use crate::node::ThreadingMode;
 
 /// Sets these numbers apart from the world's, which draws from the seed itself.
@@ -23,6 +26,8 @@ const POWER: [Power; 3] = [Power::Stays, Power::OfOne, Power::OfAll];
 const BLACKOUTS: [Blackout; 2] = [Blackout::All, Blackout::Majority];
 /// Time enough to fill the window of a session's answers, and less than a service waits for a client.
 const DEAF_NS: std::ops::Range<i64> = 200_000_000..600_000_000;
+/// A large snapshot has this many pieces of padding, which is 512 KiB.
+const PADDING: usize = 128;
 
 /// How members go down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +55,10 @@ pub(super) struct Plan {
     pub(super) has_transfer: bool,
     /// Members purge their logs behind snapshots, and the follower that is killed loses its disk.
     pub(super) has_purges: bool,
+    /// The follower that loses its disk copies a large snapshot over a slow link.
+    pub(super) slow_install: Option<SlowInstall>,
+    /// What the services do in addition to the bids.
+    pub(super) burden: Burden,
     /// The leader is killed once so many bids are answered, then a follower.
     pub(super) kills_at: [usize; 2],
     /// Links that are cut for a while after the kills, in every other seed.
@@ -70,7 +79,21 @@ impl Plan {
         let is_deaf = seed / 4 % 2 == 1;
         let power = POWER[(seed / 8 % 3) as usize];
         let has_blackout = power == Power::OfAll || power == Power::OfOne && seed / 24 % 2 == 1;
+        let slow_install = match seed % 15 {
+            7 => Some(SlowInstall::WithOneLeader),
+            12 => Some(SlowInstall::WithElections),
+            _ => None,
+        };
+        let flood = (seed % 11 == 6).then_some(Flood {
+            after_errand: (1 + seed % (bids as u64 / 6)).cast_signed(),
+            late_member: (seed / 11 % 3) as i32,
+        });
         Self {
+            slow_install,
+            burden: Burden {
+                padding: slow_install.map_or(0, |_| PADDING),
+                flood,
+            },
             threading_mode: MODES[(seed % 4) as usize],
             power,
             rate: match power {
@@ -107,6 +130,11 @@ mod tests {
         for cut in Cut::ALL {
             assert!(has(&|plan| plan.cut == Some(cut)), "{cut:?}");
         }
+        for install in [SlowInstall::WithOneLeader, SlowInstall::WithElections] {
+            let is_so = |plan: Plan| plan.has_purges && plan.slow_install == Some(install);
+            assert!(has(&is_so), "{install:?}");
+        }
+        assert!(has(&|plan| plan.burden.flood.is_some()));
         for level in [0, 1] {
             for trouble in Trouble::ALL {
                 let is_so =

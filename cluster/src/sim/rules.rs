@@ -88,6 +88,11 @@ impl Rules {
         }
     }
 
+    /// Records a violation that another checker has found.
+    pub(super) fn on_violation(&mut self, violation: String) {
+        self.broken.push(violation);
+    }
+
     /// A majority has lost what it had not forced. What `kept` shows must be there; all behind it may go another way.
     pub(super) fn forget_behind(&mut self, kept: Option<Shown>) {
         let of = |part: fn(Shown) -> i64| kept.map_or(0, part);

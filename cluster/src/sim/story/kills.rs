@@ -110,6 +110,9 @@ impl Story<'_> {
         if self.plan.has_purges {
             self.machines[follower].wipe(&mut self.simulation);
         }
+        if let Some(install) = self.plan.slow_install {
+            return self.install_slowly(follower, install);
+        }
         self.start(follower)?;
         if self.plan.has_purges {
             self.disturb_healing(follower)?;

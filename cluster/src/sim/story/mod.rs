@@ -3,6 +3,7 @@
 mod blackouts;
 mod cuts;
 mod disks;
+mod installs;
 mod kills;
 mod purges;
 
@@ -22,7 +23,7 @@ use taranis_transport::cnc::{
     layout::{COUNTER_VALUE_LENGTH, Section},
 };
 
-pub(super) use self::{blackouts::Blackout, cuts::Cut, disks::Trouble};
+pub(super) use self::{blackouts::Blackout, cuts::Cut, disks::Trouble, installs::SlowInstall};
 use self::{blackouts::History, disks::Ailing};
 use super::{
     bidder::{Bidder, Heard, Order},
@@ -128,6 +129,7 @@ fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
     story.wait("all errands of the services to be done", |story| {
         story.all(|shown| shown.errands.left == 0)
     })?;
+    story.check_leaks()?;
     story.conclude(election_ns, failover_ns)
 }
 
@@ -154,6 +156,8 @@ struct Story<'o> {
     history: History,
     workload: Workload,
     answered: usize,
+    /// How often a member has restarted from a snapshot that it copied.
+    installs: usize,
     leaders_heard: usize,
     held_up: i64,
     done: Option<Box<Bids>>,
@@ -201,6 +205,7 @@ impl<'o> Story<'o> {
             history: History::of(options),
             workload,
             answered: 0,
+            installs: 0,
             leaders_heard: 0,
             held_up: 0,
             done: None,
@@ -230,11 +235,7 @@ impl<'o> Story<'o> {
         let storage = &mut settings.archive.storage;
         storage.file_sync_level = self.plan.sync_level();
         storage.catalog_file_sync_level = storage.file_sync_level;
-        // Where a disk tears inside its blocks, only checksums tell; or another member, which has what was torn. Of a snapshot without the log
-        // before it nobody has the same bytes.
-        let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
-        let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;
-        storage.record_checksum = (is_torn && is_unique).then_some(Checksum::Crc32c);
+        storage.record_checksum = self.checksum_of(member);
         if self.plan.has_purges {
             purges::keep_little(&mut settings);
         }
@@ -245,7 +246,8 @@ impl<'o> Story<'o> {
         if self.plan.has_purges || fails {
             purges::shorten_segments(&mut settings);
         }
-        let service = Box::new(Errands::around((self.options.service)()));
+        let errands = Errands::around((self.options.service)());
+        let service = Box::new(errands.with_burden(self.plan.burden));
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
             machine::add_member(parts, &settings, service)
@@ -253,6 +255,14 @@ impl<'o> Story<'o> {
         let names = self.simulation.names(machine.host);
         self.observer.on_start(member, &names);
         Ok(())
+    }
+
+    /// If a disk tears a block, only a checksum or another member's copy reveals that. No other
+    /// member has the same bytes of a snapshot.
+    fn checksum_of(&self, member: usize) -> Option<Checksum> {
+        let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
+        let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;
+        (is_torn && is_unique).then_some(Checksum::Crc32c)
     }
 
     fn let_send(&mut self, count: usize) {
@@ -363,6 +373,7 @@ impl<'o> Story<'o> {
                 Heard::Leader => self.leaders_heard += 1,
                 Heard::Answered(count) => self.answered = count,
                 Heard::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
+                Heard::Violation(violation) => self.observer.rules.on_violation(violation),
                 Heard::Listens => self.held_up = self.observer.held_up_answers(),
                 Heard::Lost(why) => self.sessions_lost.push(why),
                 Heard::Done(bids) => self.done = Some(bids),

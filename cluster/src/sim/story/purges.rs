@@ -5,7 +5,7 @@ use taranis_runtime::config::{Bytes, Nanos};
 use super::Story;
 use crate::{
     node::NodeSettings,
-    sim::{error::SimError, plan::Power},
+    sim::{error::SimError, leaks::leaked_recordings, plan::Power},
 };
 
 /// The smallest that there are: what a client sends in a run is a few of them.
@@ -13,6 +13,9 @@ const TERM: &str = "aeron:udp?term-length=64k";
 const SEGMENT: Bytes = Bytes(64 << 10);
 /// Within so long a member without a disk is back, in most runs.
 const HEALING_NS: u64 = 1_500_000_000;
+/// Members have this time after their last snapshot to delete what they do not need.
+const CLEAN_UP_NS: u64 = 5_000_000_000;
+const LEAK_CHECK_INTERVAL_NS: u64 = 100_000_000;
 /// Snapshots that are kept.
 const KEPT: usize = 2;
 
@@ -52,6 +55,28 @@ impl Story<'_> {
         Ok(())
     }
 
+    /// Waits until the archives contain only recordings that their members' recording logs name.
+    /// A service may finish its part of an abandoned snapshot late, so the members take one more.
+    pub(super) fn check_leaks(&mut self) -> Result<(), SimError> {
+        self.take_snapshot()?;
+        let deadline_ns = self.simulation.now_ns() + CLEAN_UP_NS;
+        loop {
+            self.pass_until(self.simulation.now_ns() + LEAK_CHECK_INTERVAL_NS)?;
+            let leaks = (0..self.options.members).flat_map(|member| {
+                let (host, checksum) = (self.machines[member].host, self.checksum_of(member));
+                let leaked = leaked_recordings(&self.simulation, host, checksum).into_iter();
+                leaked.map(move |recording| format!("member {member} has leaked {recording}"))
+            });
+            let leaks: Vec<_> = leaks.collect();
+            if leaks.is_empty() {
+                return Ok(());
+            }
+            if self.simulation.now_ns() > deadline_ns {
+                return Err(SimError::Broken(leaks));
+            }
+        }
+    }
+
     /// Starts members again that have ended for that: they have other files now.
     pub(super) fn start_anew(&mut self) -> Result<(), SimError> {
         for member in 0..self.options.members {
@@ -59,6 +84,7 @@ impl Story<'_> {
             let has_ended = machine.process.is_some() && !machine.is_alive(&self.simulation);
             if has_ended && machine.begins_anew() {
                 machine.process = None;
+                self.installs += 1;
                 self.observer.on_kill(member);
                 self.start(member)?;
             }

@@ -1,0 +1,64 @@
+//! Extra work that a seed gives the simulated services: large snapshots and a flood of timers.
+
+use std::iter;
+
+use crate::service::{Cluster, ServiceError, SnapshotReader};
+
+/// The length of one piece of padding. It fits a message of the shortest term.
+const PIECE_LENGTH: usize = 4_096;
+/// The timers of a flood are more than a term of the channel to the consensus module.
+const FLOOD_TIMERS: usize = 2_500;
+/// The late service lets the other agents run for this many rounds before its flood.
+const LATE_ROUNDS: usize = 2_000;
+
+/// What a service does in addition to its own work. The default is nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Burden {
+    /// Each snapshot contains this many pieces of padding.
+    pub(super) padding: usize,
+    pub(super) flood: Option<Flood>,
+}
+
+/// One message makes every service schedule thousands of timers in a single callback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Flood {
+    /// The flood follows the errand with this number.
+    pub(super) after_errand: i64,
+    /// The service of this member starts its flood later than the others.
+    pub(super) late_member: i32,
+}
+
+impl Burden {
+    pub(super) fn padding(self) -> impl Iterator<Item = Vec<u8>> + Send {
+        iter::repeat_n(vec![0xA5; PIECE_LENGTH], self.padding)
+    }
+
+    pub(super) fn read_padding(
+        self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        for expected in self.padding() {
+            if snapshot.read(cluster)? != Some(&expected) {
+                return Err("the padding of a snapshot is damaged".into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many timers the service must schedule after this errand. The late service waits
+    /// first.
+    pub(super) fn timers_after(
+        self,
+        errand: i64,
+        cluster: &mut Cluster<'_>,
+    ) -> Result<usize, ServiceError> {
+        let Some(flood) = self.flood.filter(|flood| flood.after_errand == errand) else {
+            return Ok(0);
+        };
+        if cluster.member_id() == Some(flood.late_member) {
+            (0..LATE_ROUNDS).try_for_each(|_| cluster.idle())?;
+        }
+        Ok(FLOOD_TIMERS)
+    }
+}
