@@ -1,6 +1,7 @@
 //! What followers missed, replayed to them by their leader (09 §13.6).
 
 use taranis_archive::client::Replay;
+use taranis_runtime::pacer::Pacer;
 
 use crate::module::{
     channels,
@@ -8,6 +9,9 @@ use crate::module::{
     node::Node,
     orders::{Kind, Order},
 };
+
+/// The backoff after the archive has refused or lost a replay.
+const BACKOFF: Pacer = Pacer::new(100_000_000, 500_000_000);
 
 /// The replays of a leader to its followers.
 #[derive(Debug, Default)]
@@ -19,6 +23,9 @@ struct Catchup {
     channel: String,
     position: i64,
     order: Order,
+    backoff: Pacer,
+    /// When the follower asked. It gives up and asks again after a heartbeat timeout.
+    asked_ns: i64,
 }
 
 impl Catchups {
@@ -37,6 +44,8 @@ impl Catchups {
             channel: channels::catchup_replay(template, endpoint, session_id, member)?,
             position,
             order: Order::new(Kind::Replay),
+            backoff: BACKOFF,
+            asked_ns: node.now.mono_ns,
         });
         Ok(())
     }
@@ -51,10 +60,20 @@ impl Catchups {
         self.0.clear();
     }
 
-    /// Begins what is to be, and ends what has failed.
+    /// Starts the replays, and repeats one that fails while its follower still waits for it. For
+    /// example, the driver refuses a replay while it closes the previous one to the same endpoint.
     pub(in crate::module) fn poll(&mut self, node: &mut Node) {
+        let now_ns = node.now.mono_ns;
+        let timeout_ns = node.context.leader_heartbeat_timeout.0;
         self.0.retain_mut(|catchup| match catchup.poll(node) {
             Ok(()) => true,
+            Err(error) if now_ns - catchup.asked_ns < timeout_ns => {
+                let (member, follower) = (node.own.id, catchup.member);
+                tracing::info!(member, follower, "repeats a catch-up replay: {error}");
+                catchup.order = Order::new(Kind::Replay);
+                catchup.backoff.failed(now_ns);
+                true
+            }
             Err(error) => {
                 node.report(error);
                 false
@@ -65,6 +84,9 @@ impl Catchups {
 
 impl Catchup {
     fn poll(&mut self, node: &mut Node) -> Result<(), ModuleError> {
+        if !self.backoff.is_due(node.now.mono_ns) {
+            return Ok(());
+        }
         let replay = Replay {
             recording_id: node.recording.id().unwrap_or(-1),
             position: self.position,
