@@ -178,8 +178,19 @@ impl ArchiveLink {
         request: &mut Request,
         stream_id: i32,
     ) -> Result<Option<Option<Described>>, ModuleError> {
+        self.find_from(request, 0, (ANY_CHANNEL, stream_id))
+    }
+
+    /// Finds the first recording of a stream that has at least this id, and whose channel contains
+    /// the fragment.
+    pub(crate) fn find_from(
+        &mut self,
+        request: &mut Request,
+        recording_id: i64,
+        (fragment, stream_id): (&str, i32),
+    ) -> Result<Option<Option<Described>>, ModuleError> {
         self.list(request, |session| {
-            session.list_recordings_for_uri((0, 1), ANY_CHANNEL, stream_id)
+            session.list_recordings_for_uri((recording_id, 1), fragment, stream_id)
         })
     }
 

@@ -17,6 +17,7 @@ use crate::{
     mark::{MarkSpec, NONE},
     members::Members,
     rules::Rules,
+    snapshot::Owner,
     time_unit::Convention,
 };
 
@@ -152,7 +153,7 @@ settings! {
         /// What a snapshot replaces is deleted only once it is that old: at sync level 0 the system takes half a minute to have it on the disk.
         pub purge_delay: Nanos = "60s", env "TARANIS_CLUSTER_PURGE_DELAY",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
-        /// How long a leader puts that off for a member that it hears, and that lacks what would be deleted; 0: not at all.
+        /// How long a leader delays a purge for a live member that lacks the data, or that is installing a snapshot. 0 means no delay.
         pub purge_patience: Nanos = "600s", env "TARANIS_CLUSTER_PURGE_PATIENCE",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
         /// Standby nodes may tell this member of their snapshots; it copies the newest when it has started, and when it is asked to.
@@ -276,6 +277,13 @@ impl ModuleContext {
     /// Cluster time before which a snapshot was taken that has reached the disk by now.
     pub(crate) const fn settled_before(&self, timestamp: i64) -> i64 {
         timestamp.saturating_sub(self.time_unit.of_nanos(self.purge_delay.0))
+    }
+
+    pub(super) const fn snapshot_owner(&self) -> Owner {
+        Owner {
+            cluster_id: self.cluster_id,
+            member_id: self.member_id,
+        }
     }
 
     pub(super) fn election(&self, members: &Members, live_join_window: i64) -> election::Settings {

@@ -15,7 +15,9 @@ use super::{
     log,
     node::Node,
     notices::Notices,
+    orphans::OrphanSearch,
     peers::{FromMember, Peers},
+    purge_hold::PurgeHolds,
     retention::Retention,
     sessions::{Ingress, Post, Sessions, Time},
     tasks::{Catchups, Progress, Task},
@@ -68,6 +70,8 @@ pub(super) struct Member {
     pub(super) check: Option<Check>,
     pub(super) catchups: Catchups,
     pub(super) retention: Retention,
+    pub(super) purge_holds: PurgeHolds,
+    pub(super) orphans: OrphanSearch,
     pub(super) healing: Healings,
     /// Messages that wait for a candidate term to be on disk.
     pub(super) drafts: Vec<(Ticket, To, Draft)>,
@@ -123,6 +127,7 @@ impl Member {
         let control = Control::new(parts.archive, parts.node.applied, now_ns);
         Self {
             bound: Committed::told(parts.node.applied, recorded),
+            orphans: OrphanSearch::new(&parts.node.context),
             node: parts.node,
             peers: parts.peers,
             counters: parts.counters,
@@ -144,6 +149,7 @@ impl Member {
             check: None,
             catchups: Catchups::default(),
             retention: Retention::new(),
+            purge_holds: PurgeHolds::default(),
             drafts: Vec::new(),
             catchup_endpoints: BTreeMap::new(),
             done_at_once: Vec::new(),
@@ -222,6 +228,7 @@ impl Member {
             || self.control.expects_until_ns.is_some()
             || self.control.node_order.is_some()
             || self.retention.is_busy()
+            || self.orphans.is_busy()
             || self.healing.is_busy();
         if !is_quiet || !self.tasks.is_empty() || is_busy {
             return cycle.wake.at(soon_ns);

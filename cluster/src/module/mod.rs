@@ -22,6 +22,7 @@
 //! | `toggles`, `control`, `snapshot/` | what operators want; what all members do at one place of the log; snapshots |
 //! | `node_control`, `standby` | what operators want of one node; snapshots of standby nodes |
 //! | `retention`, `healing/`, `backups` | how much of its past a member keeps; a member that lacks what its leader has purged; what others are told to copy |
+//! | `purge_hold`, `orphans` | members for which a leader delays a purge; recordings of interrupted snapshots |
 //! | `replication`, `copying`, `purging` | recordings that come from another archive, and that go |
 //! | `termination`, `transfer`, `held_log` | the end of all members; a leader that hands over, perhaps because a service holds up its log |
 //! | `asked`, `timers/`, `service_messages/` | what services ask of the log |
@@ -60,8 +61,10 @@ mod node;
 mod node_control;
 mod notices;
 pub(crate) mod orders;
+mod orphans;
 mod peers;
 mod perform;
+mod purge_hold;
 pub(crate) mod purging;
 pub(crate) mod recording;
 mod replays;

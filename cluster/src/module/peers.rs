@@ -168,6 +168,13 @@ impl Peers {
         self.unsent.clear();
     }
 
+    /// Whether the member's driver has recently confirmed that its consensus module listens.
+    pub(super) fn is_connected(&self, member: i32) -> bool {
+        self.peers.iter().any(|peer| {
+            peer.id == member && matches!(&peer.link, Link::There(it) if it.is_connected())
+        })
+    }
+
     /// Takes what members sent, for [`Self::next`].
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
         let Self {

@@ -1,7 +1,7 @@
 //! What a node keeps of its past: its last snapshots, and the log from the oldest of them on (09 §19.4 S).
 //!
 //! It starts from the newest, and from the one before if that can't be read. The oldest that is kept has to be on the disk before anything goes: without a sync it is so
-//! after some time. A leader waits for members that it hears, and everybody for who replays the log. Who lacks what is purged all the same takes a snapshot.
+//! after some time. A leader waits for members that are behind ([`super::purge_hold`]), and everybody for who replays the log. Who lacks what is purged all the same takes a snapshot.
 
 use taranis_archive::{client::Session, error::ErrorCode};
 use taranis_runtime::{cycle::Cycle, pacer::Pacer};
@@ -10,6 +10,7 @@ use super::{
     archive_link::{ArchiveLink, Request},
     error::ModuleError,
     member::Member,
+    purge_hold::{Follower, Verdict},
     purging::{Purging, is},
 };
 use crate::{election::Input, recording_log::RecordingLog};
@@ -24,8 +25,6 @@ pub(crate) struct Retention {
     /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
     next: Option<Step>,
     pacer: Pacer,
-    /// Since when a member that is behind is waited for.
-    held_ns: Option<i64>,
     /// Where the log was last seen to begin.
     log_start: i64,
 }
@@ -66,7 +65,6 @@ impl Retention {
             step: Step::Rest,
             next: None,
             pacer: PACER,
-            held_ns: None,
             log_start: 0,
         }
     }
@@ -74,6 +72,19 @@ impl Retention {
     /// Whether it waits for the archive.
     pub(crate) const fn is_busy(&self) -> bool {
         !matches!(self.step, Step::Rest | Step::Due(_))
+    }
+
+    /// Returns the position before which the next request would delete something, unless a request
+    /// is in flight.
+    const fn due(&self) -> Option<i64> {
+        match self.step {
+            Step::Due(position) | Step::Log(position, Request::Unsent) => Some(position),
+            Step::Rest
+            | Step::Snapshots(..)
+            | Step::Look(..)
+            | Step::Log(..)
+            | Step::Verify(..) => None,
+        }
     }
 
     /// Has what was before the oldest of `kept` snapshots go, of those that were taken by `settled`.
@@ -95,7 +106,6 @@ impl Retention {
 
     /// Gives up whatever the archive has not been asked to delete yet.
     pub(super) fn cancel(&mut self) {
-        self.held_ns = None;
         self.switch_to(Step::Rest);
     }
 
@@ -212,31 +222,65 @@ impl Member {
         self.retention.begin(&self.files.log, kept, settled);
     }
 
-    /// Whether a member that is there lacks what is due to go. Only a leader knows; and not for ever, or one member's full disk would fill the leader's.
+    /// Whether another member still needs what is due to be deleted. Only a leader knows that.
     fn waits_for_a_member(&mut self) -> bool {
-        let Step::Due(position) = self.retention.step else {
+        if !self.leads() {
+            self.purge_holds.clear();
+            return false;
+        }
+        let Some(position) = self.retention.due() else {
             return false;
         };
         let (member, now_ns) = (self.node.own.id, self.node.now.mono_ns);
         let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
-        let lacks = |id: &i32| {
-            let told = self.common.evidence_of(*id);
-            told.is_some_and(|told| told.at_ns >= since_ns && told.position < position)
-        };
-        let mut others = self.node.members.others(member).map(|other| other.id);
-        let Some(behind) = others.find(lacks).filter(|_| self.leads()) else {
-            self.retention.held_ns = None;
-            return false;
-        };
-        let held_ns = self.retention.held_ns.get_or_insert_with(|| {
-            tracing::info!(member, behind, "keeps its log for a member that is behind");
-            now_ns
-        });
-        now_ns - *held_ns < self.node.context.purge_patience.0
+        let times = (now_ns, self.node.context.purge_patience.0);
+        let mut waits = false;
+        for behind in self.node.members.others(member).map(|other| other.id) {
+            let follower = Follower {
+                id: behind,
+                // A member sends nothing while it loads a snapshot or waits for its catch-up, but
+                // its driver keeps the connection alive.
+                is_alive: self.common.is_heard_since(behind, since_ns)
+                    || self.peers.is_connected(behind),
+                reported: self.common.evidence_of(behind).map(|it| it.rank()),
+            };
+            let verdict = self.purge_holds.holds(follower, position, times);
+            waits |= matches!(verdict, Verdict::Begins | Verdict::Continues);
+            match verdict {
+                Verdict::Begins => {
+                    tracing::info!(member, behind, "keeps its log for a member that is behind");
+                }
+                Verdict::Expires => tracing::warn!(
+                    member,
+                    behind,
+                    "purges although a member is behind, because cluster.purge_patience is over"
+                ),
+                Verdict::Free | Verdict::Continues => {}
+            }
+        }
+        waits
+    }
+
+    /// Deletes the recordings of interrupted snapshots.
+    fn delete_orphans(&mut self) {
+        if self.control.is_taking() {
+            return self.orphans.restart();
+        }
+        let node = &mut self.node;
+        match self.orphans.poll(&mut node.archive, node.recording.id()) {
+            Ok(Some(recording_id)) if !self.files.log.names(recording_id) => {
+                let member = node.own.id;
+                tracing::info!(member, recording_id, "deletes an interrupted snapshot");
+                self.delete_copies(vec![recording_id]);
+            }
+            Ok(_) => {}
+            Err(error) => node.report(error),
+        }
     }
 
     /// One turn's work on it.
     pub(super) fn tidy(&mut self, cycle: &mut Cycle<'_>) {
+        self.delete_orphans();
         if self.waits_for_a_member() {
             return;
         }
@@ -252,6 +296,7 @@ impl Member {
             Ok(Some(Purged { log_start, files })) => {
                 let member = node.context.member_id;
                 tracing::info!(member, log_position = log_start, files, "purged its log");
+                self.purge_holds.on_purge();
             }
             Err(error) => self.node.report(error),
         }

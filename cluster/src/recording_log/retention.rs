@@ -29,6 +29,15 @@ impl RecordingLog {
         ids
     }
 
+    /// Whether any entry, valid or not, refers to this recording of the member's own archive.
+    pub(crate) fn names(&self, recording_id: i64) -> bool {
+        let mut entries = self.content.entries.iter();
+        entries.any(|entry| {
+            entry.recording_id == recording_id
+                && !matches!(entry.kind, Kind::StandbySnapshot { .. })
+        })
+    }
+
     /// Drops the entries of these snapshots, and of standby ones that are as old.
     pub(crate) fn forget_before(&mut self, log_position: i64) {
         self.forget_within(&(i64::MIN..log_position));

@@ -8,6 +8,7 @@
 //! Consensus module and services take and load theirs with these. Neither waits: both are polled.
 
 mod error;
+mod owner;
 mod record;
 mod replay;
 mod replaying;
@@ -15,6 +16,7 @@ mod replaying;
 use taranis_runtime::sbe::Message as _;
 
 pub use error::SnapshotError;
+pub(crate) use owner::Owner;
 pub(crate) use record::{SnapshotRecording, wait};
 pub(crate) use replay::{Next, SnapshotReplay};
 pub(crate) use replaying::{ReplaySource, Replayed, Replaying};

@@ -11,7 +11,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{PATIENCE_NS, error::SnapshotError};
+use super::{Owner, PATIENCE_NS, error::SnapshotError};
 use crate::{adding::Adding, login::ArchiveLogin};
 
 /// A stream that the archive records. Poll it until it is open, offer the snapshot's pieces, and poll again until all is recorded.
@@ -19,6 +19,7 @@ use crate::{adding::Adding, login::ArchiveLogin};
 pub(crate) struct SnapshotRecording {
     /// Nothing is recorded without it.
     publication: Adding<ExclusivePublication>,
+    owner: Option<Owner>,
     archive: Archive,
     /// When something has moved last, and how far it had come.
     moved_ns: i64,
@@ -47,6 +48,7 @@ impl SnapshotRecording {
         aeron: &Aeron,
         archive: &ArchiveLogin,
         (channel, stream_id): (&str, i32),
+        owner: Option<Owner>,
         now: Now,
     ) -> Result<Self, SnapshotError> {
         let mut channel = ChannelUri::parse(channel)?;
@@ -58,6 +60,7 @@ impl SnapshotRecording {
         let connect = archive.connect(aeron, now)?;
         Ok(Self {
             publication: Adding::Pending(publication),
+            owner,
             archive: Archive::Connecting(Box::new(connect)),
             moved_ns: now.mono_ns,
             position: 0,
@@ -83,6 +86,9 @@ impl SnapshotRecording {
             Archive::There(mut session) => {
                 let mut channel = ChannelUri::parse(publication.channel())?;
                 channel.set_session_id(publication.session_id())?;
+                if let Some(owner) = self.owner {
+                    channel.put(Owner::PARAMETER, &owner.to_string())?;
+                }
                 let (channel, stream_id) = (channel.to_string(), publication.stream_id());
                 let asked =
                     session.start_recording(&channel, stream_id, SourceLocation::Local, true);

@@ -213,6 +213,8 @@ impl Member {
     fn heal_on(&mut self, healing: &Healing, step: Step) -> Result<Step, ModuleError> {
         let now_ns = self.node.now.mono_ns;
         Ok(match step {
+            // The search could mistake a copy for an orphan, and sees no orphan of the old log later.
+            step @ Step::Ask(..) if self.orphans.is_busy() => step,
             step @ Step::Ask(..) if !self.healing.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {
                 let begun = self.healing.begun.source();

@@ -9,6 +9,7 @@ use crate::{
         ingress::ChallengeResponse,
     },
     election::To,
+    evidence::Rank,
     module::{
         error::ModuleError,
         member::Member,
@@ -200,6 +201,12 @@ impl Member {
                             // Whoever has the beginning of a seeded log is to have its seed.
                             let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
                             let up_to = if is_seed { 0 } else { *up_to };
+                            if let Some(newest) = self.files.log.snapshot() {
+                                let (term, position) =
+                                    (newest.leadership_term_id, newest.log_position);
+                                self.purge_holds
+                                    .on_snapshot_request(id, Rank { term, position });
+                            }
                             let log = self.what_is_here();
                             let answer = log.answer(question.correlation_id, up_to);
                             self.peers.tell_bytes(To::Member(id), &answer)?;

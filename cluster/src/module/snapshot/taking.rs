@@ -119,7 +119,8 @@ impl Taking {
             let (aeron, now) = (&node.aeron, node.now);
             let stream_id = node.context.snapshot_stream_id.unwrap_or(MODULE_STREAM);
             let stream = (&*node.context.snapshot_channel, stream_id);
-            let recording = SnapshotRecording::begin(aeron, archive, stream, now)?;
+            let owner = Some(node.context.snapshot_owner());
+            let recording = SnapshotRecording::begin(aeron, archive, stream, owner, now)?;
             self.step = Step::Own(Box::new(recording), std::mem::take(pieces), set);
         }
         if let Step::Own(recording, pieces, set) = &mut self.step {

@@ -13,7 +13,7 @@ use crate::{
         error::ContainerError,
         node::{Broken, Node},
     },
-    snapshot::{At, SERVICE_TYPE, SnapshotRecording},
+    snapshot::{At, Owner, SERVICE_TYPE, SnapshotRecording},
 };
 
 /// Pieces that are written in one turn.
@@ -133,7 +133,11 @@ impl Snapshots {
         };
         let (aeron, now) = (&node.aeron, cycle.now);
         let stream = (&*node.snapshot_channel, node.snapshot_stream_id);
-        match SnapshotRecording::begin(aeron, &self.archive, stream, now) {
+        let owner = node.member_id.map(|member_id| Owner {
+            cluster_id: node.cluster_id,
+            member_id,
+        });
+        match SnapshotRecording::begin(aeron, &self.archive, stream, owner, now) {
             Ok(recording) => {
                 let own = section(node, at).into_iter();
                 let pieces: Box<dyn Iterator<Item = Vec<u8>> + Send> = Box::new(own.chain(pieces));

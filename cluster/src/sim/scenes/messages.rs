@@ -31,12 +31,22 @@ impl Messages {
     #[track_caller]
     pub(super) fn assert_logged(&self, member: Option<usize>, text: &str) {
         let events = EVENTS.with_borrow(Clone::clone).unwrap();
+        let is_logged = self.count(member, text) > 0;
+        assert!(is_logged, "no message contains `{text}`: {events:?}");
+    }
+
+    /// Counts the messages that contain `text` and, if it is given, name `member`.
+    #[expect(
+        clippy::unused_self,
+        reason = "messages are captured only while this value lives"
+    )]
+    pub(super) fn count(&self, member: Option<usize>, text: &str) -> usize {
         let member = member.map(|member| format!("member={member}"));
-        let is_logged = events.iter().any(|fields| {
+        let matches = |fields: &&Vec<String>| {
             member.as_ref().is_none_or(|it| fields.contains(it))
                 && fields.iter().any(|field| field.contains(text))
-        });
-        assert!(is_logged, "no message contains `{text}`: {events:?}");
+        };
+        EVENTS.with_borrow(|events| events.iter().flatten().filter(matches).count())
     }
 }
 
