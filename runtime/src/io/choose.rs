@@ -1,5 +1,7 @@
 //! Choosing a thread's backend: io_uring where the kernel gives it, plain system calls elsewhere.
 
+use std::sync::{Arc, OnceLock};
+
 use super::{
     backend::Asking,
     chores::ChoreCounter,
@@ -20,7 +22,8 @@ pub enum BackendChoice {
     Plain,
 }
 
-/// Makes the backends of a node's threads, all of one kind.
+/// Makes the backends of a node's threads. With [`BackendChoice::Auto`], they use io_uring until the
+/// kernel refuses a ring, and plain system calls from then on.
 ///
 /// ```
 /// use taranis_runtime::{io::{BackendChoice, Backends}, mem::Names};
@@ -32,8 +35,9 @@ pub enum BackendChoice {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Backends {
-    sizes: Option<RingSizes>,
-    refusal: Option<RingRefused>,
+    choice: BackendChoice,
+    /// The first refusal. Clones share it, so that there is only one warning.
+    refusal: Arc<OnceLock<RingRefused>>,
     asking: Asking,
 }
 
@@ -43,28 +47,33 @@ impl Backends {
     /// # Errors
     /// [`RingRefused`] for [`BackendChoice::Ring`] where the kernel gives none.
     pub fn choose(choice: BackendChoice) -> Result<Self, RingRefused> {
-        let sizes = RingSizes::default();
-        let plain = Self {
-            sizes: None,
-            refusal: None,
+        let backends = Self {
+            choice,
+            refusal: Arc::default(),
             asking: Asking::First,
         };
-        if choice == BackendChoice::Plain {
-            return Ok(plain);
+        backends.next_ring()?;
+        Ok(backends)
+    }
+
+    fn uses_rings(&self) -> bool {
+        self.choice != BackendChoice::Plain && self.refusal().is_none()
+    }
+
+    /// Creates a ring, or returns `None` if plain system calls are to be used.
+    fn next_ring(&self) -> Result<Option<DormantRing>, RingRefused> {
+        if !self.uses_rings() {
+            return Ok(None);
         }
-        match DormantRing::create(sizes) {
-            Ok(_) => Ok(Self {
-                sizes: Some(sizes),
-                ..plain
-            }),
-            Err(refusal) if choice == BackendChoice::Auto => {
-                tracing::warn!("{refusal}; running on plain system calls");
-                Ok(Self {
-                    refusal: Some(refusal),
-                    ..plain
-                })
+        match DormantRing::create(RingSizes::default()) {
+            Err(refusal) if self.choice == BackendChoice::Auto => {
+                self.refusal.get_or_init(|| {
+                    tracing::warn!("{refusal}; running on plain system calls");
+                    refusal
+                });
+                Ok(None)
             }
-            Err(refusal) => Err(refusal),
+            created => created.map(Some),
         }
     }
 
@@ -74,36 +83,37 @@ impl Backends {
         Self { asking, ..self }
     }
 
-    /// `io_uring` or `plain`.
+    /// Returns `io_uring` or `plain`: the kind of the next backend.
     pub fn kind(&self) -> &'static str {
-        match self.sizes {
-            Some(_) => "io_uring",
-            None => "plain",
+        if self.uses_rings() {
+            "io_uring"
+        } else {
+            "plain"
         }
     }
 
     /// Why it is not io_uring, where that was wanted.
     pub fn refusal(&self) -> Option<&RingRefused> {
-        self.refusal.as_ref()
+        self.refusal.get()
     }
 
     /// The maker of one thread's backend. A ring is created here, so that a refusal is known at once, and bound to the
     /// thread that calls the maker. Without a counter, chores are done inline.
     ///
     /// # Errors
-    /// [`RingRefused`] when the kernel gives no further ring (memory, open files), though it gave one before.
+    /// [`RingRefused`] for [`BackendChoice::Ring`] if the kernel refuses a further ring, for example
+    /// for lack of memory.
     pub fn maker(
         &self,
         names: Names,
         chores: Option<ChoreCounter>,
     ) -> Result<BackendMaker, RingRefused> {
         let asking = self.asking;
-        let Some(sizes) = self.sizes else {
+        let Some(ring) = self.next_ring()? else {
             return Ok(Box::new(move || {
                 Box::new(PlainBackend::new(names, chores).asking(asking))
             }));
         };
-        let ring = DormantRing::create(sizes)?;
         Ok(Box::new(move || {
             let backend = RingBackend::new(ring, names, chores).map(|it| it.asking(asking));
             Box::new(backend.expect("a ring that was granted and not enabled can be enabled"))

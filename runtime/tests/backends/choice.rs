@@ -59,6 +59,29 @@ fn where_seccomp_refuses_the_ring_there_are_plain_calls_and_one_warning() {
 }
 
 #[test]
+fn a_later_ring_that_is_refused_falls_back_with_one_warning_unless_rings_are_required() {
+    if skip::ring(RingSizes::default()).is_none() {
+        return;
+    }
+    let [auto, required] =
+        [BackendChoice::Auto, BackendChoice::Ring].map(|choice| Backends::choose(choice).unwrap());
+    refusing(libc::SYS_io_uring_setup, libc::ENOMEM, || {
+        let refused = required.maker(Names::of_files(), None).err().unwrap();
+        let (tell, told) = unbounded();
+        tracing::subscriber::with_default(Warnings { tell }, || {
+            for backends in [&auto.clone(), &auto] {
+                let maker = backends.maker(Names::of_files(), None).unwrap();
+                assert_eq!(maker().kind(), "plain");
+            }
+        });
+        let warnings: Vec<_> = told.try_iter().collect();
+        let expected = format!("{refused}; running on plain system calls");
+        assert_eq!(warnings, [expected]);
+        assert_eq!((auto.kind(), auto.refusal()), ("plain", Some(&refused)));
+    });
+}
+
+#[test]
 fn a_filter_that_lets_only_the_setup_pass_is_noticed_at_once() {
     if skip::ring(RingSizes::default()).is_none() {
         return;
