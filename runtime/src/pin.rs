@@ -28,6 +28,23 @@ pub fn present_cores() -> Vec<Core> {
     whole_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
 }
 
+/// Returns how many threads can run at once, if some of them are pinned to the `pinned` cores.
+///
+/// It counts those cores and the ones in the affinity mask that new threads inherit. A cgroup's CPU
+/// quota limits the result.
+#[doc(hidden)]
+pub fn usable_core_count(pinned: &[Core]) -> usize {
+    let mut cores = unpinned_mask().map_or_else(present_cores, |mask| cores_of(&mask));
+    cores.extend(pinned.iter().filter(|core| core.0 < MASK_CORES));
+    // The standard library reads the quota, and counts the mask of the thread that asks.
+    let count = || {
+        // If the kernel refuses this mask, the inherited one counts.
+        let _ = set_mask(&mask_of(cores));
+        thread::available_parallelism().map_or(1, usize::from)
+    };
+    thread::scope(|scope| scope.spawn(count).join()).unwrap_or(1)
+}
+
 thread_local! {
     /// The mask that the thread had before it was pinned.
     static UNPINNED: Cell<Option<Mask>> = const { Cell::new(None) };
@@ -160,6 +177,26 @@ mod tests {
             assert_eq!(refused.core, core);
             assert!(!refused.allowed.is_empty());
         }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "asks the kernel")]
+    fn usable_cores_are_those_of_the_inherited_mask_and_the_pinned_ones() {
+        let narrowed = thread::Builder::new().spawn(|| {
+            let all = ask_kernel();
+            set_mask(&mask_of(all.clone())).unwrap();
+            let most = thread::available_parallelism().unwrap().get();
+            set_mask(&mask_of([all[0]])).unwrap();
+            assert_eq!(usable_core_count(&[]), 1);
+            assert_eq!(usable_core_count(&[all[0], Core(usize::MAX)]), 1);
+            assert_eq!(usable_core_count(&all), most);
+
+            // Threads do not inherit the core to which their starter has pinned itself.
+            set_mask(&mask_of(all.clone())).unwrap();
+            pin_current_thread(all[0]).unwrap();
+            assert_eq!(usable_core_count(&[]), most);
+        });
+        narrowed.unwrap().join().unwrap();
     }
 
     #[test]

@@ -289,14 +289,34 @@ impl Process {
     fn layout_on(&self, cores: &[Core]) -> Result<Layout, ConfigError> {
         let mode = self.threading_mode;
         let name = mode.layout_name();
+        let count = match mode {
+            ThreadingMode::Auto if cores.len() >= DEDICATED_THREADS => {
+                pin::usable_core_count(&self.pinned_cores())
+            }
+            _ => cores.len(),
+        };
         let mut layout = mode
-            .layout(cores.len(), self.shared_idle_strategy)
+            .layout(count, self.shared_idle_strategy)
             .ok_or_else(|| ConfigError::Contradiction(format!("there is no layout `{name}`")))?;
         for thread in &mut layout.threads {
             self.fit(thread);
         }
         layout.threads.push(apart("pulse"));
         Ok(layout)
+    }
+
+    /// Returns the cores that the settings name for the threads on a message's path.
+    fn pinned_cores(&self) -> Vec<Core> {
+        let cores = [
+            self.conductor_core,
+            self.sender_core,
+            self.receiver_core,
+            self.archive_core,
+            self.consensus_core,
+            self.service_core,
+        ];
+        let pinned = cores.into_iter().filter_map(|core| core.try_into().ok());
+        pinned.map(Core).collect()
     }
 
     /// Puts agents on threads, of which some may be bound to one of these cores.
@@ -545,6 +565,21 @@ mod tests {
             ]
         );
         assert_eq!(ThreadingMode::parse("auto"), Some(ThreadingMode::Auto));
+    }
+
+    #[test]
+    fn auto_counts_the_cores_that_the_process_can_use_and_not_those_of_its_host() {
+        let process = Process {
+            threading_mode: ThreadingMode::Auto,
+            ..Process::default()
+        };
+        let host: Vec<_> = (0..64).map(Core).collect();
+        let usable = std::thread::available_parallelism().unwrap().get();
+        let count = |cores| process.layout_on(cores).unwrap().threads.len();
+        assert_eq!(
+            count(&host) == count(&host[..1]),
+            usable < DEDICATED_THREADS
+        );
     }
 
     #[test]
