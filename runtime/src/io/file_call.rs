@@ -2,12 +2,13 @@
 
 use std::{
     io,
+    ops::Range,
     os::fd::{AsRawFd, OwnedFd, RawFd},
     sync::Arc,
 };
 
 use super::{
-    files::{Durability, FileAccess, FileToken},
+    files::{Durability, FileAccess, FileToken, pages_outside},
     mail::Outcome,
     socket::IoFailure,
 };
@@ -39,7 +40,10 @@ pub(crate) enum Act {
         at: u64,
         durability: Durability,
     },
-    Sync,
+    Sync {
+        /// If this is set, all blocks outside it are deallocated after the sync.
+        keep: Option<Range<u64>>,
+    },
     /// Lets go of the file.
     Close,
 }
@@ -84,7 +88,7 @@ impl FileCall {
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
             }
-            Act::Sync => true,
+            Act::Sync { .. } => true,
         }
     }
 
@@ -120,7 +124,11 @@ impl FileCall {
                 .file
                 .check(span, *at)
                 .and_then(|()| write(fd, span, *at, *durability)),
-            Act::Sync => sync(fd),
+            Act::Sync { keep } => sync(fd).inspect(|_| {
+                if let Some(keep) = keep {
+                    trim(fd, keep);
+                }
+            }),
             Act::Close => Ok(Outcome::Done),
         };
         result.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))
@@ -146,7 +154,10 @@ fn read_cached(fd: RawFd, span: &Span, at: u64) -> io::Result<usize> {
         // SAFETY: one part, the rest of the span's bytes, which are valid while the span lives, here through the call.
         let count = unsafe { libc::preadv2(fd, &raw const rest, 1, at, libc::RWF_NOWAIT) };
         match usize::try_from(count) {
-            // A short read may have ended at a page that is not there; only at the end of the file there is nothing.
+            // Linux 5.9 and 5.10 may also return 0 for a page that is not in the cache.
+            Ok(0) if at.unsigned_abs() < length(fd)? => {
+                return Err(io::Error::from_raw_os_error(libc::EAGAIN));
+            }
             Ok(0) => break,
             Ok(count) => moved += count,
             Err(_) => return Err(io::Error::last_os_error()),
@@ -178,6 +189,24 @@ fn sync(fd: RawFd) -> io::Result<Outcome> {
     }
 }
 
+/// Deallocates the pages outside `keep`. A failure only leaves them allocated, so it is ignored.
+fn trim(fd: RawFd, keep: &Range<u64>) {
+    const MODE: libc::c_int = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE;
+    for part in pages_outside(keep, length(fd).unwrap_or(0)) {
+        if let (Ok(start), Ok(end)) = (offset(part.start), offset(part.end)) {
+            // SAFETY: a system call on an open descriptor, without pointers.
+            unsafe { libc::fallocate(fd, MODE, start, end - start) };
+        }
+    }
+}
+
+/// Returns the length of a file. It moves the file offset, which no positional call uses.
+fn length(fd: RawFd) -> io::Result<u64> {
+    // SAFETY: a system call on an open descriptor, without pointers.
+    let end = unsafe { libc::lseek(fd, 0, libc::SEEK_END) };
+    u64::try_from(end).map_err(|_| io::Error::last_os_error())
+}
+
 fn offset(at: u64) -> io::Result<libc::off_t> {
     libc::off_t::try_from(at).map_err(|_| io::Error::from_raw_os_error(libc::EOVERFLOW))
 }
@@ -186,4 +215,71 @@ fn moved(count: isize) -> io::Result<Outcome> {
     usize::try_from(count)
         .map(Outcome::Moved)
         .map_err(|_| io::Error::last_os_error())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+
+    use super::*;
+    use crate::{
+        io::{Disk as _, OsDisk},
+        mem::Region,
+        testing::{dir::FreshDir, refuse::refusing, skip::left_out},
+    };
+
+    fn call(path: &Path, act: Act) -> FileCall {
+        let opened = fs::OpenOptions::new().read(true).write(true).open(path);
+        let file = Arc::new(OpenFile {
+            fd: opened.unwrap().into(),
+            access: FileAccess::Buffered,
+            is_patient: false,
+        });
+        FileCall { file, act }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn a_cached_read_of_no_bytes_counts_only_at_the_end_of_the_file() {
+        let directory = FreshDir::on_disk("nowait");
+        let path = directory.join("file");
+        fs::write(&path, [7; 100]).unwrap();
+        // With error number 0, the filter makes the call return 0.
+        refusing(libc::SYS_preadv2, 0, || {
+            let read = |at| {
+                let span = Region::heap(64).span(0, 64).unwrap();
+                call(&path, Act::Read { span, at })
+            };
+            assert!(read(99).perform_at_once().is_none());
+            assert!(matches!(read(99).perform(), Outcome::Moved(1)));
+            let at_end = read(100).perform_at_once();
+            assert!(matches!(at_end, Some(Outcome::Moved(0))));
+        });
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn trimming_frees_only_whole_pages_outside_the_kept_range() {
+        const LENGTH: usize = 1 << 20;
+        let directory = FreshDir::on_disk("trim");
+        let path = directory.join("file");
+        OsDisk.create(&path, &vec![7; LENGTH], 0).unwrap();
+        let keep = Some(5_000..9_000);
+        let trim = || call(&path, Act::Sync { keep: keep.clone() }).perform();
+        refusing(libc::SYS_fallocate, libc::EOPNOTSUPP, || {
+            assert!(matches!(trim(), Outcome::Done));
+        });
+        refusing(libc::SYS_fdatasync, libc::EIO, || {
+            assert!(matches!(trim(), Outcome::Failed(_)));
+        });
+        assert!(fs::read(&path).unwrap() == vec![7; LENGTH]);
+        assert!(matches!(trim(), Outcome::Done));
+        if OsDisk.is_sparse(&path).is_err() {
+            return left_out("this file system does not report holes");
+        }
+        let mut expected = vec![0; LENGTH];
+        expected[4_096..12_288].fill(7);
+        assert!(fs::read(&path).unwrap() == expected);
+        assert!(fs::metadata(&path).unwrap().blocks() * 512 < 65_536);
+    }
 }

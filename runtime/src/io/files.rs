@@ -3,7 +3,7 @@
 //! Durable files (catalog, segments, recording.log, node-state) are never mapped by us, so that a simulated power cut can
 //! drop and tear what was not synced.
 
-use std::{fmt, os::fd::OwnedFd};
+use std::{fmt, ops::Range, os::fd::OwnedFd};
 
 use super::{
     table::Slots,
@@ -50,6 +50,8 @@ pub(crate) enum FileOp {
     Sync {
         ticket: Ticket,
         file: File,
+        /// If this is set, all blocks outside it are deallocated after the sync.
+        keep: Option<Range<u64>>,
     },
     Release {
         ticket: Ticket,
@@ -135,6 +137,15 @@ pub struct File {
     pub(crate) generation: u16,
 }
 
+/// Returns the whole pages before and after `keep` in a file of `len` bytes.
+pub(crate) fn pages_outside(keep: &Range<u64>, len: u64) -> impl Iterator<Item = Range<u64>> {
+    const PAGE: u64 = 4096;
+    let start = keep.start.min(len) / PAGE * PAGE;
+    let end = keep.end.min(len).next_multiple_of(PAGE);
+    let parts = [0..start, end..len / PAGE * PAGE];
+    parts.into_iter().filter(|part| !part.is_empty())
+}
+
 impl FileOps {
     pub(crate) fn of(agent: AgentId) -> Self {
         Self {
@@ -212,8 +223,26 @@ impl FileOps {
     /// # Panics
     /// As [`Self::read`].
     pub fn sync(&mut self, file: File) -> Result<Ticket, Full> {
+        self.stage_sync(file, None)
+    }
+
+    /// Syncs a file, and then deallocates the pages that lie entirely outside `keep`. They read as
+    /// zeros afterwards, and the file keeps its length. The outcome is that of the sync, because
+    /// not every file system can deallocate. Nobody may write to the file until the completion.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    ///
+    /// # Panics
+    /// As [`Self::read`].
+    #[doc(hidden)]
+    pub fn sync_and_trim(&mut self, file: File, keep: Range<u64>) -> Result<Ticket, Full> {
+        self.stage_sync(file, Some(keep))
+    }
+
+    fn stage_sync(&mut self, file: File, keep: Option<Range<u64>>) -> Result<Ticket, Full> {
         let ticket = self.ticket_for(file)?;
-        self.staged.push(FileOp::Sync { ticket, file });
+        self.staged.push(FileOp::Sync { ticket, file, keep });
         Ok(ticket)
     }
 

@@ -217,6 +217,7 @@ pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return Ok(()),
         found => found?,
     };
+    let needs_sync = next.as_ref().is_some_and(|hole| hole.start < end);
     while let Some(hole) = next.filter(|hole| hole.start < end) {
         let hole_end = hole.end.min(end);
         for at in (hole.start..hole_end).step_by(ZERO_BYTES) {
@@ -225,7 +226,9 @@ pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
         }
         next = next_hole(&file, hole.end, len)?;
     }
-    file.sync_data()?;
+    if needs_sync {
+        file.sync_data()?;
+    }
     allocate(&file, len)
 }
 

@@ -1,6 +1,6 @@
 //! Operations under way: what they do when their time comes, and what a kill leaves of them.
 
-use std::{io, net::IpAddr, path::Path};
+use std::{io, net::IpAddr, ops::Range, path::Path};
 
 use super::{
     HostId, ProcessId,
@@ -44,6 +44,8 @@ pub(super) enum Work {
         len: u64,
         /// Nobody will have another chance.
         fails: bool,
+        /// If this is set, all pages outside it are deallocated after the sync.
+        keep: Option<Range<u64>>,
     },
     Chore(Chore),
 }
@@ -107,9 +109,18 @@ impl Inner {
             }
             Work::Sync { .. } if self.host(host).device.lies => Ok(Outcome::Done),
             Work::Sync {
-                file, pages, len, ..
+                file,
+                pages,
+                len,
+                keep,
+                ..
             } => {
-                file.with(|inode| inode.synced(&pages, len));
+                file.with(|inode| {
+                    inode.synced(&pages, len);
+                    if let Some(keep) = keep {
+                        inode.trim(&keep);
+                    }
+                });
                 Ok(Outcome::Done)
             }
             Work::Chore(chore) => self.chore(process, chore),

@@ -315,7 +315,7 @@ impl Inner {
                 };
                 self.disk_op(thread, file, ticket, work, takes);
             }
-            FileOp::Sync { ticket, file } => {
+            FileOp::Sync { ticket, file, keep } => {
                 let source = &self.thread(thread).agent(agent).file(file).file;
                 let (pages, len) = source.with(|inode| (inode.dirty(), inode.len()));
                 let work = Work::Sync {
@@ -323,6 +323,7 @@ impl Inner {
                     pages,
                     len,
                     fails,
+                    keep,
                 };
                 self.disk_op(thread, file, ticket, work, sync);
             }

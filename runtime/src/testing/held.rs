@@ -156,7 +156,7 @@ impl HeldOp {
                 at,
                 durability,
             },
-            FileOp::Sync { ticket, file } => Self::Sync { ticket, file },
+            FileOp::Sync { ticket, file, .. } => Self::Sync { ticket, file },
             FileOp::Release { ticket, file } => Self::Release { ticket, file },
         }
     }

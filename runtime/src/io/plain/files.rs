@@ -50,7 +50,7 @@ impl AgentFiles {
                     };
                     (ticket, file, act)
                 }
-                FileOp::Sync { ticket, file } => (ticket, file, Act::Sync),
+                FileOp::Sync { ticket, file, keep } => (ticket, file, Act::Sync { keep }),
                 FileOp::Release { ticket, file } => (ticket, file, Act::Close),
             };
             let call = FileCall {

@@ -153,9 +153,9 @@ impl Files {
                         post,
                     );
                 }
-                FileOp::Sync { ticket, file } => {
+                FileOp::Sync { ticket, file, keep } => {
                     let file = Arc::clone(&self.at(self.place(file, held)).file);
-                    let act = Act::Sync;
+                    let act = Act::Sync { keep };
                     self.call(ticket, FileCall { file, act }, work, post);
                 }
                 FileOp::Release { ticket, file } => {

@@ -8,7 +8,10 @@ use super::{
     content::{Content, PAGE_BYTES, Page, SECTOR_BYTES, parts},
     faults::Moment,
 };
-use crate::sim::{one_thread::OneThread, random::happens};
+use crate::{
+    io::files::pages_outside,
+    sim::{one_thread::OneThread, random::happens},
+};
 
 /// A file, whatever its name: held by names, tokens, open files and operations under way.
 #[derive(Clone)]
@@ -101,6 +104,18 @@ impl Inode {
         for page in self.seen.pages_from(at.div_ceil(PAGE_BYTES as u64)) {
             self.soil(page, moment);
             self.seen.set_page(page, None);
+        }
+    }
+
+    /// Discards the pages outside `keep`. The file still counts with its full length as disk use.
+    pub(in crate::sim) fn trim(&mut self, keep: &Range<u64>) {
+        for part in pages_outside(keep, self.len()) {
+            let (first, end) = (part.start / PAGE_BYTES as u64, part.end / PAGE_BYTES as u64);
+            let written = self.seen.pages_from(first).into_iter();
+            for page in written.take_while(|page| *page < end) {
+                self.seen.set_page(page, None);
+                self.settle(page);
+            }
         }
     }
 
