@@ -137,10 +137,7 @@ impl Context {
 
     /// Whether a stream on that channel is a snapshot that had better go past the page cache, as others don't.
     pub(crate) fn prefers_direct(&self, channel: &str) -> bool {
-        let is_snapshot = |uri: ChannelUri| uri.get(keys::ALIAS) == Some("snapshot");
-        self.direct_snapshots
-            && self.write_mode == WriteMode::Buffered
-            && ChannelUri::parse(channel).is_ok_and(is_snapshot)
+        self.direct_snapshots && self.write_mode == WriteMode::Buffered && is_snapshot(channel)
     }
 
     /// When a write of recorded bytes is complete.
@@ -152,6 +149,11 @@ impl Context {
     pub fn catalog_durability(&self) -> Durability {
         durability(self.catalog_file_sync_level)
     }
+}
+
+/// Returns whether a channel is that of a cluster's snapshot.
+pub(crate) fn is_snapshot(channel: &str) -> bool {
+    ChannelUri::parse(channel).is_ok_and(|uri| uri.get(keys::ALIAS) == Some("snapshot"))
 }
 
 fn durability(sync_level: u32) -> Durability {

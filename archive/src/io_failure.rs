@@ -21,6 +21,11 @@ pub(crate) fn failure_of(outcome: &Outcome) -> IoFailure {
     }
 }
 
+/// Returns whether an outcome may mean that the kernel has failed to write cached bytes to disk.
+pub(crate) fn may_be_lost_write(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Failed(it) if *it == UNEXPECTED || is_full(it.kind()))
+}
+
 /// Aeron's code for a failure.
 pub(crate) fn code_of(failure: IoFailure) -> ErrorCode {
     if is_full(failure.kind()) {

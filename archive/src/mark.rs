@@ -35,6 +35,9 @@ const BEAT_NS: i64 = 1_000_000_000;
 /// Age from which an activity timestamp is stale.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 
+/// Begins an entry of the error log that is only a warning, as in Aeron.
+pub(crate) const WARNING_PREFIX: &str = "WARN - ";
+
 const PAGE_LENGTH: usize = 4096;
 
 /// An archive's mark file in the hands of its owner.

@@ -14,6 +14,7 @@ use super::{
         ENTRY_HEADER_LENGTH, ENTRY_STATE_AT, NEXT_RECORDING_ID_AT, encode_descriptor,
     },
     recording::{Recording, Stop},
+    seal::Seal,
 };
 use crate::{codecs::RecordingState, segment::Geometry};
 
@@ -194,6 +195,7 @@ impl Catalog {
             at,
             frame_length,
             checksum: 0,
+            seal: Seal::default(),
             entry: Held::Valid(recording),
         };
         let mut body = slot.body();
@@ -383,7 +385,7 @@ impl Catalog {
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
             Some(checksum) => {
-                // Checksum and block are one write: there is nothing but zeros between them.
+                // Checksum and block are one write: only zeros and the seal lie between them.
                 slot.checksum = checksum.of(&body);
                 let from = ENTRY_CHECKSUM_AT as usize;
                 let frame = [slot.header(), body].concat();

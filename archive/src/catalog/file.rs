@@ -15,7 +15,7 @@ use taranis_runtime::{
 };
 
 use super::layout::FILE_NAME;
-use crate::io_failure::{NO_SPACE, TOO_MANY_FILES, UNEXPECTED, failure_of};
+use crate::io_failure::{NO_SPACE, TOO_MANY_FILES, UNEXPECTED, failure_of, is_full};
 
 /// Writes that make the file say what the catalog in memory says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +31,8 @@ pub(super) enum Step {
         bytes: Vec<u8>,
         /// On disk before the next one begins, whatever the sync level: what follows relies on it after a power cut, too.
         is_forced: bool,
+        /// The archive goes on without this write if the disk is full.
+        is_optional: bool,
     },
     /// A new file takes the place of the old one: entries have moved, which no sequence of writes does so that a crash in
     /// its middle leaves a catalog. It is on disk before its name is, whatever the sync level.
@@ -39,11 +41,21 @@ pub(super) enum Step {
 
 impl Changes {
     pub(super) fn write(&mut self, at: u64, bytes: Vec<u8>) {
-        let is_forced = false;
+        self.push(at, bytes, false);
+    }
+
+    /// Adds a write that is skipped on a full disk. A copy-on-write file system needs free space
+    /// even to overwrite bytes.
+    pub(super) fn write_if_room(&mut self, at: u64, bytes: Vec<u8>) {
+        self.push(at, bytes, true);
+    }
+
+    fn push(&mut self, at: u64, bytes: Vec<u8>, is_optional: bool) {
         self.steps.push(Step::Write {
             at,
             bytes,
-            is_forced,
+            is_forced: false,
+            is_optional,
         });
     }
 
@@ -182,6 +194,7 @@ struct Writing {
     done: usize,
     at: u64,
     durability: Durability,
+    is_optional: bool,
     /// `None` while the queue for file operations was full.
     ticket: Option<Ticket>,
 }
@@ -228,11 +241,16 @@ impl CatalogFile {
             return Err(failure);
         }
         let is_there = match room {
-            Room::Here { end } => end <= self.reserved,
+            Room::Here { end } => end <= self.reserved && !self.is_rewriting(),
             Room::NewFile { length } => self.spare.is_some_and(|(_, spare)| spare == length),
         };
         self.wanted = (!is_there).then_some(room);
         Ok(is_there)
+    }
+
+    /// Returns whether `reserved` still describes a file that is about to be replaced.
+    fn is_rewriting(&self) -> bool {
+        self.rewritten.is_some() || matches!(self.state, State::Filling(_))
     }
 
     /// Takes changes to be written behind all others.
@@ -328,13 +346,16 @@ impl CatalogFile {
                 at,
                 bytes,
                 is_forced,
+                is_optional,
             }) => {
                 let durability = if is_forced {
                     Durability::OnDisk
                 } else {
                     self.durability
                 };
-                State::Writing(Writing::new(self.file, at, &bytes, durability).staged(files))
+                let mut writing = Writing::new(self.file, at, &bytes, durability);
+                writing.is_optional = is_optional;
+                State::Writing(writing.staged(files))
             }
             Some(Step::Rewrite { image }) => {
                 let file = self.rewritten.take().expect("it was staged with its file");
@@ -389,6 +410,11 @@ impl CatalogFile {
                 Moved::Part => State::Writing(writing),
                 Moved::Nothing => failed("writing", NO_SPACE),
             },
+            (State::Writing(writing), Outcome::Failed(failure))
+                if writing.is_optional && is_full(failure.kind()) =>
+            {
+                self.finish()
+            }
             (State::Reserving(mut writing, end), Outcome::Moved(count)) => {
                 match writing.moved(count) {
                     Moved::All => {
@@ -489,6 +515,7 @@ impl Writing {
             done: 0,
             at,
             durability,
+            is_optional: false,
             ticket: None,
         }
     }

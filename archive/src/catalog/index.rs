@@ -6,10 +6,11 @@ use taranis_runtime::sbe::{Message as _, TooSmall};
 
 use super::{
     layout::{
-        self, BadCatalog, ENTRY_HEADER_LENGTH, HEADER_LENGTH, RawEntry, decode_header,
+        self, BadCatalog, ENTRY_HEADER_LENGTH, ENTRY_SEAL, HEADER_LENGTH, RawEntry, decode_header,
         encode_descriptor, encode_entry_header,
     },
     recording::Recording,
+    seal::Seal,
 };
 use crate::{
     checksum::Checksum,
@@ -40,6 +41,7 @@ pub(super) struct Slot {
     pub(super) at: u64,
     pub(super) frame_length: usize,
     pub(super) checksum: i32,
+    pub(super) seal: Seal,
     pub(super) entry: Held,
 }
 
@@ -128,6 +130,7 @@ impl Catalog {
             at,
             frame_length: raw.frame.len(),
             checksum: raw.checksum,
+            seal: Seal::of_entry(raw.frame),
             entry,
         };
         self.end += raw.frame.len() as u64;
@@ -268,7 +271,9 @@ impl Slot {
             Held::Valid(_) => RecordingState::Valid,
             Held::Other(state, _) => *state,
         };
-        encode_entry_header(self.frame_length, state, self.checksum)
+        let mut header = encode_entry_header(self.frame_length, state, self.checksum);
+        header[ENTRY_SEAL].copy_from_slice(&self.seal.0);
+        header
     }
 }
 

@@ -10,6 +10,8 @@
 //!                                                         └────────────── covered by length and checksum ───────────────┘
 //! ```
 //!
+//! Bytes 24 to 27 of an entry, which Aeron neither sets nor reads, may hold a seal (see `seal.rs`).
+//!
 //! An entry whose length is not positive, or the end of the file, ends the entries. Everything is little-endian.
 #![deny(
     clippy::indexing_slicing,
@@ -41,6 +43,8 @@ pub const ENTRY_HEADER_LENGTH: usize = 32;
 pub const ENTRY_STATE_AT: u64 = 4;
 /// Where an entry's checksum stands, from its begin.
 pub const ENTRY_CHECKSUM_AT: u64 = 8;
+/// The offset of an entry's seal within the entry.
+pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..28;
 /// Where an entry's block begins, from its begin: all fields that change after creation but the strings.
 pub const ENTRY_BLOCK_AT: u64 = 32;
 /// Length of an entry's block.

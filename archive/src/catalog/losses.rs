@@ -5,7 +5,8 @@
 //! it. But a page that was written when it was half full may lack the rest, which only its frames tell.
 //!
 //! Segment files are allocated in full, so a lost write leaves an unwritten extent and never a
-//! hole. A file with holes is a sparse copy or was written by Aeron, and only its frames count.
+//! hole. A file with holes is a sparse copy, was written by Aeron, or was trimmed after a sync. In
+//! such a file, only the frames count.
 
 use std::{
     io,

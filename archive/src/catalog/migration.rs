@@ -8,9 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::Disk;
+use taranis_runtime::io::{Disk, Entry};
 
 use super::{Catalog, Changes, Recording, RefusedEdit, layout::FILE_NAME, losses::path_of, setup};
+use crate::segment::SegmentName;
 
 /// What a note is renamed to before it goes: a name that is only removed may be back after a power cut.
 pub(crate) const SPENT_NOTE: &str = "migrated.note";
@@ -63,9 +64,16 @@ impl Move {
         )
     }
 
-    /// The empty file behind a source that ends with a full one: it is deleted.
-    pub(crate) fn follower_in(self, directory: &Path) -> PathBuf {
-        path_of(directory, self.src, self.stop)
+    /// Returns the files to delete: the empty one that follows a source whose last segment is full,
+    /// and those of both recordings that were renamed for deletion.
+    pub(crate) fn leftovers(self, directory: &Path, entries: &[Entry]) -> Vec<PathBuf> {
+        let renamed = entries.iter().filter(|entry| {
+            SegmentName::parse_deleted(&entry.name)
+                .is_some_and(|name| [self.src, self.dst].contains(&name.recording_id))
+        });
+        let renamed = renamed.map(|entry| directory.join(&entry.name));
+        let follower = path_of(directory, self.src, self.stop);
+        renamed.chain([follower]).collect()
     }
 
     /// The destination gains before the source loses: a source that is empty says that all is done.
@@ -108,7 +116,9 @@ impl Move {
                 renamed => renamed?,
             }
         }
-        disk.remove(&self.follower_in(directory))?;
+        for path in self.leftovers(directory, &disk.list(directory)?) {
+            disk.remove(&path)?;
+        }
         let path = directory.join(FILE_NAME);
         for changes in self.entered(catalog).map_err(io::Error::other)? {
             setup::write(disk, &path, changes)?;

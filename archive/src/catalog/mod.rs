@@ -19,9 +19,12 @@
 //! | [`recover`], [`walk`], [`repair`] | stop positions after a crash: the rule, the frames, the doing |
 //! | `losses` | what a power cut took of the files |
 //! | `remnants` | keeps the bytes that recovery cuts off |
+//! | `seal` | marks recordings whose bytes are all on disk |
+//! | `compaction` | removes the entries of purged recordings |
 //! | `migration` | segments that move between recordings |
 //! | `upkeep` | what only tools do to entries |
 
+mod compaction;
 pub mod edit;
 pub mod file;
 pub mod index;
@@ -32,10 +35,12 @@ pub mod recording;
 pub mod recover;
 mod remnants;
 pub mod repair;
+mod seal;
 pub mod setup;
 pub(crate) mod upkeep;
 pub mod walk;
 
+pub(crate) use compaction::Compaction;
 pub use edit::{Extension, NewRecording, RefusedEdit, Replacement};
 pub use file::{CatalogFile, Changes, Mark, Room};
 pub use index::Catalog;

@@ -89,8 +89,8 @@ pub struct Repair {
 ///
 /// After a power cut a recording ends before the first bytes that it lacks. That includes a
 /// recording that stopped so shortly before that its stop position may have reached the disk ahead
-/// of its frames. No other stopped recording is cut. The bytes that are cut off are saved in files
-/// named `cut-<recording id>-<position>.dat`.
+/// of its frames, unless its entry says that they were synced. No other stopped recording is cut.
+/// The bytes that are cut off are saved in files named `cut-<recording id>-<position>.dat`.
 ///
 /// # Errors
 /// [`RepairError`]; nothing was changed if it is [`RepairError::Torn`] or [`RepairError::Name`].
@@ -115,6 +115,7 @@ pub fn repair(
     for recording in catalog.from(i64::MIN) {
         match recording.stop {
             None => repairs.push(plan(disk, directory, recording, &files, evidence, rules)?),
+            Some(_) if catalog.is_sealed(recording) => {}
             Some(stop) if evidence.is_of_this_boot() || stop.timestamp_ms < written_ms => {}
             Some(stop) => {
                 let how = (stop.position, rules.checksum);
@@ -251,7 +252,8 @@ pub(crate) fn plan(
                 }
             }
             let path = path_of(directory, recording.id, from.base);
-            let marks = Marks::of(recording, rules.checksum);
+            let mut marks = Marks::of(recording, rules.checksum);
+            marks.cuts_torn_tail = rules.torn_tail == TornTail::Cut;
             let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
             let tail = walked.map_err(|error| RepairError::Io {
                 path: path.clone(),

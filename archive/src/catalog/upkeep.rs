@@ -5,7 +5,7 @@ use taranis_runtime::sbe::Decode as _;
 use super::{
     Catalog, Changes,
     index::Held,
-    layout::{BadCatalog, ENTRY_CHECKSUM_AT, ENTRY_STATE_AT, HEADER_LENGTH},
+    layout::{BadCatalog, ENTRY_CHECKSUM_AT, ENTRY_STATE_AT},
 };
 use crate::{
     checksum::Checksum,
@@ -65,13 +65,7 @@ impl Catalog {
 
     /// Keeps the valid entries alone, in a file that ends with them: [`Self::image`] is to take the old one's place.
     pub(crate) fn compact(&mut self) {
-        self.entries
-            .retain(|_, slot| matches!(slot.entry, Held::Valid(_)));
-        self.end = HEADER_LENGTH;
-        for slot in self.entries.values_mut() {
-            slot.at = self.end;
-            self.end += slot.frame_length as u64;
-        }
+        self.retain(|_, slot| matches!(slot.entry, Held::Valid(_)));
         self.capacity = self.end;
     }
 }

@@ -56,7 +56,7 @@ pub fn walk(
 ) -> io::Result<Tail> {
     let marks = Marks {
         checksum,
-        session_id: None,
+        ..Marks::default()
     };
     walk_marked(disk, path, geometry, from, marks)
 }
@@ -68,6 +68,9 @@ pub(super) struct Marks {
     checksum: Option<Checksum>,
     /// Of the last run.
     session_id: Option<i32>,
+    /// Whether a doubtful last frame would be cut off. Then any correct checksum keeps it, and not
+    /// only the configured one as in Aeron's rule.
+    pub(super) cuts_torn_tail: bool,
 }
 
 impl Marks {
@@ -75,6 +78,7 @@ impl Marks {
         Self {
             checksum,
             session_id: Some(recording.session_id),
+            cuts_torn_tail: false,
         }
     }
 }
@@ -94,7 +98,7 @@ pub(super) fn walk_marked(
     let doubtful =
         last.filter(|frame| frame.may_be_torn() && !unwritten.proves_written(&frame.bytes()));
     match doubtful {
-        Some(frame) if !file.is_whole(&frame, marks.checksum)? => Ok(Tail::Doubtful {
+        Some(frame) if !file.is_whole(&frame, marks)? => Ok(Tail::Doubtful {
             begin: frame.begin,
             end,
         }),
@@ -281,13 +285,13 @@ impl<'a> Window<'a> {
         Ok(bytes.len() == length && checksum.of(bytes) == frame.session_id)
     }
 
-    fn is_whole(&mut self, frame: &FrameAt, checksum: Option<Checksum>) -> io::Result<bool> {
-        if let Some(checksum) = checksum
-            && self.has_checksum(frame, checksum)?
-        {
-            return Ok(true);
-        }
-        Ok(!self.has_empty_part(frame, PAGE_LENGTH)?)
+    fn is_whole(&mut self, frame: &FrameAt, marks: Marks) -> io::Result<bool> {
+        let has_checksum = match marks.checksum {
+            _ if marks.cuts_torn_tail => self.has_any_checksum(frame)?,
+            Some(checksum) => self.has_checksum(frame, checksum)?,
+            None => false,
+        };
+        Ok(has_checksum || !self.has_empty_part(frame, PAGE_LENGTH)?)
     }
 
     /// Of a frame without the expected checksum, behind one that had `before`. It may be the first of an extension under another

@@ -1,6 +1,6 @@
 //! What the archive owns while it runs, and its turn.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use taranis_runtime::{
     clock::Now,
@@ -26,6 +26,7 @@ use super::{
     removal::Removal,
     replays::Replay,
     requests::{Asked, Refusal},
+    sealing::Sealer,
     segments::Attachment,
     setup::{ArchiveSettings, ArchiveSetup},
     tokens::Tokens,
@@ -34,7 +35,8 @@ use crate::{
     catalog::{Catalog, CatalogFile, Changes, Mark, Recording, file::CatalogWriteFailed},
     context::Context,
     control::ControlSession,
-    mark::ArchiveMark,
+    io_failure::may_be_lost_write,
+    mark::{ArchiveMark, WARNING_PREFIX},
     recorder::{Progress, ProgressSlot, RecordingSession},
     replayer::ReplaySession,
     replication::ReplicationSession,
@@ -79,13 +81,15 @@ pub(super) struct Core {
     pub(super) listings: BTreeMap<i64, Listing>,
     pub(super) truncations: Vec<Truncation>,
     pub(super) removals: Vec<Removal>,
+    /// The ids of purged recordings of which some file could not be deleted.
+    pub(super) undeleted: BTreeSet<i64>,
+    pub(super) sealer: Sealer,
     pub(super) attachments: Vec<Attachment>,
     pub(super) migrations: Vec<Migration>,
     pub(super) tokens: Tokens,
     pub(super) counters: Counters,
     pub(super) events: Option<Events>,
     pub(super) names: Names,
-    pub(super) next_session_id: i64,
     pub(super) next_replay: i64,
     pub(super) now: Now,
     said: Said,
@@ -98,7 +102,7 @@ impl Core {
         file: CatalogFile,
         control: Vec<Subscription>,
         events: Option<Events>,
-        rng: Rng,
+        (rng, now): (Rng, Now),
     ) -> Self {
         let archive_id = setup.settings.archive_id;
         let archive_id = archive_id.unwrap_or_else(|| aeron.next_correlation_id());
@@ -108,6 +112,7 @@ impl Core {
             settings,
             catalog,
             progress,
+            repaired,
             mark,
             guards,
             names,
@@ -116,13 +121,17 @@ impl Core {
             token_key,
             client: _,
         } = setup;
+        let mut sealer = Sealer::new(context.dir.clone());
+        for recording in repaired.into_iter().filter_map(|id| catalog.get(id)) {
+            sealer.add(recording, now.mono_ns);
+        }
         Self {
             context,
             settings,
             archive_id,
             catalog,
             file,
-            edits: VecDeque::new(),
+            edits: [Edit::Compact].into(),
             unanswered: VecDeque::new(),
             progress,
             mark,
@@ -139,22 +148,16 @@ impl Core {
             listings: BTreeMap::new(),
             truncations: Vec::new(),
             removals: Vec::new(),
+            undeleted: BTreeSet::new(),
+            sealer,
             attachments: Vec::new(),
             migrations: Vec::new(),
             tokens: Tokens::new(token_key, rng),
             counters,
             events,
             names,
-            // Unlike those of an archive before it in the same directory, as good as always.
-            next_session_id: aeron
-                .client_id()
-                .wrapping_mul(0x9E37_79B9)
-                .rem_euclid(1 << 31),
             next_replay: 1,
-            now: Now {
-                mono_ns: 0,
-                epoch_ns: 0,
-            },
+            now,
             said: Said::default(),
             aeron,
         }
@@ -173,6 +176,7 @@ impl Core {
         work += self.turn_removals(cycle.chores);
         work += self.turn_attachments(cycle);
         work += self.turn_migrations(cycle);
+        work += self.turn_sealer(cycle);
         work += self.turn_answers();
         // Before answers go out: who has one finds the counters as far.
         self.show_counters();
@@ -200,6 +204,8 @@ impl Core {
         self.turn_truncations(cycle);
         self.turn_removals(cycle.chores);
         self.turn_migrations(cycle);
+        self.sealer.close();
+        self.turn_sealer(cycle);
         self.turn_answers();
         self.turn_sessions();
         self.file.work(cycle.files, cycle.chores)?;
@@ -209,7 +215,7 @@ impl Core {
         let is_quiet = self.recorders.is_empty() && self.replays.is_empty();
         let is_cut = self.truncations.is_empty() && self.removals.is_empty();
         let is_migrated = self.migrations.iter().all(Migration::is_stuck);
-        Ok(is_quiet && is_cut && is_migrated && self.file.is_idle())
+        Ok(is_quiet && is_cut && is_migrated && self.sealer.is_idle() && self.file.is_idle())
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) -> usize {
@@ -222,10 +228,12 @@ impl Core {
             removals,
             attachments,
             migrations,
+            sealer,
             ..
         } = self;
         let (mail, files, chores) = (&mut *cycle.mail, &mut *cycle.files, &mut *cycle.chores);
         let mut count = 0;
+        let mut has_late_failure = recorder.take_late_failure();
         for completion in mail.take_completions() {
             count += 1;
             let mut left = file.take(completion, files, chores);
@@ -245,6 +253,14 @@ impl Core {
             }
             for attachment in attachments.iter_mut() {
                 left = left.and_then(|completion| attachment.ended(completion, files));
+            }
+            left = left.and_then(|completion| sealer.ended(completion, files));
+            has_late_failure |= left.is_some_and(|it| may_be_lost_write(&it.outcome));
+        }
+        // A recording ends without waiting for its last syncs, so any recent one may be affected.
+        if has_late_failure {
+            for id in self.sealer.pending() {
+                self.forbid_seal(id);
             }
         }
         count
@@ -281,9 +297,25 @@ impl Core {
         work
     }
 
-    /// Tells people what went wrong. Clients may ask for the same again and again.
+    /// Reports a client's mistake, or a problem that needs no operator.
     pub(super) fn warn(&mut self, text: &str) {
+        self.count_warning(text);
+        self.log(text);
+    }
+
+    /// Reports a failure of the archive or its disk.
+    pub(super) fn report_error(&mut self, text: &str) {
         self.count_error(text);
+        self.log(text);
+    }
+
+    /// Adds an entry of Aeron's category `WARN` to the error log.
+    pub(super) fn count_warning(&mut self, text: &str) {
+        self.count_error(&format!("{WARNING_PREFIX}{text}"));
+    }
+
+    /// Logs a message at a limited rate, because clients may repeat a request many times.
+    fn log(&mut self, text: &str) {
         if let Some(again) = self.said.hear(text, self.now.mono_ns) {
             tracing::warn!("{text}{again}");
         }

@@ -8,7 +8,7 @@ use super::{
     requests::{Asked, Refusal},
 };
 use crate::{
-    catalog::{Recording, Replacement, layout::FILE_NAME},
+    catalog::{Compaction, Recording, Replacement, layout::FILE_NAME},
     io_failure::code_of,
 };
 
@@ -32,6 +32,8 @@ pub(super) enum Edit {
         replication_id: i64,
         source: Box<Recording>,
     },
+    /// The entries of purged recordings are removed, if there are enough of them.
+    Compact,
 }
 
 impl Core {
@@ -81,6 +83,10 @@ impl Core {
                     Some(id) => catalog.room_to_replace(id, &copy),
                 }
             }
+            Edit::Compact => match self.compaction() {
+                Some(plan) => Ok(plan.room()),
+                None => return Ok(true),
+            },
         };
         self.file.has_room(room?).map_err(|failure| {
             let words = format!("{FILE_NAME}: no room for the recording: {failure}");
@@ -118,7 +124,19 @@ impl Core {
                     self.replications.remove(at);
                 }
             }
+            Edit::Compact => {
+                if let Some(plan) = self.compaction() {
+                    let changes = self.catalog.compacted(&plan);
+                    self.stage(changes);
+                }
+            }
         }
+    }
+
+    fn compaction(&self) -> Option<Compaction> {
+        let has_files = |id| self.is_losing_files(id) || self.undeleted.contains(&id);
+        self.catalog
+            .compaction(self.context.catalog_capacity.0, has_files)
     }
 
     fn refuse_edit(&mut self, edit: Edit, refusal: &Refusal) {
@@ -128,6 +146,8 @@ impl Core {
                 image,
             } => self.refuse_image(subscription_id, *image, refusal),
             Edit::Channel { asked, .. } => self.refuse(asked, refusal),
+            // The next purge tries again.
+            Edit::Compact => {}
             Edit::Destine { replication_id, .. } => {
                 if let Some(at) = self.replication_at(replication_id) {
                     self.fail_replication(at, refusal);

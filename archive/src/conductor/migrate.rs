@@ -140,6 +140,7 @@ impl Core {
         };
         match stepped {
             Ok(()) if migration.steps.is_empty() => {
+                self.seal_later(migration.what.dst);
                 self.ok(migration.asked, migration.moved);
                 self.tell_deleted(migration.asked, migration.what.src);
             }
@@ -147,7 +148,7 @@ impl Core {
             Err(refusal) => {
                 self.refuse(migration.asked, &refusal);
                 if migration.standing == Standing::Noted {
-                    self.warn(&format!(
+                    self.report_error(&format!(
                         "a migration is left to the next start: {}",
                         refusal.words
                     ));
@@ -166,6 +167,8 @@ impl Core {
             && self.file.is_written(migration.known)
             && !self.is_losing_files(src)
             && !self.is_losing_files(dst)
+            && !self.sealer.is_trimming(src)
+            && !self.sealer.is_trimming(dst)
     }
 
     fn begin_step(
@@ -249,12 +252,9 @@ impl Core {
         };
         let unsynced = before.iter().rev().take(UNSYNCED_SEGMENTS);
         steps.extend(unsynced.map(|&base| Step::Open(SegmentName { recording_id, base })));
-        steps.extend([
-            Step::Note,
-            Step::Do(Chore::Unlink {
-                path: what.follower_in(directory),
-            }),
-        ]);
+        steps.push_back(Step::Note);
+        let leftovers = what.leftovers(directory, entries).into_iter();
+        steps.extend(leftovers.map(|path| Step::Do(Chore::Unlink { path })));
         for base in what.bases(self.recording(what.src)?) {
             let (from, to) = what.paths(directory, base);
             if !of_src.contains(&base) {

@@ -6,6 +6,7 @@
 //!                                ├─► replicate ─► replication: another archive's replay ─► record
 //!                                ├─► list ─► catalog
 //!                                ├─► maintain, segments, migrate ─► catalog ─► removal: segment files
+//!                                │        (sealing: stopped recordings are synced and trimmed)
 //!                                │        (edits: what needs room in the catalog waits for it)
 //!                                └─► answers ─► control sessions
 //! ```
@@ -27,6 +28,7 @@ mod replay;
 mod replays;
 mod replicate;
 mod requests;
+mod sealing;
 mod segments;
 mod setup;
 mod start;

@@ -1,5 +1,6 @@
 //! The conductor's half of recordings: from an image to the recorder, and back to the catalog (07 §4).
 
+use taranis_runtime::cycle::Cycle;
 use taranis_transport::{
     client::{Counter, Image, ImageInfo, Pending},
     counters::type_id,
@@ -12,6 +13,7 @@ use super::{
     record::RecordingSubscription,
     removal::{Doomed, Then},
     requests::{Asked, Refusal},
+    sealing::Sealing,
 };
 use crate::{
     catalog::{Extension, Mark, NewRecording, Recording, Stop, recover::run_tag},
@@ -21,7 +23,9 @@ use crate::{
         response::{RecordingProgress, RecordingStarted, RecordingStopped},
     },
     error::ErrorCode,
-    recorder::{RecPosKey, RecordingSession, RecordingWords, Writer, WriterSettings},
+    recorder::{
+        RecPosKey, RecordingSession, RecordingWords, Writer, WriterSettings, write::OPENING,
+    },
     segment::Geometry,
 };
 
@@ -170,7 +174,11 @@ impl Core {
         };
         subscription.leave_unrecorded(image);
         let (asked, auto_stop) = (subscription.asked, subscription.auto_stop);
-        self.count_error(&refusal.words);
+        if refusal.code == ErrorCode::StorageSpace {
+            self.count_error(&refusal.words);
+        } else {
+            self.count_warning(&refusal.words);
+        }
         self.refuse(asked, refusal);
         if auto_stop {
             self.stop_subscription(subscription_id);
@@ -395,9 +403,18 @@ impl Core {
             Ok(changes) => known = self.stage(changes),
             Err(error) => {
                 let id = recorder.recording_id;
-                self.warn(&format!("recording {id}: {error}"));
+                self.report_error(&format!("recording {id}: {error}"));
             }
         }
+        // A segment that could not be created has cost no byte that was recorded.
+        if session
+            .writer
+            .failed()
+            .is_some_and(|it| it.doing != OPENING)
+        {
+            self.forbid_seal(recorder.recording_id);
+        }
+        self.seal_later(recorder.recording_id);
         let has_begun = matches!(recorder.counter, CounterState::Added);
         let asked = recorder.asked;
         if let Some(refusal) = recorder.refusal(&session.writer) {
@@ -423,6 +440,37 @@ impl Core {
         if let Some(slot) = session.slot {
             self.leaving.push((known, slot));
         }
+    }
+
+    /// Has a recording synced, trimmed and sealed in the background, if it has stopped.
+    pub(super) fn seal_later(&mut self, id: i64) {
+        if let Some(recording) = self.catalog.sealable(id) {
+            self.sealer.add(recording, self.now.mono_ns);
+        }
+    }
+
+    pub(super) fn forbid_seal(&mut self, id: i64) {
+        let changes = self.catalog.seal_forbidden(id);
+        self.stage(changes);
+    }
+
+    pub(super) fn turn_sealer(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let is_busy = |id| {
+            self.removals.iter().any(|one| one.recording_id() == id)
+                || self.migrations.iter().any(|one| one.involves(id))
+        };
+        match self.sealer.turn(&self.catalog, is_busy, cycle) {
+            Sealing::Worked(work) => return work,
+            Sealing::Synced(id) => {
+                let changes = self.catalog.sealed(id);
+                self.stage(changes);
+            }
+            Sealing::Failed(id, failure) => {
+                self.forbid_seal(id);
+                self.report_error(&format!("recording {id}: syncing failed: {failure}"));
+            }
+        }
+        1
     }
 
     /// What recorders left for recovery is of no use any more once the file has their stop.

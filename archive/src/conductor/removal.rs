@@ -18,6 +18,7 @@ use taranis_transport::client::Image;
 
 use super::{
     core::Core,
+    edits::Edit,
     requests::{Asked, Refusal},
 };
 use crate::{
@@ -124,6 +125,10 @@ impl Doomed {
 }
 
 impl Removal {
+    pub(super) fn recording_id(&self) -> i64 {
+        self.recording_id
+    }
+
     /// Takes a completion, if it is this removal's. Gives it back otherwise.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         let ours = Some(completion.ticket);
@@ -337,7 +342,9 @@ impl Core {
         while at < self.removals.len() {
             let is_behind_another = self.is_behind_another(at);
             let removal = &mut self.removals[at];
-            let may_begin = self.file.is_written(removal.known) && !is_behind_another;
+            let may_begin = self.file.is_written(removal.known)
+                && !is_behind_another
+                && !self.sealer.is_trimming(removal.recording_id);
             match removal.turn(may_begin, chores) {
                 Removing::Worked(done) => work += done,
                 Removing::Counted => {
@@ -388,6 +395,15 @@ impl Core {
     fn end_removal(&mut self, removal: Removal) {
         if let Some(words) = &removal.failed {
             self.count_error(words);
+        }
+        let id = removal.recording_id;
+        match self.catalog.get(id) {
+            None if removal.failed.is_some() => {
+                self.undeleted.insert(id);
+            }
+            None => self.edits.push_back(Edit::Compact),
+            // Zeroing the tail has allocated its blocks again, or the sealer has stood back.
+            Some(_) => self.seal_later(id),
         }
         let failed = removal.failed.map(Refusal::generic);
         let asked = match removal.then {

@@ -109,7 +109,7 @@ impl Replay {
             };
             if !verdict.map_err(ReplayEnd::failed)? {
                 let position = place_of(&self.recording, self.words.position(), 0);
-                return Err(ReplayEnd::Failed {
+                return Err(ReplayEnd::Refused {
                     code: ErrorCode::InvalidPosition,
                     why: format!("replayPosition={position} does not point to a valid frame"),
                 });
@@ -117,7 +117,7 @@ impl Replay {
         }
         let polled = preparing.publication.poll();
         polled.map_err(|error| {
-            ReplayEnd::failed(format!("failed to create replay publication: {error}"))
+            ReplayEnd::refused(format!("failed to create replay publication: {error}"))
         })
     }
 }
@@ -204,14 +204,18 @@ impl Core {
         if let Some(check) = replay.check() {
             check.close(files);
         }
-        if let ReplayEnd::Failed { code, why } = how {
+        let report = match how {
+            ReplayEnd::Failed { .. } => Self::report_error,
+            _ => Self::warn,
+        };
+        if let ReplayEnd::Failed { code, why } | ReplayEnd::Refused { code, why } = how {
             let (id, recording_id) = (replay.id, replay.recording.id);
             let base = replay.recording.segment_base(replay.words.position());
             let file = SegmentName { recording_id, base };
             let words = format!(
                 "{why}, recordingId={recording_id}, replaySessionId={id}, segmentFile={file}"
             );
-            self.warn(&format!("replay failed: {words}"));
+            report(self, &format!("replay failed: {words}"));
             self.refuse(replay.asked, &Refusal::new(code, words));
         }
         for asked in replay.stoppers {

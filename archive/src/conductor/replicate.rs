@@ -41,7 +41,7 @@ impl Core {
         if let Some(id) = dst_recording_id {
             self.check_destination(id)?;
         }
-        let id = self.take_session_id();
+        let id = self.tokens.draw_id();
         let context = self.source_context(request, id)?;
         let order = ReplicationOrder {
             src_recording_id: request.src_recording_id,

@@ -161,7 +161,7 @@ impl Core {
             });
         match made {
             Ok(publication) => {
-                let id = self.take_session_id();
+                let id = self.tokens.draw_id();
                 let connecting = Connecting {
                     id,
                     request_image_id: image_id,
@@ -180,11 +180,6 @@ impl Core {
             }
             Err(problem) => self.warn(&format!("connect request refused: {problem}")),
         }
-    }
-
-    pub(super) fn take_session_id(&mut self) -> i64 {
-        self.next_session_id = (self.next_session_id + 1) & i64::from(i32::MAX);
-        self.next_session_id
     }
 
     /// Any other request: of a session that is known and by the image it connected on, or with a token, or dropped.

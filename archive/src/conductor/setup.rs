@@ -121,6 +121,8 @@ pub struct ArchiveSetup {
     pub(super) client: client::Context,
     pub(super) catalog: Catalog,
     pub(super) progress: Progress,
+    /// The ids of the recordings that recovery has stopped.
+    pub(super) repaired: Vec<i64>,
     pub(super) mark: ArchiveMark,
     pub(super) guards: Guards,
     pub(super) names: Names,
@@ -186,12 +188,13 @@ impl ArchiveSetup {
         let mark =
             ArchiveMark::activate((&mut *disk, names.as_ref()), directory, described, owners)?;
         match recover(&context, disk, names.as_ref(), now) {
-            Ok((catalog, progress)) => Ok(Self {
+            Ok((catalog, progress, repaired)) => Ok(Self {
                 context,
                 settings,
                 client,
                 catalog,
                 progress,
+                repaired,
                 mark,
                 guards: Guards::default(),
                 names: Names::new(Arc::clone(names)),
@@ -227,7 +230,7 @@ fn recover(
     disk: &mut dyn Disk,
     names: &dyn NameSource,
     now: Now,
-) -> Result<(Catalog, Progress), SetupError> {
+) -> Result<(Catalog, Progress, Vec<i64>), SetupError> {
     let (directory, checksum) = (context.dir.clone(), context.record_checksum);
     let mut catalog = catalog::open(disk, &directory, context.catalog_capacity.0, checksum)?;
     if context.catalog_durability() == Durability::OnDisk {
@@ -255,15 +258,17 @@ fn recover(
         checksum,
         now_ms: now.epoch_ms(),
     };
+    let mut repaired = Vec::new();
     for repair in repair(disk, &directory, &mut catalog, &evidence, rules)? {
         tracing::info!(
             "recording {} was cut off; it stops at {}",
             repair.recording_id,
             repair.stop
         );
+        repaired.push(repair.recording_id);
     }
     let progress = Progress::create(names, &path, boot_id).map_err(at)?;
-    Ok((catalog, progress))
+    Ok((catalog, progress, repaired))
 }
 
 /// Beside the catalog: it outlives the process, and says nothing after a restart of the machine.

@@ -259,7 +259,7 @@ impl Starting {
             subscribe.file,
             subscribe.done,
             subscribe.events,
-            cycle.rng.fork(),
+            (cycle.rng.fork(), cycle.now),
         );
         core.mark.signal_ready(core.archive_id, cycle.now);
         (subscribe.client, Box::new(core))

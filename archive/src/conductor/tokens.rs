@@ -19,7 +19,7 @@ use crate::codecs::ControlRequest;
 /// Tokens that hold at one time.
 const TOKENS_MAX: usize = 4096;
 
-/// What all tokens of an archive follow from.
+/// The secret from which all tokens and session ids of an archive follow.
 pub(super) type Key = [u8; 32];
 
 /// A key from the kernel. A simulated machine has no such file.
@@ -58,6 +58,12 @@ impl Tokens {
     /// Never -1, which stands for none.
     fn draw(&mut self) -> i64 {
         (self.rng.next_u64() >> 1).cast_signed()
+    }
+
+    /// Returns a random id of a control session or a replication. It is positive, and has so many
+    /// bits that it neither repeats nor can be guessed.
+    pub(super) fn draw_id(&mut self) -> i64 {
+        self.draw().max(1)
     }
 
     fn expire(&mut self, now_ns: i64) {

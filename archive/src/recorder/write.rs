@@ -32,6 +32,9 @@ pub const BYTES_PER_TURN: usize = 128 * 1024;
 /// the full ones before it that are on their way to the disk.
 pub const UNSYNCED_SEGMENTS: usize = 16;
 
+/// What a writer was doing if it failed to open or create a file.
+pub(crate) const OPENING: &str = "opening a segment";
+
 /// Turns without a byte that are a pause. A publisher that is scheduled out for a moment makes none.
 const TURNS_OF_A_PAUSE: u32 = 64;
 
@@ -364,7 +367,7 @@ impl Writer {
         match self.segment.ended(completion.outcome, files) {
             Ok(Some(open)) => self.opened(open),
             Ok(None) => {}
-            Err(failure) => self.fail("opening a segment", self.taken, failure),
+            Err(failure) => self.fail(OPENING, self.taken, failure),
         }
         None
     }

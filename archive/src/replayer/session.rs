@@ -116,9 +116,16 @@ pub(crate) enum ReplayEnd {
     Abandoned,
     /// It failed.
     Failed { code: ErrorCode, why: String },
+    /// The client asked for a wrong position or channel, or did not subscribe in time.
+    Refused { code: ErrorCode, why: String },
 }
 
 impl ReplayEnd {
+    pub(crate) fn refused(why: String) -> Self {
+        let code = ErrorCode::Generic;
+        Self::Refused { code, why }
+    }
+
     pub(crate) fn failed(why: String) -> Self {
         Self::Failed {
             code: ErrorCode::Generic,
@@ -261,7 +268,7 @@ impl ReplaySession {
             return Err(ReplayEnd::Abandoned);
         }
         if now_ns > self.settings.connect_deadline_ns {
-            return Err(ReplayEnd::failed(format!(
+            return Err(ReplayEnd::refused(format!(
                 "no connection established for replayChannel={}, replayStreamId={}",
                 self.settings.channel, self.settings.stream_id
             )));

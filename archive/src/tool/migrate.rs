@@ -15,7 +15,10 @@ use super::{ArchiveTool, ToolError, at, replace_catalog};
 use crate::{
     catalog::{
         Catalog, CatalogError,
-        layout::{self, ALIGNMENT, BadCatalog, ENTRY_HEADER_LENGTH, FILE_NAME, RawEntry, VERSION},
+        layout::{
+            self, ALIGNMENT, BadCatalog, ENTRY_HEADER_LENGTH, ENTRY_SEAL, FILE_NAME, RawEntry,
+            VERSION,
+        },
     },
     codecs::mark::MarkFileHeader,
     mark::{self, must_not_live},
@@ -66,11 +69,9 @@ fn converted(old: &[u8]) -> Result<Vec<u8>, BadCatalog> {
         let mut body = layout::encode_descriptor(&descriptor, 0);
         let length = (ENTRY_HEADER_LENGTH + body.len()).next_multiple_of(ALIGNMENT as usize);
         body.resize(length - ENTRY_HEADER_LENGTH, 0);
-        entries.extend(layout::encode_entry_header(
-            length,
-            entry.state,
-            entry.checksum,
-        ));
+        let mut header = layout::encode_entry_header(length, entry.state, entry.checksum);
+        header[ENTRY_SEAL].copy_from_slice(&entry.frame[ENTRY_SEAL]);
+        entries.extend(header);
         entries.extend(body);
         next_id = descriptor.recording_id.saturating_add(1);
         at += u64::from(SLOT_LENGTH);

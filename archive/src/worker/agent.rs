@@ -4,12 +4,14 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
     cycle::Cycle,
+    mem::Word64,
 };
 
 use super::{
     Session, Worker,
     link::{Command, QUEUE_LENGTH, send_all},
 };
+use crate::io_failure::may_be_lost_write;
 
 /// How long a closing agent leaves it to the conductor to end its sessions: a consensus module that closes before the
 /// conductor still needs its log recorded.
@@ -22,15 +24,22 @@ pub(super) struct WorkerAgent<S> {
     back: Option<Sender<Box<S>>>,
     /// From when on it ends its sessions itself.
     deadline_ns: i64,
+    /// Counts failed syncs that ended after their session. Only this agent writes it.
+    late_failures: Word64,
 }
 
 impl<S: Session> WorkerAgent<S> {
-    pub(super) fn new(commands: Receiver<Command<S>>, back: Sender<Box<S>>) -> Self {
+    pub(super) fn new(
+        commands: Receiver<Command<S>>,
+        back: Sender<Box<S>>,
+        late_failures: Word64,
+    ) -> Self {
         Self {
             worker: Worker::new(),
             commands,
             back: Some(back),
             deadline_ns: i64::MAX,
+            late_failures,
         }
     }
 
@@ -67,7 +76,11 @@ impl<S: Session> Agent for WorkerAgent<S> {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
         let mut work = self.take_commands(cycle);
         for completion in cycle.mail.take_completions() {
-            self.worker.ended(completion, cycle.files);
+            let unclaimed = self.worker.ended(completion, cycle.files);
+            if unclaimed.is_some_and(|it| may_be_lost_write(&it.outcome)) {
+                let count = self.late_failures.load_acquire();
+                self.late_failures.store_release(count + 1);
+            }
             work += 1;
         }
         if cycle.now.mono_ns >= self.deadline_ns {

@@ -7,6 +7,7 @@ use taranis_runtime::{
     agent::Agent,
     cycle::Cycle,
     io::{Completion, FileOps},
+    mem::Word64,
 };
 
 use super::{Meters, Session, Worker, agent::WorkerAgent};
@@ -29,6 +30,9 @@ pub(crate) struct Link<S> {
     agent: Option<Queues<S>>,
     /// Sessions that were handed over and not taken back.
     handed: usize,
+    /// The agent's count of failed syncs that ended after their session.
+    late_failures: Word64,
+    late_failures_seen: i64,
 }
 
 struct Queues<S> {
@@ -55,6 +59,8 @@ impl<S: Session> Link<S> {
             own: Worker::new(),
             agent: None,
             handed: 0,
+            late_failures: Word64::alone(0),
+            late_failures_seen: 0,
         }
     }
 
@@ -62,7 +68,7 @@ impl<S: Session> Link<S> {
     pub(crate) fn dedicate(&mut self) -> (&'static str, Box<dyn Agent>) {
         let (commands, untaken) = bounded(QUEUE_LENGTH);
         let (back, over) = bounded(QUEUE_LENGTH);
-        let agent = WorkerAgent::new(untaken.clone(), back);
+        let agent = WorkerAgent::new(untaken.clone(), back, self.late_failures.clone());
         self.agent = Some(Queues {
             unsent: VecDeque::new(),
             commands,
@@ -91,6 +97,12 @@ impl<S: Session> Link<S> {
         let session = self.own.over.pop_front()?;
         self.handed -= 1;
         Some(session)
+    }
+
+    /// Returns whether the agent has seen a sync fail after its session, since the last call.
+    pub(crate) fn take_late_failure(&mut self) -> bool {
+        let count = self.late_failures.load_acquire();
+        std::mem::replace(&mut self.late_failures_seen, count) != count
     }
 
     /// As [`Session::ended`].

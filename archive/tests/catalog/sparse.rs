@@ -164,6 +164,15 @@ fn a_hole_in_the_last_frame_of_an_interrupted_recording_is_judged_by_aerons_rule
     copy.assert_holds("cut-0-8192.dat", &frame(ZEROS_AT, &[0; 10_208]));
 }
 
+#[test]
+fn a_correct_checksum_keeps_a_last_frame_even_if_no_checksum_is_configured() {
+    let stream = with_zeros(ZEROS_END, Some(Checksum::Crc32));
+    let Some(mut copy) = Directory::new(&stream, Zeros::Holes) else {
+        return;
+    };
+    assert_eq!(copy.recover(TornTail::Cut, None).unwrap(), ZEROS_END);
+}
+
 /// An extension zeroes the file from the stop position on, which allocates the file's blocks.
 #[test]
 fn a_sparse_copy_keeps_every_frame_after_it_was_prepared_for_an_extension() {

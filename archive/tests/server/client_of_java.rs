@@ -1,6 +1,9 @@
 //! The archive client against Aeron's own archive (06 §5–§8).
 
+use std::fs;
+
 use taranis_archive::{
+    catalog::Catalog,
     client::{Archive, ArchiveContext, ArchiveError, Replay},
     codecs::SourceLocation,
 };
@@ -12,6 +15,8 @@ use taranis_transport::{
     client::{Client, Context, Handlers},
     security::{CredentialsSupplier, Secret},
 };
+
+use crate::{harness::OurNode, own};
 
 const STREAM: i32 = 1001;
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
@@ -29,7 +34,10 @@ impl JavaArchive {
     }
 
     fn start_with(test: &str, more: &[&str]) -> Option<Self> {
-        let fresh = FreshDir::on_disk(test);
+        Self::start_in(FreshDir::on_disk(test), more)
+    }
+
+    fn start_in(fresh: FreshDir, more: &[&str]) -> Option<Self> {
         let arguments = [&[fresh.path().to_str().unwrap()], more].concat();
         let mut peer = Peer::java("tests/peers/ArchivePeer.java", &arguments)?;
         let control_channel = peer.ready(PATIENCE).unwrap();
@@ -60,6 +68,41 @@ fn message(number: usize) -> Vec<u8> {
     (0..64 + number % 1_500)
         .map(|at| (number * 31 + at) as u8)
         .collect()
+}
+
+#[test]
+fn a_java_archive_replays_a_trimmed_recording_from_a_compacted_catalog() {
+    let mut node = OurNode::start("java-compacted");
+    let (mut application, mut client) = (node.client(), node.client());
+    let mut archive = Archive::connect(&mut client, node.context()).unwrap();
+    let channel = |session_id| format!("{CHANNEL}|session-id={session_id}");
+    let (id, _, end) = own::record_on(&channel(0), &mut archive, &mut application);
+    for session_id in 1..=32 {
+        let (channel, source) = (channel(session_id), SourceLocation::Local);
+        let subscription_id = archive.start_recording(&channel, STREAM, source).unwrap();
+        let _publication = application.add_exclusive_publication(&channel, STREAM);
+        let id = archive.await_recorded(session_id, 0).unwrap();
+        archive.stop_recording(subscription_id).unwrap();
+        until("the recording stops", || archive.stop_position(id).unwrap());
+        let asked = archive.session().purge_recording(id).unwrap();
+        archive.wait("the purge", asked).unwrap();
+    }
+    until("the catalog is compacted", || {
+        let file = fs::read(node.archive_dir().join("archive.catalog")).unwrap();
+        let catalog = Catalog::decode(&file, None).ok()?;
+        catalog.state(32).is_none().then_some(())
+    });
+    node.stop_archive();
+
+    let fresh = FreshDir::on_disk("java-compacted-copy");
+    fs::rename(node.archive_dir(), fresh.join("archive")).unwrap();
+    let Some(java) = JavaArchive::start_in(fresh, &[]) else {
+        return;
+    };
+    let (mut application, mut client) = (java.client(), java.client());
+    let mut archive = Archive::connect(&mut client, java.context()).unwrap();
+    own::replay(&mut archive, id, end, own::MESSAGES);
+    assert_eq!(own::record(&mut archive, &mut application).0, 33);
 }
 
 #[test]

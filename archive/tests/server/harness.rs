@@ -107,6 +107,13 @@ impl OurNode {
         self.start_archive();
     }
 
+    /// Restarts the archive with other storage settings.
+    pub(crate) fn restart_with(&mut self, change: impl FnOnce(&mut Storage)) {
+        self.stop_archive();
+        change(&mut self.settings.0);
+        self.start_archive();
+    }
+
     pub(crate) fn stop_archive(&mut self) {
         if let Some(archive) = self.archive.take() {
             archive.stop("test", "done");

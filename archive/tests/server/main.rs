@@ -8,6 +8,7 @@
 )]
 
 mod client_of_java;
+mod disk_use;
 mod full_disk;
 mod harness;
 mod java;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod compacting;
 mod cutting;
 mod dedicated;
 mod extending;
@@ -17,5 +18,6 @@ mod responses;
 mod sessions;
 mod stopping;
 mod tool;
+mod warnings;
 mod watching;
 mod world;

@@ -154,3 +154,17 @@ fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
         );
     }
 }
+
+#[test]
+fn a_migration_deletes_the_files_that_were_renamed_for_deletion() {
+    let mut world = World::with_halves(3);
+    world.remove_segment(0, SEAM);
+    world.put_file(format!("0-{SEAM}.rec.del").as_ref(), &[0; 32]);
+    world.ask(|session| session.migrate_segments(0, 1)).unwrap();
+    world.signal(RecordingSignal::Delete);
+    let names = world.names();
+    assert!(
+        !names.iter().any(|name| name.starts_with("0-")),
+        "{names:?}"
+    );
+}

@@ -173,6 +173,89 @@ fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
     }
 }
 
+#[test]
+fn a_power_cut_takes_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_stop() {
+    for seed in 0..12 {
+        let mode = [WriteMode::Buffered, WriteMode::Direct][seed as usize % 2];
+        let mut settings = Settings::seeded(seed);
+        settings.longest_idle_ns = 25 * MS;
+        let mut world = World::with(settings, |storage| storage.write_mode = mode);
+        world.set_disk_faults(DiskFaults {
+            writeback_ns: 30_000 * MS,
+            ..DiskFaults::default()
+        });
+        let mut recorded = world.begin_recording();
+        world.send(&mut recorded, [1_300; 140]);
+        world.until_recorded(recorded.id, recorded.end());
+        if seed % 3 > 0 {
+            world.end_recording(&mut recorded);
+        }
+        if seed % 3 < 2 {
+            world.stop_archive_after(0);
+        } else {
+            world.run_for(3_000 * MS);
+        }
+        world.lose_power();
+        assert_eq!(world.check(&recorded), recorded.end(), "seed {seed}");
+    }
+}
+
+/// The damage stands for anything that makes recovery doubt a copy of the files.
+#[test]
+fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has_failed() {
+    for (truncates, sync_fails) in [(false, false), (true, false), (false, true)] {
+        let mut world = World::drowsy(1);
+        let (id, mut end) = world.record_all([992; 50]);
+        if truncates {
+            world.run_for(3_000 * MS);
+            end -= 1_024;
+            let truncated = world.ask(|session| session.truncate_recording(id, end));
+            truncated.unwrap();
+        }
+        if sync_fails {
+            world.set_disk_faults(DiskFaults {
+                failed_syncs_ppm: 1_000_000,
+                ..DiskFaults::default()
+            });
+            world.run_for(3_000 * MS);
+            world.set_disk_faults(DiskFaults::default());
+            // This has the files synced again, and now the disk reports success.
+            let truncated = world.ask(|session| session.truncate_recording(id, end));
+            truncated.unwrap();
+        }
+        world.stop_archive_after(0);
+        let (names, mut bytes) = world.files(id);
+        bytes[6_144..8_192].fill(0);
+        world.put_file(names[0].as_ref(), &bytes);
+        world.lose_power();
+        let stop = world.ask(|session| session.stop_position(id)).unwrap();
+        assert_eq!(stop, if sync_fails { 6_144 } else { end });
+    }
+}
+
+/// Unused blocks must not be freed under an extension, whenever that begins.
+#[test]
+fn an_extension_loses_nothing_to_the_trimming_of_its_segment() {
+    for seed in 0..24 {
+        let mut settings = Settings::seeded(seed);
+        settings.longest_idle_ns = 25 * MS;
+        settings.disk.sync = Delay::between(300 * MS, 300 * MS);
+        let mut world = World::with(settings, |_| {});
+        let mut recorded = world.begin_recording();
+        world.send(&mut recorded, [992; 3]);
+        world.end_recording(&mut recorded);
+        world.run_for((1_850 + 25 * seed) * MS);
+        let (publication, subscription_id) = world.extend(recorded.id, recorded.end());
+        recorded.publication = Some(publication);
+        recorded.subscription_id = subscription_id;
+        world.signal(RecordingSignal::Extend);
+        world.send(&mut recorded, [992; 30]);
+        world.end_recording(&mut recorded);
+        world.run_for(3_000 * MS);
+        assert_eq!(world.check(&recorded), recorded.end(), "seed {seed}");
+    }
+}
+
 /// Any page may be missing, not only the last: a recording ends before it, at the next start and not at a replay.
 #[test]
 fn a_hole_before_the_end_is_found_at_the_start() {

@@ -53,3 +53,15 @@ fn a_client_connects_again_while_its_last_session_is_being_closed() {
     world.until_endpoint_closes("10.0.0.1:23270");
     assert!(world.connect(channel).is_connected());
 }
+
+#[test]
+fn session_ids_are_not_consecutive_and_repeat_with_a_simulations_seed() {
+    let ids = |seed| {
+        let mut world = World::new(seed);
+        [(); 2].map(|()| world.connect(CONTROL).control_session_id())
+    };
+    let [first, second] = ids(1);
+    assert!(first.abs_diff(second) > 1 << 32, "{first}, {second}");
+    assert_eq!(ids(1), [first, second]);
+    assert_ne!(ids(2), [first, second]);
+}

@@ -1,0 +1,74 @@
+//! Removes the entries of purged recordings from the catalog of a running archive.
+//!
+//! A new file replaces the old one atomically. Its header keeps the next recording id, so no id is
+//! reused. Entries that a tool has marked invalid stay, because an operator may want them back.
+
+use super::{
+    Catalog, Changes, Room,
+    index::{Held, Slot},
+    layout::HEADER_LENGTH,
+};
+use crate::codecs::RecordingState;
+
+/// Fewer entries than this are not worth a new file.
+const MIN_REMOVED: usize = 32;
+
+/// A plan to compact the catalog. It is valid until the catalog changes.
+#[derive(Debug)]
+pub(crate) struct Compaction {
+    /// The ids of the entries to remove, in ascending order.
+    ids: Vec<i64>,
+    capacity: u64,
+}
+
+impl Compaction {
+    /// Returns the space that the disk must provide first.
+    pub(crate) fn room(&self) -> Room {
+        Room::NewFile {
+            length: self.capacity,
+        }
+    }
+}
+
+impl Catalog {
+    /// Plans a compaction if it would remove at least half of the entries.
+    ///
+    /// The entry of a recording that `has_files` stays, because it tells the next start to delete
+    /// those files. A file that has grown shrinks again, but not below `min_capacity`.
+    pub(crate) fn compaction(
+        &self,
+        min_capacity: u64,
+        has_files: impl Fn(i64) -> bool,
+    ) -> Option<Compaction> {
+        let enough = MIN_REMOVED.max(self.entries.len() / 2);
+        if self.entries.len() - self.valid < enough {
+            return None;
+        }
+        let (mut ids, mut end) = (Vec::new(), self.end);
+        for (&id, slot) in &self.entries {
+            if matches!(slot.entry, Held::Other(RecordingState::Deleted, _)) && !has_files(id) {
+                ids.push(id);
+                end -= slot.frame_length as u64;
+            }
+        }
+        let capacity = min_capacity.max(2 * end).min(self.capacity);
+        (ids.len() >= enough).then_some(Compaction { ids, capacity })
+    }
+
+    /// Carries out a compaction.
+    pub(crate) fn compacted(&mut self, plan: &Compaction) -> Changes {
+        self.retain(|id, _| plan.ids.binary_search(&id).is_err());
+        self.capacity = plan.capacity;
+        Changes::rewrite(self.image())
+    }
+
+    /// Keeps only some entries, and closes the gaps between them.
+    pub(super) fn retain(&mut self, keep: impl Fn(i64, &Slot) -> bool) {
+        self.entries.retain(|id, slot| keep(*id, slot));
+        self.end = HEADER_LENGTH;
+        for slot in self.entries.values_mut() {
+            slot.at = self.end;
+            self.end += slot.frame_length as u64;
+        }
+    }
+}
