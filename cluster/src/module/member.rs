@@ -555,7 +555,7 @@ impl Member {
         for fault in self.sessions.take_faults() {
             ends |= fault.ends_leadership();
             self.counters.on_error();
-            self.faults.push_back(fault.to_string());
+            self.faults.push_back(fault.log_entry());
         }
         if ends && self.leads() {
             self.fatal = Some(ModuleError::LogEnded);
@@ -566,7 +566,7 @@ impl Member {
                 continue;
             }
             self.counters.on_error();
-            self.faults.push_back(fault.to_string());
+            self.faults.push_back(fault.log_entry());
         }
     }
 

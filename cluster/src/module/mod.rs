@@ -40,6 +40,7 @@ pub(crate) mod archive_link;
 mod asked;
 mod awaited;
 mod backups;
+mod category;
 pub(crate) mod channels;
 mod context;
 mod control;

@@ -64,6 +64,16 @@ impl ErrorLogs {
         self.0.iter().any(|(_, log)| log.has_errors())
     }
 
+    /// Returns whether any entry is more than a warning.
+    #[doc(hidden)]
+    pub fn has_failures(&self) -> bool {
+        let mut entries = self
+            .0
+            .iter()
+            .flat_map(|(_, log)| DistinctError::all_of(log));
+        entries.any(|entry| !is_warning(&entry.text))
+    }
+
     /// Part by part, each error once, with how often and when it was seen.
     pub fn to_text(&self) -> String {
         let of_part = |(part, log): &(String, ErrorLogReader)| {
@@ -91,6 +101,17 @@ impl ErrorLogs {
         }
         table
     }
+}
+
+/// Returns whether an entry of an error log has Aeron's category `WARN`. Java writes the name of an
+/// exception class before the category.
+#[doc(hidden)]
+pub fn is_warning(entry: &str) -> bool {
+    let message = match entry.split_once(": ") {
+        Some((class, message)) if class.starts_with("io.aeron.") => message,
+        _ => entry,
+    };
+    message.starts_with("WARN - ")
 }
 
 /// The text of that number, if the file has it.

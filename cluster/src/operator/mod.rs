@@ -26,7 +26,7 @@ pub use backup::Backup;
 pub use condition::Condition;
 use counters::View;
 pub use error::OperatorError;
-pub use error_logs::ErrorLogs;
+pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
 pub use members::{Control, Members};
 pub use plan::recovery_plan;

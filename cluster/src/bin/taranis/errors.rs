@@ -9,7 +9,7 @@ use std::{
 use clap::Args;
 use taranis_cluster::{
     node::NodeError,
-    operator::{Cell, Table},
+    operator::{Cell, Table, is_warning},
 };
 use taranis_runtime::{
     clock::Now,
@@ -42,7 +42,7 @@ pub(crate) struct Errors {
     /// As JSON.
     #[arg(long)]
     json: bool,
-    /// End with status 1 if there are any.
+    /// End with status 1 if there are any, not counting warnings.
     #[arg(long)]
     check: bool,
 }
@@ -58,7 +58,7 @@ impl Errors {
             .since
             .map(|since| Now::read().epoch_ms() - since.0 / 1_000_000);
         errors.retain(|it| Some(it.last_ms) >= since_ms && has(&it.text, self.text.as_deref()));
-        let status = u8::from(self.check && !errors.is_empty());
+        let status = u8::from(self.check && errors.iter().any(|it| !is_warning(&it.text)));
         let report = if self.json {
             crate::json::table(&table(errors))
         } else {

@@ -48,6 +48,7 @@ impl SettingsFlags {
             Purpose::Driver | Purpose::Archive => {}
         }
         settings.check(purpose)?;
+        crate::log::pin_to(settings.process.chores_core);
         if settings.process.print_configuration {
             crate::VOICE.mention(
                 &(values("process", &settings.process) + &values("driver", &settings.driver)),

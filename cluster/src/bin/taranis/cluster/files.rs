@@ -47,7 +47,7 @@ pub(super) struct RecoveryPlan {
 pub(super) struct Errors {
     #[command(flatten)]
     files: Files,
-    /// End with status 1 if there are any.
+    /// End with status 1 if there are any, not counting warnings.
     #[arg(long)]
     check: bool,
 }
@@ -87,6 +87,6 @@ impl Errors {
         } else {
             printable(&logs.to_text())
         })?;
-        Ok(ExitCode::from(u8::from(self.check && logs.has_errors())))
+        Ok(ExitCode::from(u8::from(self.check && logs.has_failures())))
     }
 }

@@ -1,0 +1,49 @@
+//! Decides which faults are only warnings: clients' mistakes, and events that need no operator.
+//!
+//! Their entries in the error log begin with `WARN - `, as those of Aeron's category `WARN` do.
+
+use std::fmt::Display;
+
+use super::{ModuleError, sessions::SessionFault};
+
+impl ModuleError {
+    /// Returns the text of this fault for the error log.
+    pub(super) fn log_entry(&self) -> String {
+        let is_warning = matches!(
+            self,
+            Self::JoinedElsewhere { .. }
+                | Self::ReplayEnded { .. }
+                | Self::Malformed { .. }
+                | Self::UnknownService { .. }
+        );
+        entry(self, is_warning)
+    }
+}
+
+impl SessionFault {
+    /// Returns the text of this fault for the error log.
+    pub(super) fn log_entry(&self) -> String {
+        entry(self, !matches!(self, Self::Log(_) | Self::Principal { .. }))
+    }
+}
+
+fn entry(fault: &dyn Display, is_warning: bool) -> String {
+    let category = if is_warning { "WARN - " } else { "" };
+    format!("{category}{fault}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_faults_that_need_no_operator_are_warnings() {
+        let (join, expected) = (64, 32);
+        assert_eq!(
+            ModuleError::JoinedElsewhere { join, expected }.log_entry(),
+            "WARN - joinPosition=64 expected startPosition=32"
+        );
+        assert!(SessionFault::Flood.log_entry().starts_with("WARN - "));
+        assert!(!ModuleError::RecordingStopped.log_entry().contains("WARN"));
+    }
+}
