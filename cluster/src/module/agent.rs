@@ -14,6 +14,7 @@ use taranis_transport::{client::Aeron, security::Guards};
 use crate::{login::Credentials, mark::ClusterMark};
 
 use super::{
+    category::WARNING_PREFIX,
     context::ModuleContext,
     error::ModuleError,
     files::ModuleFiles,
@@ -149,6 +150,8 @@ impl ConsensusModule {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
         if let Some(again) = self.said.hear(fault, cycle.now.mono_ns) {
+            // The line already shows its level.
+            let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
         }
         if let Some(mark) = &mut self.mark {

@@ -6,6 +6,8 @@ use std::fmt::Display;
 
 use super::{ModuleError, sessions::SessionFault};
 
+pub(super) const WARNING_PREFIX: &str = "WARN - ";
+
 impl ModuleError {
     /// Returns the text of this fault for the error log.
     pub(super) fn log_entry(&self) -> String {
@@ -28,7 +30,7 @@ impl SessionFault {
 }
 
 fn entry(fault: &dyn Display, is_warning: bool) -> String {
-    let category = if is_warning { "WARN - " } else { "" };
+    let category = if is_warning { WARNING_PREFIX } else { "" };
     format!("{category}{fault}")
 }
 

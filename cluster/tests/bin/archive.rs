@@ -1,10 +1,15 @@
 //! `taranis archive`: a driver and an archive in one process, or an archive over a driver that is there.
 
+use std::fs;
+
 use taranis_archive::{
+    catalog::{Catalog, NewRecording},
     client::{Archive, ArchiveContext},
     codecs::SourceLocation,
+    segment::Geometry,
 };
-use taranis_runtime::testing::FreshDir;
+use taranis_runtime::{pin, testing::FreshDir};
+use taranis_transport::log::Shape;
 
 use crate::harness::{DriverProcess, output, text, until};
 
@@ -186,7 +191,7 @@ fn an_old_format_is_refused_with_the_way_to_convert_it() {
         let mut file = [0; 8192];
         file[2] = major;
         for name in ["archive.catalog", "archive-mark.dat"] {
-            std::fs::write(disk.join(name), file).unwrap();
+            fs::write(disk.join(name), file).unwrap();
         }
         let refusal = text(&output(&run).stderr);
         assert!(refusal.contains(way), "{refusal}");
@@ -194,4 +199,54 @@ fn an_old_format_is_refused_with_the_way_to_convert_it() {
         assert_eq!(done.status.code(), Some(status));
     }
     record(&start("bin-archive-old", &disk));
+}
+
+#[test]
+fn its_commands_print_no_control_characters_from_a_clients_channel() {
+    let disk = FreshDir::on_disk("bin-archive-escapes");
+    let channel = "aeron:ipc?alias=\x1b[2J\x7f\nforged";
+    let shape = Shape::new(65_536, 0).unwrap();
+    let mut catalog = Catalog::new(4096, None);
+    let added = catalog.added(NewRecording {
+        start_timestamp_ms: 0,
+        start_position: 0,
+        geometry: Geometry::new(shape, 65_536).unwrap(),
+        mtu_length: 1408,
+        session_id: 1,
+        stream_id: 7,
+        stripped_channel: channel.to_owned(),
+        original_channel: channel.to_owned(),
+        source_identity: channel.to_owned(),
+    });
+    assert!(added.is_ok());
+    fs::write(disk.join("archive.catalog"), catalog.image()).unwrap();
+    let printed = |words: &[&str]| {
+        let directory = [disk.path().to_str().unwrap()];
+        text(&output(&[&["archive"], words, &directory].concat()).stdout)
+    };
+    for words in [&["list"][..], &["describe"], &["dump"], &["list", "--json"]] {
+        let printed = printed(words);
+        assert!(printed.contains("forged"), "{printed:?}");
+        let is_harmless = |line: &str| !line.contains(char::is_control) && line != "forged";
+        assert!(printed.lines().all(is_harmless), "{printed:?}");
+    }
+    let json: serde_json::Value = printed(&["list", "--json"]).parse().unwrap();
+    assert_eq!(json[0]["original_channel"], channel);
+}
+
+#[test]
+fn the_log_thread_runs_on_the_core_for_chores() {
+    let disk = FreshDir::on_disk("bin-archive-log-core");
+    let core = pin::allowed_cores()[0].0;
+    let mut arguments = arguments(&disk);
+    arguments.extend(["--set".to_owned(), format!("process.chores_core={core}")]);
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let process = DriverProcess::start_command("bin-archive-log-core", "archive", &arguments);
+    let pinned = format!("Cpus_allowed_list:\t{core}\n");
+    until("the log thread is pinned", || {
+        let threads = fs::read_dir(format!("/proc/{}/task", process.pid())).unwrap();
+        threads
+            .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("status")).ok())
+            .find(|status| status.starts_with("Name:\tlog\n") && status.contains(&pinned))
+    });
 }

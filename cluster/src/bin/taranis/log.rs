@@ -1,9 +1,10 @@
 //! What a process tells of itself on standard error.
 
-use std::io;
+use std::{io, sync::OnceLock};
 
 use taranis_cluster::NOTICE;
-use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use taranis_runtime::pin::{self, Core};
+use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
     layer::SubscriberExt as _,
@@ -13,6 +14,46 @@ use tracing_subscriber::{
 /// Lines that wait for a slow reader. Those beyond are lost.
 const LINES_WAITING: usize = 4_096;
 
+/// The queue of the `log` thread.
+static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
+/// The core for that thread. It is known only after the thread has started.
+static CORE: OnceLock<Core> = OnceLock::new();
+
+/// Standard error as the `log` thread writes to it.
+struct Output {
+    is_pinned: bool,
+}
+
+impl io::Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        io::stderr().write(bytes)
+    }
+
+    fn write_all(&mut self, line: &[u8]) -> io::Result<()> {
+        if let Some(&core) = CORE.get().filter(|_| !self.is_pinned) {
+            self.is_pinned = true;
+            // The node itself reports a core that the process may not use.
+            let _ = pin::pin_current_thread(core);
+        }
+        io::stderr().write_all(line)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// Pins the `log` thread to the core of `process.chores_core`, unless that is -1.
+pub(crate) fn pin_to(core: i32) {
+    if let Ok(core) = usize::try_from(core)
+        && CORE.set(Core(core)).is_ok()
+        && let Some(queue) = QUEUE.get()
+    {
+        // An empty line wakes the thread. If the queue is full, the thread is awake anyway.
+        let _ = io::Write::write(&mut queue.clone(), &[]);
+    }
+}
+
 /// Begins to log. No agent waits for whoever reads, and a full disk ends nobody: a thread of its own writes, and loses what
 /// can't be written. Dropping the guard has the last lines written, where that takes no more than a moment.
 pub(crate) fn begin(level: Option<LevelFilter>) -> WorkerGuard {
@@ -20,7 +61,8 @@ pub(crate) fn begin(level: Option<LevelFilter>) -> WorkerGuard {
         .lossy(true)
         .buffered_lines_limit(LINES_WAITING)
         .thread_name("log")
-        .finish(io::stderr());
+        .finish(Output { is_pinned: false });
+    QUEUE.get_or_init(|| writer.clone());
     let wanted = Targets::new()
         .with_default(level.unwrap_or(LevelFilter::WARN))
         .with_target(NOTICE, level.unwrap_or(LevelFilter::INFO));

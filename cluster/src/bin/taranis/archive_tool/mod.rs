@@ -22,6 +22,7 @@ use taranis_runtime::{
 };
 
 use self::report::Report;
+use crate::stat::printable;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {
@@ -51,7 +52,7 @@ pub(crate) enum Tool {
     Errors {
         #[command(flatten)]
         place: Place,
-        /// End with status 1 if there are any.
+        /// End with status 1 if there are any, not counting warnings.
         #[arg(long)]
         check: bool,
     },
@@ -254,9 +255,9 @@ impl Place {
 
     fn tell(&self, report: Report) -> Done {
         crate::VOICE.say(&if self.json {
-            format!("{}\n", report.json)
+            format!("{}\n", report::json_text(&report.json))
         } else {
-            report.text
+            printable(&report.text)
         })?;
         Ok(ExitCode::from(u8::from(report.is_bad)))
     }

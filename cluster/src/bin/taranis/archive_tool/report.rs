@@ -5,6 +5,7 @@ use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
     tool::{ArchiveTool, Finding, LoggedError, Tidied},
 };
+use taranis_cluster::operator::is_warning;
 
 type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 
@@ -53,7 +54,7 @@ pub(super) fn list(entries: &[Entry<'_>]) -> Report {
             one.stop_position,
             one.stream_id,
             one.session_id,
-            one.original_channel
+            one.original_channel.replace(char::is_control, " ")
         );
     }
     Report::of(text, entries.iter().map(entry).collect())
@@ -105,7 +106,8 @@ pub(super) fn errors(errors: &[LoggedError], are_bad: bool, now_ms: i64) -> Repo
             json!({ "count": count, "first_ms": first_ms, "last_ms": last_ms, "text": text }),
         )
     });
-    let mut report = Report::of_each(each, are_bad && !errors.is_empty());
+    let has_error = errors.iter().any(|error| !is_warning(&error.text));
+    let mut report = Report::of_each(each, are_bad && has_error);
     report.text += &format!("{} distinct errors observed.\n", errors.len());
     report
 }
@@ -212,8 +214,21 @@ pub(super) fn entry((state, one): &Entry<'_>) -> Value {
 pub(super) fn block(title: &str, object: &Value) -> String {
     let mut text = format!("{title}\n");
     let fields = object.as_object().into_iter().flatten();
-    text.extend(fields.map(|(key, value)| format!("  {key:<22} {value}\n")));
+    text.extend(fields.map(|(key, value)| format!("  {key:<22} {}\n", json_text(value))));
     text
+}
+
+/// Formats a value as JSON. It also escapes the control characters that JSON allows in a string,
+/// because a terminal would obey them.
+pub(super) fn json_text(value: &Value) -> String {
+    let escape = |it: char| {
+        if it.is_control() {
+            format!("\\u{:04x}", u32::from(it))
+        } else {
+            it.to_string()
+        }
+    };
+    value.to_string().chars().map(escape).collect()
 }
 
 fn name(state: RecordingState) -> &'static str {
@@ -221,5 +236,30 @@ fn name(state: RecordingState) -> &'static str {
         RecordingState::Valid => "VALID",
         RecordingState::Invalid => "INVALID",
         RecordingState::Deleted => "DELETED",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_check_of_an_error_log_ignores_warnings() {
+        for (text, is_bad) in [
+            ("WARN - replication 7 failed", false),
+            (
+                "io.aeron.archive.client.ArchiveEvent: WARN - unknown session",
+                false,
+            ),
+            ("replay failed: WARN - a client chose this text", true),
+        ] {
+            let error = LoggedError {
+                count: 1,
+                first_ms: 0,
+                last_ms: 0,
+                text: text.to_owned(),
+            };
+            assert_eq!(errors(&[error], true, 0).is_bad, is_bad, "{text}");
+        }
     }
 }
