@@ -22,6 +22,7 @@ mod flushes;
 pub(crate) mod interfaces;
 pub mod mail;
 pub mod net;
+pub mod open_files;
 pub mod plain;
 pub mod setup;
 pub mod socket;

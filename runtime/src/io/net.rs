@@ -12,7 +12,7 @@ use crate::mem::Span;
 /// Sends of one agent that may be staged in one turn.
 pub const SENDS_PER_TURN: usize = 256;
 /// Sockets that one agent may hold.
-pub const SOCKETS_PER_AGENT: u16 = 1024;
+pub const SOCKETS_PER_AGENT: u16 = 8192;
 /// Length up to which a frame may be copied instead of named by a span.
 pub const SMALL_SEND_BYTES: usize = 2048;
 

@@ -2,10 +2,14 @@
 
 use super::ticket::Full;
 
+/// The number of slots that are allocated in advance. A table grows beyond that on demand.
+const RESERVED: u16 = 1024;
+
 /// Slots with generations, so that a handle of something released is recognised as stale.
 #[derive(Debug)]
 pub(crate) struct Slots {
     what: &'static str,
+    limit: usize,
     generations: Vec<u16>,
     used: Vec<bool>,
 }
@@ -14,20 +18,35 @@ impl Slots {
     pub(crate) fn new(what: &'static str, limit: u16) -> Self {
         Self {
             what,
-            generations: vec![0; limit.into()],
-            used: vec![false; limit.into()],
+            limit: limit.into(),
+            generations: Vec::with_capacity(limit.min(RESERVED).into()),
+            used: Vec::with_capacity(limit.min(RESERVED).into()),
         }
     }
 
     /// Takes the lowest free slot; gives slot and generation.
     pub(crate) fn take(&mut self) -> Result<(u16, u16), Full> {
         let free = self.used.iter().position(|used| !used);
-        let slot = free.ok_or(Full {
-            what: self.what,
-            limit: self.used.len(),
-        })?;
+        let slot = match free {
+            Some(slot) => slot,
+            None => self.grow()?,
+        };
         self.used[slot] = true;
         Ok((slot as u16, self.generations[slot]))
+    }
+
+    /// Appends a free slot, and returns its index.
+    fn grow(&mut self) -> Result<usize, Full> {
+        let slot = self.used.len();
+        if slot == self.limit {
+            return Err(Full {
+                what: self.what,
+                limit: self.limit,
+            });
+        }
+        self.used.push(false);
+        self.generations.push(0);
+        Ok(slot)
     }
 
     pub(crate) fn holds(&self, slot: u16, generation: u16) -> bool {

@@ -1,6 +1,11 @@
 //! What happens when there is no more of something.
 
-use taranis_runtime::{config::Nanos, io::net::SOCKETS_PER_AGENT, sim::Settings};
+use taranis_runtime::{
+    config::Nanos,
+    io::{net::SOCKETS_PER_AGENT, open_files},
+    sim::Settings,
+    testing::{free_ports, skip::left_out},
+};
 use taranis_transport::{
     client::{Aeron, ClientError, Handlers, ImageHandlers, Pending},
     cnc::layout::COUNTER_VALUE_LENGTH,
@@ -9,6 +14,7 @@ use taranis_transport::{
 };
 
 use crate::{
+    harness::{OurDriver, until},
     loss::Line,
     refusals::recorded,
     world::{MS, World},
@@ -36,21 +42,37 @@ fn fill<T>(
 }
 
 /// An agent has so many sockets and no more: who asks for another one is told, and may have it when one is free.
+///
+/// This uses real sockets, because the simulator visits each socket in each turn, which is slow.
 #[test]
 fn a_socket_that_no_agent_can_take_is_refused() {
+    const DESTINATIONS: usize = 128;
     let limit = usize::from(SOCKETS_PER_AGENT);
-    let mut world = World::new(Settings::seeded(1), 1, |_| {});
-    let channel = |at: usize| format!("aeron:udp?endpoint=10.0.0.1:{}", 10_000 + at);
-    let subscribe =
-        |aeron: &Aeron, at| aeron.async_add_subscription(&channel(at), 1, ImageHandlers::default());
-    let (mut subscriptions, text) = fill(&mut world, subscribe);
-    assert_eq!(subscriptions.len(), limit);
-    assert!(text.contains("the receiver has 1024 sockets"), "{text}");
-    drop(subscriptions.pop());
-    world.run_for(10 * MS);
-    let aeron = world.drivers[0].aeron.clone();
-    let subscription = subscribe(&aeron, limit).unwrap();
-    world.answer(subscription);
+    if open_files::limit() < 10_000 {
+        return left_out("this needs a hard limit of 10,000 open files");
+    }
+    let driver = OurDriver::start("all-sockets");
+    let mut client = driver.client();
+    let port = free_ports(1)[0];
+    let channel = |at: usize| format!("aeron:udp?endpoint=127.1.{}.{}:{port}", at / 256, at % 256);
+    let mut subscriptions = Vec::new();
+    for first in (0..limit).step_by(DESTINATIONS) {
+        let manual = format!("aeron:udp?control-mode=manual|tags={first}");
+        let subscription = client.add_subscription(&manual, 1).unwrap();
+        let add = |at| subscription.async_add_destination(&channel(at)).unwrap();
+        for added in (first..first + DESTINATIONS).map(add).collect::<Vec<_>>() {
+            client.wait(added).unwrap();
+        }
+        subscriptions.push(subscription);
+    }
+    let refusal = client.add_subscription(&channel(limit), 1).unwrap_err();
+    let text = refusal.to_string();
+    assert!(text.contains("the receiver has 8192 sockets"), "{text}");
+    let removed = subscriptions[0].async_remove_destination(&channel(0));
+    client.wait(removed.unwrap()).unwrap();
+    until("there is room for one more", || {
+        client.add_subscription(&channel(limit), 1).ok()
+    });
 }
 
 /// Each datagram goes to all destinations, and an image answers each, in one turn whose queue is bounded.

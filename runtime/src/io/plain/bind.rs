@@ -3,16 +3,20 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    os::fd::OwnedFd,
+    os::fd::{AsRawFd, OwnedFd},
 };
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use crate::io::socket::{Multicast, SocketOptions, SocketSource, SocketToken};
+use crate::io::{
+    open_files,
+    socket::{Multicast, SocketOptions, SocketSource, SocketToken},
+};
 
 /// Binds a socket as the options say.
 pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<SocketToken> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
+    open_files::make_room_after(socket.as_raw_fd());
     if options.reuse_address {
         socket.set_reuse_address(true)?;
     }

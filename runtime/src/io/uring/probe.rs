@@ -20,13 +20,13 @@ pub struct RingSizes {
 }
 
 impl Default for RingSizes {
-    /// 256 entries, 4,096 completions (all that can be under way at one time), 256 transfers, 2,048 polls, 1,024 files.
+    /// 256 entries, 4,096 completions, 256 transfers, 32,768 polls, 1,024 files.
     fn default() -> Self {
         Self {
             entries: 256,
             completions: 4096,
             transfers: 256,
-            polls: 2048,
+            polls: 32_768,
             files: 1024,
         }
     }

@@ -98,6 +98,7 @@ struct Round {
     left: usize,
 }
 
+/// The table grows with the sockets that are adopted, up to [`RingSizes::polls`].
 struct Polls {
     armed: Vec<bool>,
     armed_count: usize,
@@ -133,9 +134,9 @@ impl Ring {
             sockets: uring.params().is_feature_recvsend_bundle(),
         };
         let polls = Polls {
-            armed: vec![false; sizes.polls],
+            armed: Vec::new(),
             armed_count: 0,
-            free: (0..sizes.polls as u32).rev().collect(),
+            free: Vec::new(),
         };
         Ok(Self {
             uring,
@@ -254,7 +255,12 @@ impl Ring {
 
     /// A place for a socket's poll; `None` when all are taken.
     pub(super) fn take_poll(&mut self) -> Option<PollSlot> {
-        self.polls.free.pop().map(PollSlot)
+        let Polls { armed, free, .. } = &mut self.polls;
+        if free.is_empty() && armed.len() < self.sizes.polls {
+            free.push(armed.len() as u32);
+            armed.push(false);
+        }
+        free.pop().map(PollSlot)
     }
 
     /// Gives a poll's place back; the poll is cancelled before, and does not hold its socket any more.
