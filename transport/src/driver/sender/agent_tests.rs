@@ -472,6 +472,51 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     assert_eq!(desk.net.remaining(), 0);
 }
 
+#[test]
+fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
+    const STREAMS: i32 = 12;
+    const ROOM: usize = 4;
+    let (_near, far) = queues();
+    let words = Region::heap(64);
+    let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
+    let mut sender = Sender::new(far, SenderSystem::for_test(), stall, Rounds::every(0));
+    let mut desk = HeldNet::new();
+    let socket = desk.socket();
+    let target = SendTarget::One {
+        address: SocketAddr::from(([10, 0, 0, 2], 20_000)),
+        connected: true,
+    };
+    let endpoint = Endpoint::new((ENDPOINT, socket), target, false, None, 0);
+    sender.endpoints.insert(ENDPOINT.0, endpoint);
+    for session_id in 0..STREAMS {
+        let (_, mut seed) = publication(&words);
+        (seed.registration_id, seed.session_id) = (session_id.into(), session_id);
+        sender.add_stream(seed, 0);
+    }
+    let mut served = Vec::new();
+    for second in 1..=3 {
+        while desk.net.remaining() > ROOM {
+            desk.net.send_copy(socket, &[0], None).unwrap();
+        }
+        // Each stream has a SETUP due in each turn.
+        let now = taranis_runtime::clock::Now {
+            mono_ns: second * 1_000_000_000,
+            epoch_ns: 0,
+        };
+        sender.send(&mut desk.net, &mut Wake::default(), now);
+        for send in desk.take_sends() {
+            if let Ok(Frame::Setup(setup)) = Frame::decode(&send.bytes) {
+                served.push(setup.session_id);
+            }
+        }
+    }
+    assert!(served.len() >= 6, "{served:?}");
+    assert!(
+        served.iter().copied().eq(0..served.len() as i32),
+        "{served:?}"
+    );
+}
+
 /// Any stranger can write port 0 into a datagram, and every send to it fails.
 #[test]
 fn nobody_is_learned_who_listens_at_no_port() {

@@ -278,7 +278,8 @@ impl Sender {
         }
     }
 
-    /// One turn of each stream, starting with another one each time: when the turn's queue is full, the rest comes first soon.
+    /// Gives each stream a turn, starting with another one each time. If the turn's queue fills up,
+    /// the next turn starts behind the stream that filled it, so that no stream starves.
     /// Gives the sends staged.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, now: Now) -> usize {
         let count = self.order.len();
@@ -286,13 +287,18 @@ impl Sender {
             self.first = 0;
         }
         let room = net.remaining();
+        let mut advance = 1;
         for step in 0..count {
             let id = self.order[(self.first + step) % count];
+            let before = net.remaining();
             if let Some(due_ns) = self.turn_of(id, net, now) {
                 wake.at(due_ns);
             }
+            if before > 0 && net.remaining() == 0 {
+                advance = step + 1;
+            }
         }
-        self.first += 1;
+        self.first = (self.first + advance) % count.max(1);
         room - net.remaining()
     }
 
