@@ -4,9 +4,12 @@ use std::{path::PathBuf, sync::LazyLock};
 
 use taranis_runtime::{
     config::{Bytes, ConfigError, Nanos, Row, Setting, Settings},
+    io::open_files,
     settings,
 };
+use taranis_transport::driver::DriverSettings;
 
+use super::session_capacity;
 use crate::{module::ModuleContext, service::ServiceContext};
 
 static ROWS: LazyLock<Vec<Row>> =
@@ -137,6 +140,16 @@ impl ClusterSettings {
         }
         let placed = |fault| ConfigError::Contradiction(format!("cluster.{fault}"));
         faults.into_iter().map(placed).collect()
+    }
+
+    /// Refuses a `max_sessions` that the driver of this process cannot serve.
+    pub(super) fn check_sessions(&self, driver: &DriverSettings) -> Result<(), ConfigError> {
+        match self.parts.module {
+            ModuleChoice::Own => {
+                session_capacity::check(&self.context, driver, open_files::limit())
+            }
+            ModuleChoice::None => Ok(()),
+        }
     }
 
     /// Why the consensus module of these settings has no service of that id, if it has none.

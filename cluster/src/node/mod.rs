@@ -26,6 +26,7 @@ mod process;
 mod properties;
 mod resolvers;
 mod run;
+mod session_capacity;
 mod settings;
 mod stat;
 mod toml_text;

@@ -178,6 +178,7 @@ impl NodeSettings {
             Purpose::Backup => {}
             Purpose::Node => {
                 faults.extend(self.cluster.contradictions());
+                faults.extend(self.cluster.check_sessions(&self.driver).err());
                 let access = &self.archive.access;
                 if access.users.is_some() && access.credentials.as_bytes().is_empty() {
                     let needed = "archive.credentials is not set; allowed is NAME:PASSWORD of one of archive.users, as whom this node's own parts come";

@@ -95,3 +95,21 @@ fn help_and_version_are_no_errors() {
         format!("taranis {}\n", env!("CARGO_PKG_VERSION"))
     );
 }
+
+#[test]
+fn more_sessions_than_the_driver_can_serve_are_refused_before_a_directory_is_made() {
+    let fresh = FreshDir::in_shm("bin-sessions");
+    let dir = |key: &str| format!("--set={key}.dir={}", fresh.join(key).display());
+    refused(
+        &[
+            "node",
+            &dir("driver"),
+            &dir("archive"),
+            &dir("cluster"),
+            "--set=cluster.members=0,localhost:0,localhost:0,localhost:0,localhost:0,localhost:0",
+            "--set=cluster.max_sessions=100000",
+        ],
+        "cluster.max_sessions=`100000` is refused; allowed is at most ",
+    );
+    assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 0);
+}
