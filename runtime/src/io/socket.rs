@@ -6,6 +6,8 @@ use std::{
     os::fd::OwnedFd,
 };
 
+use socket2::SockRef;
+
 use crate::sim::SocketHandle;
 
 /// A bound UDP socket on its way to the half that will own it. Made by a chore, adopted with `NetOut::adopt`.
@@ -47,6 +49,23 @@ impl SocketToken {
     pub fn offloaded(mut self, is_offloaded: bool) -> Self {
         self.is_offloaded = is_offloaded;
         self
+    }
+
+    /// Sets the traffic class of the datagrams that the socket sends (`IP_TOS`, `IPV6_TCLASS`).
+    /// This does not block. The simulated network has no traffic classes.
+    ///
+    /// # Errors
+    /// As the system reports it.
+    pub fn set_traffic_class(&mut self, class: u8) -> Result<(), IoFailure> {
+        let SocketSource::Os(fd) = &self.source else {
+            return Ok(());
+        };
+        let socket = SockRef::from(fd);
+        if self.local.is_ipv6() {
+            socket.set_tclass_v6(class.into())?;
+        }
+        // An IPv6 socket uses this option for datagrams to IPv4-mapped addresses.
+        Ok(socket.set_tos_v4(class.into())?)
     }
 
     /// The address it is bound to, with the port the system chose for port 0.

@@ -44,6 +44,7 @@ mod spies;
 mod storage;
 mod subscriptions;
 mod timestamps;
+mod traffic_class;
 mod turns;
 mod world;
 

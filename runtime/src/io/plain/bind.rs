@@ -97,7 +97,7 @@ fn join(socket: &Socket, multicast: &Multicast) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;
 
@@ -123,5 +123,20 @@ mod tests {
             ..SocketOptions::UNICAST
         };
         assert_eq!(granted(&bind(local, &sizes).unwrap()), [65_536, 32_768]);
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "binds sockets")]
+    fn a_socket_takes_a_traffic_class() {
+        let v4 = bind((Ipv4Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).unwrap();
+        // Not every machine has IPv6.
+        let v6 = bind((Ipv6Addr::LOCALHOST, 0).into(), &SocketOptions::UNICAST).ok();
+        for mut token in v6.into_iter().chain([v4]) {
+            token.set_traffic_class(184).unwrap();
+            let is_ipv6 = token.local_address().is_ipv6();
+            let socket = Socket::from(token.source.into_os());
+            assert_eq!(socket.tos_v4().unwrap(), 184);
+            assert!(!is_ipv6 || socket.tclass_v6().unwrap() == 184);
+        }
     }
 }

@@ -14,6 +14,7 @@ use super::{
     reply::Refusal,
     resolve::Purpose,
     responses::{check_sharing, shrink_prototype},
+    traffic_class,
     work::{Asked, Progress, Step, unexpected},
 };
 use crate::{
@@ -243,6 +244,7 @@ impl Core {
                 &channel.uri,
             )?;
             self.confirm_buffers(&existing.channel.uri, &channel.uri, true)?;
+            traffic_class::confirm(&existing.channel.uri, &channel.uri)?;
             self.check_mtu(
                 &add,
                 ("endpoint", &existing.channel.uri),
@@ -294,10 +296,11 @@ impl Core {
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
         let OpenSend { add, channel } = step;
-        let socket = match outcome {
+        let mut socket = match outcome {
             Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri={}", add.channel), &other)),
         };
+        traffic_class::apply(&mut socket, &channel.uri)?;
         self.check_mtu(
             &add,
             ("channel", &channel.uri),

@@ -10,6 +10,7 @@ use super::{
     resolve::{Key, Purpose},
     responses::Handshake,
     subscriptions::{Subscription, SubscriptionKind},
+    traffic_class,
     work::{Asked, Progress, Step, unexpected},
 };
 use crate::{
@@ -121,6 +122,7 @@ impl Core {
                 if has_one_socket && channel.control_mode != Some(ControlMode::Manual) {
                     self.confirm_buffers(&existing.channel.uri, &channel.uri, false)?;
                 }
+                traffic_class::confirm(&existing.channel.uri, &channel.uri)?;
                 check_window(&add, existing.receive_buffer)?;
             }
             self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
@@ -145,10 +147,11 @@ impl Core {
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
         let OpenReceive { add, channel } = step;
-        let socket = match outcome {
+        let mut socket = match outcome {
             Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri = {}", add.channel), &other)),
         };
+        traffic_class::apply(&mut socket, &channel.uri)?;
         let endpoint = self.create_receive_endpoint(asked, &add, channel, Some(socket))?;
         self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
         Ok(Progress::Done)

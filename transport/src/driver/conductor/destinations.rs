@@ -12,6 +12,7 @@ use super::{
     reply::Refusal,
     resolve::{Key, Purpose},
     subscriptions::SubscriptionKind,
+    traffic_class,
     work::{Asked, Progress, Step, unexpected},
 };
 use crate::{
@@ -265,10 +266,13 @@ impl Core {
             subscription_id,
             channel,
         } = step;
-        let socket = match outcome {
+        let mut socket = match outcome {
             Outcome::Socket(socket) => socket.offloaded(self.settings.socket_offload),
             other => return Err(unexpected(&format!("bind: uri = {}", channel.uri), &other)),
         };
+        if let Some(endpoint) = self.receive_endpoints.get(id.0) {
+            traffic_class::apply(&mut socket, &endpoint.channel.uri)?;
+        }
         let (now_ms, bound) = (self.now_ms(), socket.local_address().to_string());
         let control = control_of(&channel, self.now_ns());
         let port = socket.local_address().port();

@@ -34,6 +34,8 @@ mod responses;
 mod storage;
 mod subscribers;
 mod subscriptions;
+mod traffic_class;
+mod wake_slots;
 mod work;
 
 use taranis_runtime::{

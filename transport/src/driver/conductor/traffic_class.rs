@@ -1,0 +1,31 @@
+//! The channel parameter `so-tos`: the traffic class of an endpoint's sockets.
+
+use taranis_runtime::io::SocketToken;
+
+use super::reply::Refusal;
+use crate::uri::{ChannelUri, keys};
+
+/// Gives a new socket the traffic class that the channel of its endpoint asks for.
+pub(super) fn apply(socket: &mut SocketToken, endpoint: &ChannelUri) -> Result<(), Refusal> {
+    let Some(class) = endpoint.traffic_class()? else {
+        return Ok(());
+    };
+    socket.set_traffic_class(class).map_err(|failure| {
+        let text = format!("{}={class}: {failure}: channel={endpoint}", keys::SO_TOS);
+        Refusal::system(failure.errno, text)
+    })
+}
+
+/// Refuses a channel that asks for another traffic class than the endpoint that it would share.
+pub(super) fn confirm(existing: &ChannelUri, requested: &ChannelUri) -> Result<(), Refusal> {
+    let old = existing.traffic_class()?;
+    let Some(new) = requested.traffic_class()?.filter(|new| Some(*new) != old) else {
+        return Ok(());
+    };
+    let old = old.map_or_else(|| "OS default".to_owned(), |class| class.to_string());
+    Err(Refusal::invalid(format!(
+        "{}={new} does not match existing value of {old}: \
+         existingChannel={existing} channel={requested}",
+        keys::SO_TOS
+    )))
+}
