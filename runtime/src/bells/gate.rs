@@ -70,7 +70,9 @@ pub struct Knocker {
 impl Gate {
     /// Makes a new one, in place of what a dead driver has left.
     pub(super) fn make(directory: &Path, is_named: bool) -> io::Result<Self> {
-        let page = FileNames.create(&directory.join(WAITING), PAGE, Pages::Populated)?;
+        let huge_page = FileNames.huge_page_size(directory);
+        let len = huge_page.map_or(PAGE, |size| size as usize);
+        let page = FileNames.create(&directory.join(WAITING), len, Pages::Populated)?;
         let pipe = Pipe::make(&directory.join(PIPE))?;
         let word = |at| page.word64(at).map_err(io::Error::other);
         for (at, value) in PIPE_AT.into_iter().zip(pipe.address()) {

@@ -13,7 +13,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::space::{allocate, copies_on_write, keep_in_place};
+use memmap2::MmapOptions;
+
+use super::space::{allocate, copies_on_write, huge_page_size, keep_in_place};
 
 /// Name of the lock file in its directory. It stays when the lock is released: who deletes the directory's content
 /// deletes it last, with the lock still held.
@@ -70,6 +72,8 @@ pub struct DirectoryLock {
     file: OwnedFd,
     path: PathBuf,
     previous: Predecessors,
+    /// The size of a page, if the file is on hugetlbfs.
+    huge_page: Option<u64>,
 }
 
 impl DirectoryLock {
@@ -89,7 +93,14 @@ impl DirectoryLock {
     /// [`LockError::Held`] when a living process holds it, [`LockError::Unsupported`] when the file system has no locks,
     /// [`LockError::Io`] for what else the system reports.
     pub fn acquire_named(directory: &Path, name: &str, owner: Owner) -> Result<Self, LockError> {
-        let path = directory.join(name);
+        Self::acquire_file(directory.join(name), owner, huge_page_size(directory))
+    }
+
+    fn acquire_file(
+        path: PathBuf,
+        owner: Owner,
+        huge_page: Option<u64>,
+    ) -> Result<Self, LockError> {
         let failed = |source| LockError::Io {
             path: path.clone(),
             source,
@@ -122,11 +133,19 @@ impl DirectoryLock {
                 keep_in_place(&file);
                 allocate(&file, BLOCK).map_err(failed)?;
             }
-            file.write_all_at(&lines, 0).map_err(failed)?;
+            let written = match huge_page {
+                Some(page) => file
+                    .set_len(page)
+                    .and_then(|()| store(&file, 0, &lines))
+                    .map_err(|error| explain_huge_page(error, page)),
+                None => file.write_all_at(&lines, 0),
+            };
+            written.map_err(failed)?;
             return Ok(Self {
                 previous,
                 file: file.into(),
                 path,
+                huge_page,
             });
         }
         let source = io::Error::other("the file was replaced again and again while being locked");
@@ -140,6 +159,11 @@ impl DirectoryLock {
 
     /// Says that the directory's files are the owner's now: it alone is the next one's predecessor.
     pub fn settle(&self) {
+        if self.huge_page.is_some() {
+            // The file cannot be shorter than a page. If this fails, the older lines stay.
+            let _ = store(&self.file, LINE_LEN, &[0; (LINES - 1) * LINE_LEN]);
+            return;
+        }
         // SAFETY: a system call on an open descriptor, without pointers. If it fails, some lines too many stay there.
         unsafe { libc::ftruncate(self.file.as_raw_fd(), LINE_LEN as libc::off_t) };
     }
@@ -180,6 +204,29 @@ fn read(file: &impl FileExt) -> io::Result<Predecessors> {
     let mut lines = [0; LINES * LINE_LEN];
     file.read_at(&mut lines, 0)?;
     Ok(lines.chunks(LINE_LEN).map_while(parse).collect())
+}
+
+/// Writes into a locked file through a mapping, because hugetlbfs does not support `write`.
+fn store(file: &impl AsRawFd, at: usize, bytes: &[u8]) -> io::Result<()> {
+    // SAFETY: only the holder of the lock changes or resizes the file, and the mapping does not
+    // outlive this function.
+    let mut map = unsafe { MmapOptions::new().map_mut(file.as_raw_fd()) }?;
+    let place = map.get_mut(at..at + bytes.len());
+    place
+        .ok_or(io::ErrorKind::UnexpectedEof)?
+        .copy_from_slice(bytes);
+    Ok(())
+}
+
+/// The lock file is the first file in its directory, so it is the first to find the pool empty.
+fn explain_huge_page(error: io::Error, page: u64) -> io::Error {
+    if error.kind() != io::ErrorKind::OutOfMemory {
+        return error;
+    }
+    let text = format!(
+        "no huge page of {page} bytes is free; check vm.nr_hugepages and the size of the mount"
+    );
+    io::Error::new(error.kind(), text)
 }
 
 fn print(owner: Owner) -> [u8; LINE_LEN] {
@@ -255,5 +302,33 @@ mod tests {
         let _copy = lock.file.try_clone().unwrap();
         drop(lock);
         DirectoryLock::acquire(directory.path(), owner).unwrap();
+    }
+
+    /// The filter refuses `pwrite` as hugetlbfs does.
+    #[test]
+    #[cfg_attr(miri, ignore = "locks files")]
+    fn on_hugetlbfs_the_owners_are_stored_without_write_in_a_whole_page() {
+        const PAGE: u64 = 2 << 20;
+        let directory = crate::testing::FreshDir::in_shm("lock-huge");
+        let path = directory.join(LOCK_FILE_NAME);
+        let acquire = |pid| {
+            let owner = Owner { pid, start_ms: 1 };
+            DirectoryLock::acquire_file(path.clone(), owner, Some(PAGE))
+        };
+        let previous = |lock: &DirectoryLock| -> Vec<_> {
+            lock.previous().iter().map(|owner| owner.pid).collect()
+        };
+        crate::testing::refuse::refusing(libc::SYS_pwrite64, libc::EINVAL, || {
+            drop(acquire(1).unwrap());
+            drop(acquire(2).unwrap());
+            let third = acquire(3).unwrap();
+            assert_eq!(previous(&third), [2, 1]);
+            third.settle();
+            assert_eq!(fs::metadata(&path).unwrap().len(), PAGE);
+            let refusal = acquire(4).unwrap_err().to_string();
+            assert!(refusal.ends_with("is locked by pid 3"), "{refusal}");
+            drop(third);
+            assert_eq!(previous(&acquire(4).unwrap()), [3]);
+        });
     }
 }

@@ -16,7 +16,7 @@ use memmap2::{MmapOptions, MmapRaw};
 
 use super::{
     region::Region,
-    space::{allocate, copies_on_write, free_bytes, keep_in_place},
+    space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
 
 /// Where names of shared memory lead: the file system, or a simulated one.
@@ -64,6 +64,12 @@ pub trait NameSource: Send + Sync {
     /// As the system reports it.
     fn free_bytes(&self, _directory: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
+    }
+
+    /// Returns the size of a huge page if `directory` is on hugetlbfs. The length of each object
+    /// there must be a multiple of that size.
+    fn huge_page_size(&self, _directory: &Path) -> Option<u64> {
+        None
     }
 }
 
@@ -160,6 +166,10 @@ impl NameSource for FileNames {
 
     fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
         free_bytes(directory)
+    }
+
+    fn huge_page_size(&self, directory: &Path) -> Option<u64> {
+        huge_page_size(directory)
     }
 }
 

@@ -11,6 +11,9 @@ use std::{
 
 /// Bytes that are free, for users without privileges, on the file system that `path` is on.
 ///
+/// The result is `u64::MAX` for a file system without a size, such as a hugetlbfs that was mounted
+/// without the option `size`.
+///
 /// # Errors
 /// What the system says.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
@@ -23,7 +26,30 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
         }
         system.assume_init()
     };
+    if system.f_blocks == 0 {
+        return Ok(u64::MAX);
+    }
     Ok(system.f_bavail.saturating_mul(system.f_frsize))
+}
+
+/// Returns the size of a huge page if `path` is on hugetlbfs. The length of each file there must be
+/// a multiple of that size, and a file can be written only through a mapping.
+pub(crate) fn huge_page_size(path: &Path) -> Option<u64> {
+    const HUGETLBFS: u32 = 0x9584_58F6;
+    let system = file_system(path).ok()?;
+    (system.f_type as u32 == HUGETLBFS).then_some(system.f_bsize as u64)
+}
+
+fn file_system(path: &Path) -> io::Result<libc::statfs> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let mut system = MaybeUninit::<libc::statfs>::zeroed();
+    // SAFETY: the path ends with a zero, and the kernel fills the structure, which all zeros are a value of.
+    unsafe {
+        if libc::statfs(path.as_ptr(), system.as_mut_ptr()) != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(system.assume_init())
+    }
 }
 
 /// Whether a store into a mapped file may need new room on the file system that `path` is on, also where the file has all of its blocks:
@@ -32,15 +58,7 @@ pub(crate) fn copies_on_write(path: &Path) -> io::Result<bool> {
     const BTRFS: u64 = 0x9123_683E;
     const BCACHEFS: u64 = 0xCA45_1A4E;
     const OVERLAY: u64 = 0x794C_7630;
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut system = MaybeUninit::<libc::statfs>::zeroed();
-    // SAFETY: the path ends with a zero, and the kernel fills the structure, which all zeros are a value of.
-    let system = unsafe {
-        if libc::statfs(path.as_ptr(), system.as_mut_ptr()) != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        system.assume_init()
-    };
+    let system = file_system(path)?;
     Ok(match system.f_type as u64 {
         BTRFS | BCACHEFS => true,
         // A container's, which tells the numbers of the one below: these have no table of files to count.
@@ -117,5 +135,12 @@ mod tests {
         assert!(free_bytes(&std::env::temp_dir()).unwrap() > 0);
         let absent = free_bytes(Path::new("/no/such/place")).unwrap_err();
         assert_eq!(absent.kind(), io::ErrorKind::NotFound);
+    }
+
+    /// Like a hugetlbfs without the option `size`, procfs reports that it has no blocks.
+    #[test]
+    #[cfg_attr(miri, ignore = "asks the kernel")]
+    fn a_file_system_without_a_size_is_not_full() {
+        assert_eq!(free_bytes(Path::new("/proc")).unwrap(), u64::MAX);
     }
 }

@@ -252,7 +252,7 @@ fn unless_absent(removed: io::Result<()>, path: &Path) -> Result<(), DirectoryEr
 mod tests {
     use taranis_runtime::{
         mem::{FileNames, dir_lock::Owner, error_log::DistinctErrorLog},
-        testing::FreshDir,
+        testing::{FreshDir, refuse::refusing},
     };
 
     use super::*;
@@ -390,6 +390,21 @@ mod tests {
                 (" out of luck", "1 distinct errors observed.")
             );
         }
+    }
+
+    /// The filter refuses `pwrite` as hugetlbfs does.
+    #[test]
+    fn errors_that_hugetlbfs_cannot_store_do_not_prevent_a_restart() {
+        const EINVAL: i32 = 22;
+        const PWRITE64: i64 = if cfg!(target_arch = "x86_64") { 18 } else { 68 };
+        let fresh = FreshDir::in_shm("takeover-huge");
+        let dir = fresh.join("driver");
+        let cnc = left_behind(&dir, -1);
+        let mut log = DistinctErrorLog::new(cnc.cnc().error_log().clone()).unwrap();
+        log.record(NOW.epoch_ms(), 1, "out of luck").unwrap();
+        let prepared = refusing(PWRITE64, EINVAL, || takeover(&dir, false).poll(NOW));
+        assert_eq!(prepared.unwrap().unwrap().saved_errors, None);
+        assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 1);
     }
 
     #[test]

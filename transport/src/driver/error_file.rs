@@ -11,6 +11,9 @@ use crate::tools::{date, errors::report_of};
 
 /// Writes all errors of `log` to `<directory>-<time>-error.log`; returns the file, or `None` when there are no errors.
 ///
+/// Where files cannot be written, as on hugetlbfs, the errors go to the process's log instead, and
+/// the result is `None`.
+///
 /// # Errors
 /// The file, and what the system says of it.
 pub fn save(
@@ -32,6 +35,13 @@ pub fn save(
         .and_then(|()| disk.create(&path, text.as_bytes(), text.len() as u64));
     match saved {
         Ok(()) => Ok(Some(path)),
+        Err(cause) if cause.kind() == io::ErrorKind::InvalidInput => {
+            tracing::warn!(
+                "{}: {cause}; the previous driver recorded these errors:\n{text}",
+                path.display()
+            );
+            Ok(None)
+        }
         Err(cause) => Err((path, cause)),
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
-    config::ConfigError,
+    config::{Bytes, ConfigError},
     cycle::Rng,
     idmap::IdMap,
     mem::{
@@ -128,6 +128,7 @@ impl MediaDriver {
             path: directory.to_owned(),
             cause,
         })?;
+        check_page_size(&settings, &directory, names)?;
         let cnc = create_cnc(&settings, &directory, names, (now, pid))?;
         let loss_report = create_loss_report(&settings, &directory, names)?;
         let mut counters = create_counters(&settings, &cnc, now)?;
@@ -202,6 +203,28 @@ impl MediaDriver {
             receiver,
         })
     }
+}
+
+/// On hugetlbfs, the length of each file must be a multiple of the size of a huge page.
+fn check_page_size(
+    settings: &DriverSettings,
+    directory: &Path,
+    names: &dyn NameSource,
+) -> Result<(), StartError> {
+    let page = settings.file_page_size;
+    let Some(huge) = names
+        .huge_page_size(directory)
+        .filter(|huge| *huge > page.0)
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "driver.file_page_size=`{page}` is refused; allowed is at least {}, because {} is on \
+         hugetlbfs with pages of that size",
+        Bytes(huge),
+        directory.display()
+    );
+    Err(StartError::Settings(vec![ConfigError::Contradiction(text)]))
 }
 
 fn create_network(
@@ -366,4 +389,64 @@ fn create_reply(
 
 fn layout<E: std::error::Error>(error: E) -> StartError {
     StartError::Layout(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::{
+        mem::{FileNames, Region},
+        testing::FreshDir,
+    };
+
+    use super::*;
+
+    const HUGE_PAGE: u64 = 2 << 20;
+
+    /// Files with the rule of hugetlbfs for their lengths.
+    struct HugePages;
+
+    impl NameSource for HugePages {
+        fn open(&self, path: &Path) -> io::Result<Region> {
+            FileNames.open(path)
+        }
+
+        fn create(&self, path: &Path, len: usize, _: Pages) -> io::Result<Region> {
+            if !(len as u64).is_multiple_of(HUGE_PAGE) {
+                return Err(io::ErrorKind::InvalidInput.into());
+            }
+            FileNames.create(path, len, Pages::Sparse)
+        }
+
+        fn unlink(&self, path: &Path) -> io::Result<()> {
+            FileNames.unlink(path)
+        }
+
+        fn huge_page_size(&self, _: &Path) -> Option<u64> {
+            Some(HUGE_PAGE)
+        }
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "maps files")]
+    fn on_hugetlbfs_a_page_size_below_that_of_a_huge_page_is_refused() {
+        let fresh = FreshDir::in_shm("start-huge");
+        let start = |page| {
+            let settings = DriverSettings {
+                file_page_size: Bytes(page),
+                ..DriverSettings::default()
+            };
+            let seeds = (Now::read(), Rng::new());
+            MediaDriver::new(
+                settings,
+                fresh.path(),
+                &HugePages,
+                seeds,
+                Box::new(|_| false),
+            )
+        };
+        let refusal = start(4_096).err().unwrap().to_string();
+        let expected = "driver.file_page_size=`4k` is refused; allowed is at least 2m";
+        assert!(refusal.starts_with(expected), "{refusal}");
+        assert!(start(HUGE_PAGE).is_ok());
+    }
 }
