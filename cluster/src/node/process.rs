@@ -256,7 +256,7 @@ settings! {
         pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
         /// Whether clients of other users and in other containers can wake the driver, too: by a named pipe in its directory, at which programs that
         /// copy the directory may hang.
-        pub named_bell: bool = "true", env "TARANIS_NAMED_BELL", allowed "true or false";
+        pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
         /// Further threads that look up a driver's names: so many slow look-ups at once keep no other name waiting.
         pub spare_resolvers: u8 = "1", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
         /// Whether the command prints the settings of process and driver when it starts.

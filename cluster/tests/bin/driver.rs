@@ -1,13 +1,19 @@
 //! `taranis driver`: starting, serving, and each way to end (spec 04 §3).
 
-use std::fs;
+use std::{
+    collections::BTreeSet,
+    fs,
+    process::{Command, Stdio},
+};
 
 use taranis_runtime::{
+    bells::{GATE_FILES, Knocker},
+    io::open_files,
     mem::{
         Names,
         dir_lock::{DirectoryLock, Owner},
     },
-    testing::peer::Peer,
+    testing::{peer::Peer, skip::left_out},
 };
 use taranis_transport::client::{DriverState, request_driver_termination};
 
@@ -172,6 +178,64 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
         complaint.contains("active media driver detected"),
         "{complaint}"
     );
+}
+
+/// The driver starts with a soft limit of open files that is too low, and raises it.
+#[test]
+fn it_serves_more_endpoints_than_its_soft_limit_of_open_files() {
+    const ENDPOINTS: usize = 1_100;
+    let driver = DriverProcess::start("bin-endpoints", &[]);
+    let lowered = Command::new("prlimit")
+        .args([&format!("--pid={}", driver.pid()), "--nofile=256:"])
+        .stderr(Stdio::null())
+        .status();
+    if !lowered.is_ok_and(|status| status.success()) || open_files::limit() < 2_048 {
+        return left_out("this needs prlimit, and a hard limit of 2,048 open files");
+    }
+    let mut client = driver.client();
+    let _publications: Vec<_> = (0..ENDPOINTS)
+        .map(|tag| {
+            let channel = format!("aeron:udp?control-mode=manual|term-length=64k|tags={tag}");
+            client.add_publication(&channel, 1).unwrap()
+        })
+        .collect();
+    let open = fs::read_dir(format!("/proc/{}/fd", driver.pid())).unwrap();
+    assert!(open.count() > ENDPOINTS);
+    a_message_goes_through(&driver, "aeron:udp?endpoint=127.0.0.1:0");
+}
+
+#[test]
+fn its_directory_has_no_named_pipe_unless_one_is_asked_for() {
+    for (arguments, has_pipe) in [(&[][..], false), (&["--set=process.named_bell=true"], true)] {
+        let driver = DriverProcess::start("bin-pipe", arguments);
+        a_message_goes_through(&driver, IPC);
+        assert_eq!(driver.dir.join("taranis-bell").exists(), has_pipe);
+        assert!(Knocker::find(&Names::of_files(), &driver.dir, 1_000).is_some());
+    }
+}
+
+/// Returns the ids of the clients that have a wake-up slot.
+fn wake_up_slots(driver: &DriverProcess) -> BTreeSet<i64> {
+    let page = Names::of_files().open(&driver.dir.join(GATE_FILES[0]));
+    let page = page.unwrap();
+    let slots = (0..128).map(|at| page.word64(64 + 8 * at).unwrap().load_acquire());
+    slots.filter(|id| *id != 0).collect()
+}
+
+#[test]
+fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
+    let driver = DriverProcess::start("bin-slots", &["--set=driver.timer_interval=100ms"]);
+    a_message_goes_through(&driver, IPC);
+    for client_id in 1_000..1_128 {
+        // A killed client runs no destructor.
+        std::mem::forget(Knocker::find(&Names::of_files(), &driver.dir, client_id).unwrap());
+    }
+    let mut client = driver.client();
+    let _subscription = client.add_subscription(IPC, 1).unwrap();
+    let living = BTreeSet::from([client.aeron().client_id()]);
+    until("only the living client has a slot", || {
+        (wake_up_slots(&driver) == living).then_some(())
+    });
 }
 
 /// A Java client on the process: reads a counter, and its messages reach a client of ours.

@@ -4,15 +4,16 @@
 //! something looks at the page, and writes only if somebody waits: one load otherwise. Aeron's clients know nothing of it; as long as
 //! there are some, threads look for their work by themselves, and wait for less long.
 //!
-//! The pipe may go without a name, at which a program that copies the directory would wait for ever. Then clients open the
-//! driver's descriptor under `/proc`; one that may not is like Aeron's.
+//! By default the pipe has no name, because a program that copies the directory would block on it.
+//! Clients open the driver's descriptor under `/proc`. The driver polls for a client that cannot do
+//! that, as it does for Aeron's clients.
 //!
 //! | offset | word | written by | read by |
 //! |---|---|---|---|
 //! | 0 | threads that wait, a bit each | they set their bits and clear them; who knocks clears all | whoever may knock, relaxed |
 //! | 8 | those of them that read what clients publish | the same | the same |
 //! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; a wrong one leads to no pipe |
-//! | 64 + 8 n | a client that knocks, by its id; 0: free | the client | the driver's conductor, relaxed |
+//! | 64 + 8 n | a client that knocks, by its id; 0: free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
 #![expect(
     clippy::disallowed_types,
     reason = "a pipe is no file, but what wakes threads"
@@ -61,8 +62,9 @@ pub struct Knocker {
     waiting: Word64,
     readers: Word64,
     pipe: Pipe,
-    /// Where the driver reads that this client knocks.
-    guest: Option<(Word64, i64)>,
+    /// The shared page, in whose slots the driver reads that this client knocks.
+    page: Region,
+    client_id: i64,
     /// The client has its turns on the driver's own threads, which wake each other.
     is_at_home: AtomicBool,
 }
@@ -78,8 +80,7 @@ impl Gate {
         for (at, value) in PIPE_AT.into_iter().zip(pipe.address()) {
             word(at)?.fetch_set(value.cast_signed());
         }
-        // Without `/proc` its name is the only way to it.
-        if !is_named && Pipe::find(&page).is_some() {
+        if !is_named {
             std::fs::remove_file(directory.join(PIPE))?;
         }
         let guests = (0..GUESTS_MAX).map(|at| word(GUESTS_AT + 8 * at));
@@ -119,6 +120,16 @@ impl Gate {
         guests.any(|guest| guest.load_relaxed() == client_id)
     }
 
+    /// Frees the slot of each client for which `keeps` returns false.
+    pub(super) fn retain(&self, mut keeps: impl FnMut(i64) -> bool) {
+        for guest in &self.guests {
+            let client_id = guest.load_relaxed();
+            if client_id != 0 && !keeps(client_id) {
+                guest.compare_and_set(client_id, 0);
+            }
+        }
+    }
+
     /// Whether a client's knocks come here.
     pub(super) fn is_where(&self, knocker: &Knocker) -> bool {
         self.pipe.id == knocker.pipe.id
@@ -132,15 +143,35 @@ impl Knocker {
         let page = names.open(&directory.join(WAITING)).ok()?;
         let named = Pipe::open(&directory.join(PIPE)).ok();
         let pipe = named.or_else(|| Pipe::find(&page))?;
-        let mut free = (0..GUESTS_MAX).filter_map(|at| page.word64(GUESTS_AT + 8 * at).ok());
-        let guest = free.find(|guest| guest.compare_and_set(0, client_id));
-        Some(Self {
+        let knocker = Self {
             waiting: page.word64(0).ok()?,
             readers: page.word64(READERS_AT).ok()?,
             pipe,
-            guest: guest.map(|guest| (guest, client_id)),
+            page,
+            client_id,
             is_at_home: AtomicBool::new(false),
-        })
+        };
+        knocker.claim_slot();
+        Some(knocker)
+    }
+
+    /// Takes a free slot unless the client has one. The slot tells the driver that it need not poll
+    /// for this client.
+    ///
+    /// A client calls this with each heartbeat, because all slots may have been taken when it
+    /// connected, and because the driver frees the slot of a client that has sent no command yet.
+    pub fn claim_slot(&self) {
+        if self
+            .slots()
+            .all(|slot| slot.load_relaxed() != self.client_id)
+        {
+            self.slots()
+                .any(|slot| slot.compare_and_set(0, self.client_id));
+        }
+    }
+
+    fn slots(&self) -> impl Iterator<Item = Word64> {
+        (0..GUESTS_MAX).filter_map(|at| self.page.word64(GUESTS_AT + 8 * at).ok())
     }
 
     /// After the client did something that the driver has work by.
@@ -193,9 +224,8 @@ impl Knocker {
 
 impl Drop for Knocker {
     fn drop(&mut self) {
-        if let Some((guest, client_id)) = &self.guest {
-            guest.compare_and_set(*client_id, 0);
-        }
+        self.slots()
+            .any(|slot| slot.compare_and_set(self.client_id, 0));
     }
 }
 
@@ -339,6 +369,26 @@ mod tests {
     }
 
     #[test]
+    fn a_freed_slot_goes_to_a_client_that_had_none() {
+        let directory = FreshDir::in_shm("gate-slots");
+        let bells = Bells::new();
+        bells.open_gate(directory.path()).unwrap();
+        let household = bells.household();
+        let connect = |id| knocker(directory.path(), id).unwrap();
+        let first: Vec<_> = (1..=GUESTS_MAX as i64).map(connect).collect();
+        let late = connect(1_000);
+        assert!(!household.knows(1_000));
+        household.retain_knockers(|id| id != 5);
+        // A client that has a slot does not take a second one.
+        first[0].claim_slot();
+        late.claim_slot();
+        assert_eq!(
+            [1, 5, 1_000].map(|id| household.knows(id)),
+            [true, false, true]
+        );
+    }
+
+    #[test]
     fn a_client_at_home_leaves_it_to_its_thread() {
         let directory = FreshDir::in_shm("gate-home");
         let (bells, others) = (Bells::new(), Bells::new());
@@ -377,11 +427,15 @@ mod tests {
     #[test]
     fn a_directory_with_a_gate_has_only_files_that_can_be_copied() {
         let directory = FreshDir::in_shm("gate-copy");
-        let gate = Gate::make(directory.path(), false).unwrap();
+        let bells = Bells::new();
+        bells.open_gate(directory.path()).unwrap();
         for entry in std::fs::read_dir(directory.path()).unwrap() {
             assert!(entry.unwrap().file_type().unwrap().is_file());
         }
-        assert!(gate.is_where(&knocker(directory.path(), 7).unwrap()));
+        let bell = bells.hang(Listener::Worker).unwrap();
+        bell.announce();
+        knocker(directory.path(), 7).unwrap().knock();
+        assert!(bell.is_rung());
     }
 
     #[test]

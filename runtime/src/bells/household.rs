@@ -68,6 +68,14 @@ impl Household {
         })
     }
 
+    /// Frees the wake-up slot of each client for which `keeps` returns false. A client that was
+    /// killed cannot do that itself.
+    pub fn retain_knockers(&self, keeps: impl FnMut(i64) -> bool) {
+        if let Some(gate) = self.house.as_ref().and_then(|house| house.gate.get()) {
+            gate.retain(keeps);
+        }
+    }
+
     /// A driver has clients that the household does not know, or has none.
     pub fn expect_strangers(&self, are_there: bool) {
         if let Some(clients) = self.clients() {

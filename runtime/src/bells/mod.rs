@@ -150,11 +150,11 @@ impl Bells {
     /// # Errors
     /// As the system reports it. Without a gate threads look for such clients' work by themselves.
     pub fn open_gate(&self, directory: &Path) -> io::Result<()> {
-        self.open_gate_with(directory, true)
+        self.open_gate_with(directory, false)
     }
 
-    /// The same; without `named_pipe` not for clients of other users, nor in other containers. A program that reads every file of the
-    /// directory waits at a named pipe for ever.
+    /// With `named_pipe`, clients of other users and in other containers can wake the threads too,
+    /// but a program that reads every file of the directory blocks on that pipe.
     ///
     /// # Errors
     /// As [`Self::open_gate`].

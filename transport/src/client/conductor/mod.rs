@@ -363,6 +363,9 @@ impl Core {
         }
         if due == Due::KeepAlive && self.heartbeat.beat(&self.link.counters, now.epoch_ms())? {
             self.liveness.kept_alive(now.mono_ns);
+            if let Some(knocker) = &self.link.knocker {
+                knocker.claim_slot();
+            }
         }
         self.logs.expire(now.mono_ns, mapper);
         for request in self.awaited.overdue(now.mono_ns) {

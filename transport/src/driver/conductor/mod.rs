@@ -40,6 +40,7 @@ mod work;
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
+    bells::Household,
     clock::Now,
     cycle::Cycle,
     io::{Chore, Completion, Outcome, Ticket},
@@ -50,6 +51,7 @@ use self::{
     core::Core,
     events::ImageWork,
     order::Order,
+    wake_slots::WakeSlots,
     work::{Asked, Progress, Step, Waiting, Work},
 };
 use super::{
@@ -72,6 +74,7 @@ pub struct DriverConductor {
     from_sender: crossbeam_channel::Receiver<FromSender>,
     from_receiver: crossbeam_channel::Receiver<FromReceiver>,
     order: Order,
+    wake_slots: WakeSlots,
     event_log: Option<EventLogReader>,
     image_work: Vec<ImageWork>,
     /// An image that has to wait for one of those.
@@ -131,6 +134,7 @@ impl DriverConductor {
             from_sender: ends.from_sender,
             from_receiver: ends.from_receiver,
             order: Order::default(),
+            wake_slots: WakeSlots::default(),
             event_log: ends.event_log,
             image_work: Vec::new(),
             next_image: None,
@@ -172,7 +176,7 @@ impl DriverConductor {
     }
 
     /// Time-outs, once per timer interval (04 §2.3.2).
-    fn on_timer(&mut self) -> usize {
+    fn on_timer(&mut self, household: &Household) -> usize {
         let now_ns = self.core.now.mono_ns;
         if now_ns < self.next_timer_ns {
             return 0;
@@ -180,6 +184,8 @@ impl DriverConductor {
         let core = &mut self.core;
         core.cnc.heartbeat(core.now.epoch_ms());
         core.check_clients();
+        self.wake_slots
+            .check(household, |id| core.clients.contains_key(id));
         core.check_ipc();
         core.check_network();
         core.check_images();
@@ -339,7 +345,7 @@ impl Agent for DriverConductor {
         self.take_time(cycle.now);
         self.stall.measure(cycle.now.mono_ns);
         self.completions.extend(cycle.mail.take_completions());
-        let mut work = self.on_timer();
+        let mut work = self.on_timer(cycle.household);
         // After one has ended, those that waited for it go on before a new one begins.
         work += match self.work_on_commands(cycle) {
             done if done > 0 && !self.order.under_way.is_empty() => done,
