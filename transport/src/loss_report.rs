@@ -9,7 +9,7 @@ use std::{io, path::Path};
 
 use taranis_runtime::mem::{Names, OutOfRegion, Region};
 
-use crate::tools::date;
+use crate::tools::{date, printable};
 
 /// The file's name in a driver's directory.
 pub const LOSS_REPORT_FILE: &str = "loss-report.dat";
@@ -60,8 +60,8 @@ impl LossEntry {
             date::text(self.last_observation_ms),
             self.session_id,
             self.stream_id,
-            self.channel,
-            self.source
+            printable::line(&self.channel),
+            printable::line(&self.source)
         )
     }
 }

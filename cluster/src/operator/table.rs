@@ -165,7 +165,7 @@ fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a Cell)>) -> String {
 fn quoted(text: &str) -> String {
     let escaped = text.chars().map(|character| match character {
         '"' | '\\' => format!("\\{character}"),
-        ..' ' => format!("\\u{:04x}", u32::from(character)),
+        _ if character.is_control() => format!("\\u{:04x}", u32::from(character)),
         _ => character.to_string(),
     });
     format!("\"{}\"", escaped.collect::<String>())

@@ -2,7 +2,9 @@
 
 use std::{io::Read, process::Stdio};
 
-use crate::harness::{DriverProcess, output, taranis, text};
+use taranis_cluster::node::{StatView, show_counters};
+
+use crate::harness::{DriverProcess, output, taranis, text, until};
 
 #[test]
 fn it_shows_the_counters_of_a_running_driver() {
@@ -77,4 +79,59 @@ fn errors_of_a_driver_are_told_and_checked_for() {
     );
     let checked = output(&["errors", "--check", "--dir", driver.dir()]);
     assert_eq!(checked.status.code(), Some(1));
+}
+
+#[test]
+fn no_command_prints_control_characters_from_labels_channels_or_errors() {
+    const HOSTILE: &str = "\x1b[2J\x07\r\x7fhostile";
+    let lossy = [
+        "--set=driver.incoming_interceptors=fixed-loss",
+        "--set=driver.fixed_loss_args=length=1",
+    ];
+    let driver = DriverProcess::start("bin-escapes", &lossy);
+    let mut client = driver.client();
+    // Unlike a channel, a label need not be ASCII.
+    let label = format!("{HOSTILE}\u{9b}2J");
+    let _counter = client.add_counter(1001, b"", &label).unwrap();
+    let channel = format!("aeron:udp?endpoint={HOSTILE}");
+    client.add_publication(&channel, 1).unwrap_err();
+    let channel = format!("aeron:udp?endpoint=127.0.0.1:0|alias={HOSTILE}");
+    let mut subscription = client.add_subscription(&channel, 1).unwrap();
+    let channel = until("a port", || {
+        subscription.try_resolve_channel_endpoint_port()
+    });
+    let channel = format!("{channel}|init-term-id=0|term-id=0|term-offset=0");
+    let publication = client.add_publication(&channel, 1).unwrap();
+    until("it is taken", || publication.offer(b"lost once").ok());
+    until("it arrives", || {
+        (subscription.poll(1, |_| {}) > 0).then_some(())
+    });
+    // The conductor answers this after it has recorded the loss.
+    client.add_counter(1001, b"", "any").unwrap();
+
+    let check = |source: &str, shown: &[u8]| {
+        let shown = text(shown);
+        assert!(shown.contains("hostile"), "{source}: {shown}");
+        let is_unsafe = |it: char| it.is_control() && it != '\n';
+        assert!(!shown.contains(is_unsafe), "{source}: {shown:?}");
+    };
+    for line in [
+        "stat --label hostile",
+        "stat --label hostile --json",
+        "stat --label hostile --prometheus",
+        "streams",
+        "streams --json",
+        "backlog",
+        "loss",
+        "loss --json",
+        "errors",
+        "errors --json",
+        "top --interval 1ms",
+    ] {
+        let words: Vec<_> = line.split(' ').chain(["--dir", driver.dir()]).collect();
+        check(line, &output(&words).stdout);
+    }
+    let mut shown = Vec::new();
+    show_counters(&driver.dir, StatView::Once, &mut shown).unwrap();
+    check("show_counters", &shown);
 }

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, path::Path};
 use taranis_runtime::mem::{Names, error_log::ErrorLogReader};
 
 use super::{
-    date,
+    date, printable,
     stat::{StatError, driver_in},
 };
 
@@ -64,7 +64,8 @@ pub fn text(errors: &[DistinctError]) -> String {
         let _ = writeln!(
             report,
             "***\n{} observations from {first} to {last} for:\n {}",
-            seen.count, seen.text
+            seen.count,
+            printable::lines(&seen.text)
         );
     }
     let _ = writeln!(report, "\n{} distinct errors observed.", errors.len());

@@ -8,6 +8,7 @@
 pub mod date;
 pub mod errors;
 pub mod log_file;
+pub(crate) mod printable;
 pub mod prometheus;
 pub mod sample;
 pub mod stat;

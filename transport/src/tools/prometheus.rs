@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use super::sample::{Life, Reading, Sample};
+use super::{
+    printable,
+    sample::{Life, Reading, Sample},
+};
 use crate::counters::{COUNTER_TYPES, SystemCounter, type_id};
 
 /// All counters of a sample, and `aeron_up`. They are untyped: a counter does not say whether it only grows.
@@ -59,8 +62,10 @@ fn name(words: &str) -> String {
     format!("aeron_{}", words.to_ascii_lowercase())
 }
 
+/// The format has no escape for control characters other than the line feed.
 fn escaped(text: &str) -> String {
-    text.replace('\\', r"\\")
+    printable::lines(text)
+        .replace('\\', r"\\")
         .replace('"', r#"\""#)
         .replace('\n', r"\n")
 }

@@ -19,6 +19,7 @@ use taranis_runtime::{
 use super::{
     date,
     errors::DistinctError,
+    printable,
     sample::{Life, Reading, Sample},
 };
 use crate::cnc::{AttachError, CNC_FILE, Cnc, Glance, glance};
@@ -148,7 +149,8 @@ impl Stat {
             "=".repeat(70)
         );
         for counter in &sample.counters {
-            let (id, value, label) = (counter.id, grouped(counter.value), &counter.label);
+            let (id, value) = (counter.id, grouped(counter.value));
+            let label = printable::line(&counter.label);
             let _ = writeln!(report, "{id:>id_width$}: {value:>VALUE_WIDTH$} - {label}");
         }
         report

@@ -22,7 +22,7 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::errors::{DistinctError, text};
 
-use crate::stat::{Place, has, printable};
+use crate::stat::{Place, has};
 
 /// Show what went wrong in a driver, also in one that has ended: each error once, with how often and when it was seen.
 #[derive(Debug, Args)]
@@ -62,7 +62,7 @@ impl Errors {
         let report = if self.json {
             crate::json::table(&table(errors))
         } else {
-            printable(&text(&errors))
+            text(&errors)
         };
         crate::VOICE.say(&report)?;
         Ok(ExitCode::from(status))

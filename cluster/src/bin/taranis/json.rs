@@ -26,6 +26,18 @@ pub(crate) fn line(value: &impl Serialize) -> String {
 struct Spaced;
 
 impl Formatter for Spaced {
+    /// Escapes DEL and the C1 controls too. JSON allows them, but terminals act on them.
+    fn write_string_fragment<W: ?Sized + io::Write>(
+        &mut self,
+        to: &mut W,
+        fragment: &str,
+    ) -> io::Result<()> {
+        fragment.chars().try_for_each(|it| match it.is_control() {
+            true => write!(to, "\\u{:04x}", u32::from(it)),
+            false => write!(to, "{it}"),
+        })
+    }
+
     fn begin_array_value<W: ?Sized + io::Write>(
         &mut self,
         to: &mut W,
@@ -58,7 +70,7 @@ mod tests {
         let mut rows = Table::new(&["one", "other"]);
         rows.add(vec![
             Cell::Number(-7),
-            Cell::Text("a\"\\/é\u{1}".to_owned()),
+            Cell::Text("a\"\\/é\u{1}\u{7f}\u{9b}".to_owned()),
         ]);
         let fields = Cell::Fields(vec![("is", Cell::Is(true)), ("none", Cell::Nothing)]);
         rows.add(vec![fields, Cell::Rows(rows.clone())]);

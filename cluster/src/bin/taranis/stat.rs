@@ -42,7 +42,7 @@ impl Stat {
             } else if self.look.json {
                 crate::json::table(&table(sample.counters))
             } else {
-                printable(&stat.report_of(&sample))
+                stat.report_of(&sample)
             }
         })
     }

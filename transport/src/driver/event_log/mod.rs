@@ -20,6 +20,7 @@ use super::context::DriverSettings;
 use crate::{
     command::{Command, Event},
     frame::{BaseHeader, FrameType},
+    tools::printable,
 };
 
 /// Events that wait for the reader at most.
@@ -101,7 +102,7 @@ impl EventLogReader {
     /// The next line, without its line feed, if there is one now.
     pub fn poll(&mut self) -> Option<String> {
         match self.lost.fetch_set(0) {
-            0 => self.records.try_recv().ok().as_ref().map(text::line),
+            0 => Some(printable::line(&text::line(&self.records.try_recv().ok()?))),
             lost => Some(format!("{lost} events were lost: the log was full")),
         }
     }
