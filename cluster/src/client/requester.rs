@@ -8,7 +8,7 @@ use std::mem;
 use taranis_runtime::clock::Now;
 use taranis_transport::client::Refused;
 
-use super::{egress::Egress, error::ClusterError, session::ClusterSession};
+use super::{egress::Egress, error::ClusterError, session::ClusterSession, transfer::LAST_WORD_NS};
 use crate::{codecs::EventCode, dropped};
 
 /// One request at a time, for a loop of one's own: the form of [`AeronCluster::request`](super::AeronCluster::request) that never waits.
@@ -38,6 +38,8 @@ pub struct Requester {
     answers: Answers,
     deadline_ns: i64,
     keep_alive_ns: i64,
+    /// Until this time, a request is sent again only after a poll that found the egress empty.
+    reads_first_until_ns: i64,
 }
 
 /// Says whether a message answers the request; without one, their order does.
@@ -74,6 +76,7 @@ impl From<ClusterSession> for Requester {
             answers: Answers::default(),
             deadline_ns: 0,
             keep_alive_ns: 0,
+            reads_first_until_ns: i64::MIN,
         }
     }
 }
@@ -133,10 +136,17 @@ impl Requester {
         mut handler: impl FnMut(Egress<'_>),
     ) -> Result<usize, ClusterError> {
         let polled = self.session.poll_with_terms(now, |term, egress| {
+            if matches!(egress, Egress::NewLeader { .. }) {
+                self.reads_first_until_ns = now.mono_ns.saturating_add(LAST_WORD_NS);
+            }
             self.answers.on_egress(term, egress, matcher);
             handler(egress);
         })?;
-        if self.send(now)?
+        // Streams are read in any order, so the old leader's answer may still be unread.
+        let may_be_answered = self.answers.stage == Stage::Sent
+            && polled > 0
+            && now.mono_ns < self.reads_first_until_ns;
+        if !may_be_answered && self.send(now)?
             || now.mono_ns >= self.keep_alive_ns && self.session.keep_alive(now).is_ok()
         {
             let interval_ns = self.session.context().keep_alive_interval.0;

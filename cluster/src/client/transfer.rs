@@ -12,7 +12,7 @@ pub(super) const NOT_CARRIED: i64 = -1;
 
 /// For how long a new leader waits for the last word of the old one, which may have ended: a datagram that was lost at the end of a stream is missed with
 /// the next heartbeat, after 100 ms.
-const LAST_WORD_NS: i64 = 250_000_000;
+pub(super) const LAST_WORD_NS: i64 = 250_000_000;
 
 /// A session's part in a hand-over.
 #[derive(Debug, Default)]

@@ -16,6 +16,7 @@ use crate::{login::Credentials, mark::ClusterMark};
 use super::{
     category::WARNING_PREFIX,
     context::ModuleContext,
+    departure::{Departure, Leaving},
     error::ModuleError,
     files::ModuleFiles,
     member::{Member, SOON_NS},
@@ -56,6 +57,7 @@ pub struct ConsensusModule {
     mark: Option<ClusterMark>,
     said: Said,
     on_termination: Option<Halt>,
+    leaving: Leaving,
 }
 
 enum Stage {
@@ -90,6 +92,7 @@ impl ConsensusModule {
             mark,
             said: Said::default(),
             on_termination: None,
+            leaving: Leaving::default(),
         })
     }
 
@@ -97,6 +100,12 @@ impl ConsensusModule {
     #[must_use]
     pub fn halting(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
+        self
+    }
+
+    /// Lets a leader hand over before its process closes any agent.
+    pub(crate) fn departing(mut self, departure: Departure) -> Self {
+        self.leaving = Leaving::new(departure);
         self
     }
 
@@ -194,7 +203,7 @@ impl Agent for ConsensusModule {
                 Ok(None) => Ok(0),
                 Err(error) => Err(error),
             },
-            Stage::Member(member) => member.work(cycle),
+            Stage::Member(member) => self.leaving.work(member, cycle),
             Stage::Closing(_) => return self.terminate(cycle),
             Stage::Ended => return Ok(Turn::Finished),
         };

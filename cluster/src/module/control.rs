@@ -101,7 +101,8 @@ impl Control {
 
     /// Whether a leader takes what clients and services want in the log.
     pub(super) fn is_active(&self) -> bool {
-        self.state == ModuleState::Active && self.transfer.as_ref().is_none_or(Transfer::serves)
+        let transfer = self.transfer.as_ref();
+        self.state == ModuleState::Active && transfer.map_or(!self.is_leaving, Transfer::serves)
     }
 
     /// Whether a follower reads on.

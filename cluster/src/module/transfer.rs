@@ -2,6 +2,9 @@
 //!
 //! It serves on for a moment, in which its successor and the clients make the ways to each other. Then the log takes nothing, and clients wait: so it is
 //! given up after an election time-out, and the leader goes on.
+//!
+//! A client sends its unanswered requests again to the next leader. So the leader steps aside only
+//! when its services have read the whole log, and have thus answered everything in it.
 
 use taranis_runtime::cycle::Cycle;
 
@@ -9,6 +12,7 @@ use super::{
     counters::ModuleState,
     error::ModuleError,
     member::{IngressStream, Member},
+    replays::positions,
     toggles::Toggle,
 };
 use crate::{
@@ -46,9 +50,32 @@ pub(super) struct Transfer {
     /// From when the log takes nothing.
     from_ns: i64,
     serves: bool,
+    /// The leader waits for its services while this is set.
+    draining: Option<Draining>,
+}
+
+/// The progress of a leader's services towards the end of its log.
+#[derive(Clone, Copy, Debug)]
+struct Draining {
+    /// The position of the slowest service.
+    position: i64,
+    /// After this time, progress no longer extends the transfer.
+    until_ns: i64,
 }
 
 impl Transfer {
+    /// Returns whether the services, of which the slowest is at `position`, are still waited for.
+    /// Their progress restarts the transfer's timeout. A stalled service uses up half of it.
+    fn awaits_services(&mut self, position: i64, now_ns: i64, timeout_ns: i64) -> bool {
+        let Some(draining) = &mut self.draining else {
+            return false;
+        };
+        if position > draining.position && now_ns < draining.until_ns {
+            (draining.position, self.from_ns) = (position, now_ns);
+        }
+        now_ns - self.from_ns < timeout_ns / 2
+    }
+
     /// Whether the log still takes what comes.
     pub(super) const fn serves(&self) -> bool {
         self.serves
@@ -65,7 +92,7 @@ impl Member {
             return true;
         }
         match self.objection(to) {
-            None => self.begin_transfer(to),
+            None => self.begin_planned_transfer(to),
             Some(why) => self.refuse_transfer(to, why.to_owned()),
         }
         true
@@ -76,6 +103,19 @@ impl Member {
         self.control.transfer.is_none() && self.objection(None).is_none()
     }
 
+    /// Begins a transfer in which the services keep running, and answer before the leader changes.
+    fn begin_planned_transfer(&mut self, to: Option<i32>) {
+        self.begin_transfer(to);
+        let until_ns = self.node.now.mono_ns + self.settings.leader_heartbeat_timeout_ns;
+        if let Some(transfer) = &mut self.control.transfer {
+            transfer.draining = (!self.sessions.is_empty()).then_some(Draining {
+                position: -1,
+                until_ns,
+            });
+        }
+    }
+
+    /// Begins a transfer that does not wait for the services.
     pub(super) fn begin_transfer(&mut self, to: Option<i32>) {
         let favourite = to.or_else(|| self.favourite());
         if let (Some(id), State::Closed(Closed::Leader(leading))) = (favourite, &self.state) {
@@ -88,13 +128,14 @@ impl Member {
             }
         }
         self.sessions.announce_transfer();
-        // Of a node that ends, services go first.
+        // A member that is being closed has no services left.
         let serves = !self.sessions.is_empty() && !self.control.is_leaving;
         self.control.transfer = Some(Transfer {
             to,
             favourite,
             from_ns: self.node.now.mono_ns + if serves { NOTICE_NS } else { 0 },
             serves,
+            draining: None,
         });
     }
 
@@ -179,14 +220,25 @@ impl Member {
         let Some(transfer) = &mut self.control.transfer else {
             return;
         };
-        let waited_ns = self.node.now.mono_ns - transfer.from_ns;
+        let (now_ns, timeout_ns) = (self.node.now.mono_ns, self.settings.election_timeout_ns);
+        let waited_ns = now_ns - transfer.from_ns;
         transfer.serves = waited_ns < 0;
         let Transfer { to, favourite, .. } = *transfer;
         let log = self.node.log.publisher.as_ref();
         let Some(log_position) = log.map(|log| log.position()).filter(|_| waited_ns >= 0) else {
             return;
         };
-        if waited_ns < self.settings.election_timeout_ns {
+        if let Some(position) = self.slowest_service().filter(|at| *at < log_position)
+            && let Some(transfer) = &mut self.control.transfer
+            && transfer.awaits_services(position, now_ns, timeout_ns)
+        {
+            return;
+        }
+        if self.control.is_leaving && !self.has_successor() && self.node.applied >= log_position {
+            self.control.transfer = None;
+            return self.sessions.take_leave(self.time());
+        }
+        if waited_ns < timeout_ns {
             let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
             return self.step(cycle, Input::HandOver { to, log_position });
         }
@@ -203,20 +255,49 @@ impl Member {
         self.refuse_transfer(to, why);
     }
 
-    /// Whether this member is to go on for a moment before it ends: a leader hands over first, where others are there.
+    /// The position up to which all services that read the live log have processed it.
+    fn slowest_service(&self) -> Option<i64> {
+        let stream = (self.node.log.session_id, self.node.context.log_stream_id);
+        let slowest = self.node.services.slowest(|client_id| {
+            let is_its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
+            let reading = positions(self.node.aeron.counters()).find(is_its);
+            reading.map(|(.., position)| position)
+        });
+        slowest.map(|(_, position)| position)
+    }
+
+    fn has_successor(&self) -> bool {
+        self.objection(None).is_none()
+    }
+
+    /// Begins the last transfer of a member whose services still run. A leader that can commit but
+    /// has no successor only lets them finish: its clients send again when it has restarted.
+    pub(super) fn begin_to_leave(&mut self) {
+        let can_commit = self.settings.members.len() == 1 || self.hears_others();
+        if self.leads() && can_commit && self.control.is_active() && self.control.transfer.is_none()
+        {
+            self.begin_planned_transfer(None);
+        }
+        self.control.is_leaving = true;
+    }
+
+    /// Whether the last transfer is over. The vote for the successor waits for the disk.
+    pub(super) fn has_handed_over(&self) -> bool {
+        self.control.transfer.is_none() && self.drafts.is_empty()
+    }
+
+    /// Returns whether a member that is being closed needs more duty cycles. A leader that has not
+    /// left beforehand, for example because its service has failed, hands over now.
     pub(super) fn is_leaving(&mut self, cycle: &mut Cycle<'_>) -> bool {
         self.node.now = cycle.now;
         if !self.control.is_leaving {
-            let may_leave = self.leads() && self.objection(None).is_none();
-            if !may_leave {
+            if !self.leads() || !self.has_successor() {
                 return false;
             }
             self.control.is_leaving = true;
             self.begin_transfer(None);
         }
-        // The next leader's call waits for the disk.
-        let is_over = self.control.transfer.is_none() && self.drafts.is_empty();
-        !is_over && self.work(cycle).is_ok()
+        !self.has_handed_over() && self.work(cycle).is_ok()
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
     codecs::mark::ClusterComponentType,
     login::Credentials,
     mark::{ClusterMark, MarkSpec, NONE},
-    module::{ConsensusModule, ModuleError, ModuleFiles},
+    module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
     recording_log::{RecordingLog, layout},
     service::{ClusteredService, ServiceContainer, ServiceContext},
 };
@@ -124,7 +124,7 @@ pub(crate) fn module(
     settings: &NodeSettings,
     environment: &mut Environment,
     (aeron, conductor): Connected,
-    (before, halt, guards): (Predecessors, Halt, Guards),
+    (before, halt, guards, departure): (Predecessors, Halt, Guards, Departure),
     shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
@@ -141,6 +141,7 @@ pub(crate) fn module(
         .with_archive_in(settings.archive.storage.dir.clone())
         .with_archive_credentials(shown.to_archives.clone())
         .halting(halt)
+        .departing(departure)
         .guarded_by(guards);
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),

@@ -46,6 +46,7 @@ pub(super) const BY_PROGRAM: &str = "program";
 #[must_use = "nothing runs before `run` or `invoke`"]
 pub struct Parts {
     pub(super) halt: Halt,
+    pub(crate) departure: crate::module::Departure,
     pub(super) agents: Agents,
     pub(super) chores: ChoreCounter,
     /// The driver's directory, and whether it is to go when the driver has stopped.
@@ -113,6 +114,7 @@ impl Parts {
         let (resolver, chores) = chores.with_resolver();
         Self {
             halt,
+            departure: crate::module::Departure::default(),
             agents: vec![("chores", Box::new(desk)), ("resolver", Box::new(resolver))],
             chores,
             driver_directory: None,
@@ -308,7 +310,7 @@ impl Parts {
         let connected = self.connect(settings, &name)?;
         let guards = std::mem::take(&mut self.cluster_guards);
         let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
-        let its = (before, self.halt.clone(), guards);
+        let its = (before, self.halt.clone(), guards, self.departure.clone());
         let made = agents::module(
             &settings.filled(),
             &mut self.environment,

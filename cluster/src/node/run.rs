@@ -32,7 +32,7 @@ use super::{
     process::{Crew, Process},
     resolvers,
 };
-use crate::module::{BEGINS_ANEW, is_loss_of_service};
+use crate::module::{BEGINS_ANEW, Departure, is_loss_of_service};
 
 /// Roles by what stands on what: a thread stops before those that its agents need. Whatever has another role is below.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
@@ -54,6 +54,7 @@ pub struct Running {
     /// Threads by their lowest agent, the highest first: so they are stopped, also when this is dropped.
     layers: Vec<Layer>,
     wish: Halt,
+    departure: Departure,
     /// Why it ends, once it does.
     ending: Option<Ending>,
     /// What failed when it was asked to end.
@@ -133,6 +134,7 @@ impl Parts {
                 .map(|_| Layer::new(&bells, &pulse))
                 .collect(),
             wish: self.halt,
+            departure: self.departure,
             ending: None,
             unclean: Arc::default(),
             backends: Backends::choose(process.io.0)?.asking(if process.ask_first {
@@ -287,13 +289,23 @@ impl Running {
 
     fn stop_when_asked(&mut self) -> HaltReason {
         loop {
-            if let Some(reason) = self.reason() {
+            if let Some(reason) = self.reason()
+                && !self.awaits_departure()
+            {
                 self.begin_to_end();
                 self.stop_in_order(&reason);
                 return reason;
             }
             thread::park_timeout(LOOK_AGAIN);
         }
+    }
+
+    /// Whether a planned stop still waits for a leader to hand over, with all agents running.
+    fn awaits_departure(&self) -> bool {
+        let is_planned = |ending: Ending| ending.is_wished && ending.reason.by != BY_CLIENT;
+        self.ending.is_none()
+            && self.cause().is_some_and(is_planned)
+            && !self.departure.request(Now::read().mono_ns)
     }
 
     /// Keeps why it is to end, once it is. After a fault all threads are ending by then.
@@ -331,6 +343,9 @@ impl Running {
 
     /// Once the process is to end: has a layer end when all above it have, the highest first.
     pub(super) fn end_down_to(&mut self, layer: usize) {
+        if self.cause().is_none() || self.awaits_departure() {
+            return;
+        }
         let Some(HaltReason { by, why }) = self.begin_to_end().cloned() else {
             return;
         };

@@ -32,6 +32,8 @@ pub(super) struct Machine {
     /// The process's, which says why it ends by itself.
     halt: Option<Halt>,
     lives: u32,
+    #[cfg(test)]
+    pub(super) departure: crate::module::Departure,
 }
 
 impl Machine {
@@ -43,6 +45,8 @@ impl Machine {
             before: None,
             halt: None,
             lives: 0,
+            #[cfg(test)]
+            departure: crate::module::Departure::default(),
         }
     }
 
@@ -56,6 +60,8 @@ impl Machine {
             before: None,
             halt: None,
             lives: 0,
+            #[cfg(test)]
+            departure: crate::module::Departure::default(),
         }
     }
 
@@ -76,6 +82,8 @@ impl Machine {
         let process = simulation.start(&self.name, self.host, |place| {
             halt = Some(place.halt());
             let mut parts = Parts::within(environment(place, me, before), place.halt());
+            #[cfg(test)]
+            self.departure.clone_from(&parts.departure);
             let threads = add(&mut parts).and_then(|()| threads(place, parts, settings));
             threads.unwrap_or_else(|cause| {
                 refused = Some(cause);

@@ -147,6 +147,11 @@ impl Stage {
 
     /// It is asked to end, as by SIGTERM.
     pub(super) fn terminate(&mut self, member: usize) {
+        self.until("it has handed over", |stage| {
+            let machine = &stage.machines[member];
+            let now = stage.simulation.now_of(machine.host);
+            machine.departure.request(now.mono_ns)
+        });
         self.machines[member].terminate();
         self.until("it has ended", |stage| !stage.is_alive(member));
         self.observer.on_kill(member);

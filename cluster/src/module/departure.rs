@@ -1,0 +1,113 @@
+//! The planned stop of a leader's process. The leader hands over before any agent is closed, so its
+//! services answer every message that is committed, and no client has to send one again.
+//!
+//! ```text
+//!   SIGTERM ──► transfer, as on an operator's command ──► linger ──► the process closes its agents
+//! ```
+
+use taranis_runtime::{cycle::Cycle, mem::Word64};
+
+use super::{counters::ModuleState, error::ModuleError, member::Member};
+
+/// How long one duty cycle of a leader holds the stop back. A blocked thread delays it no longer.
+const LEASE_NS: i64 = 1_000_000_000;
+/// How long the driver keeps running after the transfer. A client notices that the last datagram of
+/// a stream is lost at the next heartbeat, after 100 ms, and then asks for it again.
+const LINGER_NS: i64 = 250_000_000;
+
+/// The state that a consensus module shares with the thread that stops its process.
+#[derive(Clone, Debug)]
+pub(crate) struct Departure {
+    /// The stopping thread sets this to 1.
+    is_requested: Word64,
+    /// The consensus module sets this to the monotonic time until which it needs the other agents.
+    needed_until_ns: Word64,
+}
+
+impl Default for Departure {
+    fn default() -> Self {
+        Self {
+            is_requested: Word64::alone(0),
+            needed_until_ns: Word64::alone(i64::MIN),
+        }
+    }
+}
+
+impl Departure {
+    /// Asks the member to leave, and returns whether the agents may be closed now. The caller
+    /// repeats this until they may.
+    pub(crate) fn request(&self, now_ns: i64) -> bool {
+        self.is_requested.store_release(1);
+        now_ns >= self.needed_until_ns.load_acquire()
+    }
+}
+
+/// Runs a member's duty cycles, and takes it out of its cluster once its departure is requested.
+#[derive(Debug, Default)]
+pub(super) struct Leaving {
+    departure: Departure,
+    step: Step,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Step {
+    #[default]
+    Staying,
+    /// A snapshot holds the log, and no transfer can begin before it has let go.
+    Waiting {
+        until_ns: i64,
+    },
+    HandingOver,
+    /// The member takes no part in the election that it has caused.
+    Left,
+}
+
+impl Leaving {
+    pub(super) const fn new(departure: Departure) -> Self {
+        Self {
+            departure,
+            step: Step::Staying,
+        }
+    }
+
+    /// Runs one duty cycle of the member.
+    pub(super) fn work(
+        &mut self,
+        member: &mut Member,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<usize, ModuleError> {
+        let now_ns = cycle.now.mono_ns;
+        if matches!(self.step, Step::Left) {
+            member.node.now = cycle.now;
+            member.sessions.send_farewells(member.time());
+            return Ok(0);
+        }
+        let work = member.work(cycle)?;
+        self.step = self.next_step(member, now_ns);
+        let needed_ns = match self.step {
+            _ if member.has_ended => None,
+            Step::Staying | Step::Waiting { .. } => member.leads().then_some(LEASE_NS),
+            Step::HandingOver => Some(LEASE_NS),
+            Step::Left => (!member.sessions.is_empty()).then_some(LINGER_NS),
+        };
+        let until_ns = needed_ns.map_or(i64::MIN, |ns| now_ns.saturating_add(ns));
+        self.departure.needed_until_ns.store_release(until_ns);
+        Ok(work)
+    }
+
+    fn next_step(&self, member: &mut Member, now_ns: i64) -> Step {
+        let is_snapshotting = member.control.state() == ModuleState::Snapshot;
+        match self.step {
+            Step::Staying if self.departure.is_requested.load_acquire() != 0 && member.leads() => {
+                let until_ns = now_ns.saturating_add(member.settings.election_timeout_ns);
+                Step::Waiting { until_ns }
+            }
+            Step::Waiting { until_ns } if !is_snapshotting || now_ns >= until_ns => {
+                member.begin_to_leave();
+                Step::HandingOver
+            }
+            Step::HandingOver if member.has_handed_over() => Step::Left,
+            step => step,
+        }
+    }
+}
