@@ -196,7 +196,8 @@ impl Agent for ConsensusModule {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
         let worked = match &mut self.stage {
             Stage::Starting(starting) => match starting.work(cycle) {
-                Ok(Some(member)) => {
+                Ok(Some(mut member)) => {
+                    (member.sessions).use_secret_ids(member.files.entropy, cycle.rng);
                     self.stage = Stage::Member(member);
                     Ok(1)
                 }

@@ -25,6 +25,7 @@ pub struct ModuleFiles {
     pub(super) log: RecordingLog,
     state: NodeState,
     pub(super) healing: NoteFile,
+    pub(super) entropy: super::sessions::Entropy,
 }
 
 impl ModuleFiles {
@@ -59,6 +60,7 @@ impl ModuleFiles {
             log,
             state,
             healing,
+            entropy: super::sessions::Entropy::read(disk),
         })
     }
 
@@ -87,6 +89,7 @@ impl ModuleFiles {
             log,
             state,
             healing,
+            ..
         } = self;
         for completion in cycle.mail.take_completions() {
             if let Some(completion) = log.take(completion, cycle.files, cycle.chores)

@@ -58,9 +58,20 @@ impl Sessions {
         }
     }
 
-    /// A client that was challenged answers; from now on its session is asked for under the answer's correlation id.
+    /// A backup or standby node answers its challenge, on the consensus stream.
     pub(in crate::module) fn on_challenge_response(
         &mut self,
+        response: &ChallengeResponse<'_>,
+        time: Time,
+    ) {
+        self.on_response_from(None, response, time);
+    }
+
+    /// Takes the response to a challenge if it comes the way that the request came: through that
+    /// ingress image, or through none. The request continues under the response's correlation id.
+    pub(super) fn on_response_from(
+        &mut self,
+        ingress_image: Option<i64>,
         response: &ChallengeResponse<'_>,
         time: Time,
     ) {
@@ -68,8 +79,10 @@ impl Sessions {
         let connecting = self.connecting.iter_mut();
         let backups = self.backups.iter_mut();
         let mut connecting = connecting.chain(backups.map(|backup| &mut backup.request));
-        let challenged =
-            connecting.find(|request| request.id == id && request.standing == Standing::Challenged);
+        let challenged = connecting.find(|request| {
+            (request.id, request.ingress_image) == (id, ingress_image)
+                && request.standing == Standing::Challenged
+        });
         if let (Some(request), Some(authenticator)) = (challenged, &mut self.guards.authenticator) {
             request.correlation_id = response.correlation_id;
             request.since_ns = Some(time.mono_ns);

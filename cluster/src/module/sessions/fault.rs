@@ -60,6 +60,18 @@ pub enum SessionFault {
     /// The log's stream is at its end: the leadership must end.
     #[error(transparent)]
     Log(NotAppended),
+    /// A publication other than the client's has named a session. Everything that it sends for that
+    /// session is dropped, and this is reported once per session.
+    #[error(
+        "WARN - a message from {sender} was dropped: clusterSessionId={id} belongs to another \
+         ingress publication"
+    )]
+    Foreign {
+        /// The session.
+        id: i64,
+        /// The source identity of the publication.
+        sender: String,
+    },
 }
 
 impl SessionFault {

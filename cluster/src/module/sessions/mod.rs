@@ -15,6 +15,7 @@ mod backups;
 mod check;
 mod egress;
 mod fault;
+mod ids;
 mod ingress;
 mod log_publisher;
 mod pending;
@@ -30,6 +31,7 @@ mod uncommitted;
 mod tests;
 
 pub use fault::SessionFault;
+pub(super) use ids::Entropy;
 pub use ingress::Ingress;
 pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(super) use question::{Question, Wish};

@@ -11,7 +11,7 @@ use super::{
     ingress::Ingress,
     log_publisher::{LogPublisher, NotAppended},
     pending::{Answer, Connecting},
-    session::{ClusterSession, Taken},
+    session::Taken,
     table::{PROTOCOL_VERSION, Post, Sessions, Time},
 };
 use crate::codecs::{
@@ -86,18 +86,16 @@ impl Sessions {
             (IngressMessage::SessionKeepAlive(sign), Post::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
             {
-                if let Some(session) = self.open_session(sign.cluster_session_id) {
+                if let Some(session) = self.session_of(sign.cluster_session_id, image) {
                     session.heard_ns = time.mono_ns;
                     session.taken = taken;
-                    let image = image.correlation_id();
-                    session.ingress_image.get_or_insert(image);
                 }
             }
             (IngressMessage::SessionCloseRequest(request), Post::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 let id = request.cluster_session_id;
-                if let Some(session) = self.open_session(id) {
+                if let Some(session) = self.session_of(id, image) {
                     session.close(CloseReason::ClientAction);
                     session.egress.disconnect();
                     self.append_close((id, CloseReason::ClientAction), log, time);
@@ -106,10 +104,12 @@ impl Sessions {
             (IngressMessage::AdminRequest(request), Post::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
-                self.on_admin_request(&request);
+                if self.session_of(request.cluster_session_id, image).is_some() {
+                    self.on_admin_request(&request);
+                }
             }
             (IngressMessage::ChallengeResponse(response), Post::Leader(_)) => {
-                self.on_challenge_response(&response, time);
+                self.on_response_from(Some(image.correlation_id()), &response, time);
             }
             // Of another term, or not for a follower; and what a newer client may say.
             (
@@ -136,7 +136,7 @@ impl Sessions {
         if message.header.leadership_term_id != log.leadership_term_id() {
             return Action::Continue;
         }
-        let Some(session) = self.open_session(id) else {
+        let Some(session) = self.session_of(id, image) else {
             return Action::Continue;
         };
         match log.append_message(id, time.timestamp, message.payload) {
@@ -144,8 +144,6 @@ impl Sessions {
                 session.heard_ns = time.mono_ns;
                 session.taken = taken;
                 session.time_of_last_activity = time.timestamp;
-                let image = image.correlation_id();
-                session.ingress_image.get_or_insert(image);
                 Action::Continue
             }
             // The log never takes it, so it is dropped, but only once its client has been told. The
@@ -154,7 +152,7 @@ impl Sessions {
                 if !self.tell_too_long(id, message.payload.len(), max) {
                     return Action::Abort;
                 }
-                if let Some(session) = self.open_session(id) {
+                if let Some(session) = self.session_of(id, image) {
                     session.heard_ns = time.mono_ns;
                     session.taken = taken;
                 }
@@ -198,10 +196,11 @@ impl Sessions {
         if refusal.is_some() && !self.has_room_for_answer(ingress_image) {
             return;
         }
-        let id = if is_leader { self.next_session_id } else { -1 };
-        if is_leader {
-            self.next_session_id = id.saturating_add(1);
-        }
+        let id = if is_leader {
+            self.take_session_id()
+        } else {
+            -1
+        };
         let (correlation_id, stream_id) = (request.correlation_id, request.response_stream_id);
         let response = Response { channel, stream_id };
         let Some((code, detail)) = refusal else {
@@ -258,11 +257,6 @@ impl Sessions {
         let sessions = self.connecting.len() + self.by_id.len();
         let is_full = sessions >= self.settings.max_concurrent_sessions;
         is_full.then(|| (EventCode::Error, "concurrent session limit".to_owned()))
-    }
-
-    #[inline]
-    pub(super) fn open_session(&mut self, id: i64) -> Option<&mut ClusterSession> {
-        self.by_id.get_mut(id).filter(|session| session.is_open())
     }
 
     pub(super) fn report_lasting(&mut self, not_appended: NotAppended) {

@@ -1,13 +1,17 @@
 //! The table of sessions: how it follows the log, and how it goes through elections (09 §6.5, §12, §13.7).
 
 use taranis_runtime::idmap::IdMap;
-use taranis_transport::{client::Aeron, security::Guards};
+use taranis_transport::{
+    client::{Aeron, ImageInfo},
+    security::Guards,
+};
 
 use super::{
     admin::SnapshotRequest,
     backups::{AskingBackup, Notification},
     egress::{Egress, Response},
     fault::SessionFault,
+    ids::SecretIds,
     log_publisher::LogPublisher,
     pending::{Answer, Connecting},
     session::{ClusterSession, SessionState, Taken, Untold},
@@ -84,6 +88,7 @@ pub struct Sessions {
     /// What authorised clients want.
     pub(super) snapshot_requests: Vec<SnapshotRequest>,
     pub(super) next_session_id: i64,
+    pub(super) secret_ids: Option<SecretIds>,
     next_committed_session_id: i64,
     /// How far the log can't be lost any more.
     pub(super) committed: i64,
@@ -115,6 +120,7 @@ impl Sessions {
             uncommitted: Uncommitted::default(),
             snapshot_requests: Vec::new(),
             next_session_id: 1,
+            secret_ids: None,
             next_committed_session_id: 1,
             committed: 0,
             leadership_term_id: -1,
@@ -312,6 +318,23 @@ impl Sessions {
     /// Who leads, once that is known and no election is on.
     pub fn leader_member_id(&self) -> Option<i32> {
         self.leader_member_id
+    }
+
+    /// Returns an open session if `image` may speak for it. That is the image of its connect
+    /// request, or after an election the first one that names it in the new term.
+    #[inline]
+    pub(super) fn session_of(&mut self, id: i64, image: &ImageInfo) -> Option<&mut ClusterSession> {
+        let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
+        let sender = image.correlation_id();
+        if *session.ingress_image.get_or_insert(sender) == sender {
+            return Some(session);
+        }
+        if !session.has_foreign_sender && self.faults.len() < FAULTS_MAX {
+            session.has_foreign_sender = true;
+            let sender = image.source_identity().to_owned();
+            self.faults.push(SessionFault::Foreign { id, sender });
+        }
+        None
     }
 
     pub(super) fn answer(&mut self, answer: Answer) {

@@ -2,10 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use taranis_transport::security::{Authenticator, CredentialsSupplier, Guards, Verdict};
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    cycle::Cycle,
+    sbe::Message as _,
+};
+use taranis_transport::{
+    client::{ExclusivePublication, Pending},
+    security::{Authenticator, CredentialsSupplier, Guards, Verdict},
+};
 
-use super::stage::{ALL, Stage};
-use crate::node::Credentials;
+use super::{
+    actors::{Caller, Shared},
+    stage::{ALL, Stage},
+};
+use crate::{
+    codecs::{SessionMessage, SessionMessageHeader},
+    node::Credentials,
+    sim::configs,
+};
 
 /// No text, as a setting would have to be.
 const TOKEN: &[u8] = &[0xFF, 0];
@@ -78,4 +93,84 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
     stage.settle();
     assert_eq!(stage.snapshots(follower).len(), 1, "it has not healed");
     stage.back_up();
+}
+
+/// Runs a client with a session. Beside it, and without a session, it keeps sending messages to all
+/// members in the first terms and sessions.
+struct Guesser {
+    caller: Caller,
+    adding: Vec<Pending<ExclusivePublication>>,
+    publications: Vec<ExclusivePublication>,
+    sent: Shared,
+    due_ns: i64,
+}
+
+impl Agent for Guesser {
+    fn name(&self) -> &str {
+        "guesser"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        self.adding.retain_mut(|pending| {
+            let added = pending.poll().unwrap();
+            added.map(|it| self.publications.push(it)).is_none()
+        });
+        if cycle.now.mono_ns >= self.due_ns {
+            self.due_ns = cycle.now.mono_ns + 2_000_000;
+            for guess in 0..8 {
+                let header = SessionMessageHeader {
+                    leadership_term_id: guess / 2,
+                    cluster_session_id: 1 + guess % 2,
+                    timestamp: 0,
+                };
+                let payload = b"a guess.";
+                let message = SessionMessage { header, payload }.to_vec();
+                for publication in &mut self.publications {
+                    self.sent.add(publication.offer(&message).is_ok().into());
+                }
+            }
+        }
+        cycle.wake.at(self.due_ns);
+        self.caller.do_work(cycle)
+    }
+}
+
+#[test]
+fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
+    let mut stage = Stage::new(2);
+    stage.prepare = |parts| parts.guard_cluster(door(|_, _| Verdict::Authenticated(Vec::new())));
+    let leader = stage.start_all();
+    let (context, members) = (configs::client(&stage.members), stage.members.clone());
+    let (calls, sent, stream_id) = (
+        stage.calls.clone(),
+        Shared::default(),
+        context.ingress_stream_id,
+    );
+    stage.start_client(context, |aeron, connect| {
+        let adding = members.iter().map(|member| {
+            let channel = format!("aeron:udp?term-length=64k|endpoint={}", member.ingress);
+            aeron.async_add_exclusive_publication(&channel, stream_id)
+        });
+        Guesser {
+            adding: adding.collect::<Result<_, _>>().unwrap(),
+            caller: Caller::new(aeron, connect, calls),
+            publications: Vec::new(),
+            sent: sent.clone(),
+            due_ns: 0,
+        }
+    });
+    stage.calls.left.set(1);
+    stage.until("it is answered", |stage| stage.calls.left.get() <= 0);
+    stage.snapshot(&ALL);
+
+    // The client is idle, so the stranger is the first to reach the new leader.
+    stage.kill(leader);
+    stage.until("another leads", |stage| stage.observer.leader().is_some());
+    stage.start(leader);
+    let enough = sent.get() + 2_000;
+    stage.until("the stranger is heard", |_| sent.get() > enough);
+    assert_eq!(stage.count(), 1);
+    stage.call(3);
+    stage.settle();
+    assert!((4..=5).contains(&stage.count()), "one may be sent again");
 }

@@ -238,8 +238,8 @@ fn a_message_on_its_way_into_the_log_allocates_nothing() {
 #[test]
 fn a_message_too_long_for_the_log_is_dropped_and_reported() {
     let mut world = World::leader("sessions-too-long");
-    let id = world.open(1);
-    world.offer_long(TERM, id, 16 << 10);
+    let id = world.open_with_long_terms();
+    world.send(TERM, id, &[1; 16 << 10]);
     world.keep_alive(TERM, id);
     let faults = world.until("the message is met", |world| {
         world.lead();
@@ -258,8 +258,8 @@ fn a_message_too_long_for_the_log_is_dropped_and_reported() {
 #[test]
 fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
     let mut world = World::leader("sessions-too-long-told");
-    let id = world.open(1);
-    world.offer_long(TERM, id, 8_161);
+    let id = world.open_with_long_terms();
+    world.send(TERM, id, &[1; 8_161]);
     world.send(TERM, id, &[1; 8_160]);
     world.until("the second message is in the log", |world| {
         world.lead();
@@ -276,9 +276,9 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
 #[test]
 fn a_session_does_not_go_on_until_its_client_is_told_of_a_dropped_message() {
     let mut world = World::leader("sessions-too-long-untold");
-    let id = world.open(1);
+    let id = world.open_with_long_terms();
     world.deafen();
-    world.offer_long(TERM, id, 16 << 10);
+    world.send(TERM, id, &[1; 16 << 10]);
     world.send(TERM, id, b"next");
     for _ in 0..10 {
         world.lead();

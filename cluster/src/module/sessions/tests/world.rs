@@ -126,11 +126,10 @@ impl World {
         self.offer(&bytes);
     }
 
-    /// A message through a stream of longer terms than the log's.
-    pub(super) fn offer_long(&mut self, term: i64, id: i64, length: usize) {
-        // The stream before stays: it is what the session's client is known by.
+    /// Opens a session over a stream whose terms are longer than the log's.
+    pub(super) fn open_with_long_terms(&mut self) -> i64 {
         self.speak_through("aeron:ipc?term-length=1m");
-        self.send(term, id, &vec![1; length]);
+        self.open(1)
     }
 
     /// What is said from now on comes by another stream; the one before stays.
@@ -138,6 +137,11 @@ impl World {
         let pending = self.aeron.async_add_exclusive_publication(channel, 101);
         self.kept = self.client.replace(self.turns.wait(pending.unwrap()));
         self.turn();
+    }
+
+    /// Goes back to the stream before the last [`Self::speak_through`]. Both streams stay open.
+    pub(super) fn swap_streams(&mut self) {
+        std::mem::swap(&mut self.client, &mut self.kept);
     }
 
     pub(super) fn keep_alive(&mut self, term: i64, id: i64) {

@@ -1,0 +1,63 @@
+//! Session ids that only their own client can know.
+//!
+//! A leader ties a session to the ingress publication that opened it. After an election, Aeron's
+//! clients open a new publication and identify themselves by nothing but the session id. So in a
+//! cluster that authenticates its clients, that id is a secret.
+
+use std::{fmt, path::Path};
+
+use chacha20::{
+    ChaCha20Rng,
+    rand_core::{Rng as _, SeedableRng as _},
+};
+use taranis_runtime::{cycle::Rng, io::Disk};
+
+use super::table::Sessions;
+
+/// The lowest secret id, and the number of them. A leader without secret ids continues after the
+/// highest id in the log, so half of the positive numbers stay free.
+const FIRST: u64 = 1 << 61;
+
+/// A key from the kernel. A simulated machine has none.
+#[derive(Clone, Copy)]
+pub(in crate::module) struct Entropy(Option<[u8; 32]>);
+
+impl Entropy {
+    pub(in crate::module) fn read(disk: &dyn Disk) -> Self {
+        let mut key = [0; 32];
+        let read = disk.read_at(Path::new("/dev/urandom"), 0, &mut key);
+        Self(read.is_ok_and(|length| length == key.len()).then_some(key))
+    }
+}
+
+impl fmt::Debug for Entropy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Entropy")
+    }
+}
+
+/// A cipher stream: the ids that a client has seen tell it nothing about the others.
+#[derive(Debug)]
+pub(super) struct SecretIds(Box<ChaCha20Rng>);
+
+impl Sessions {
+    /// Gives new sessions secret ids, if clients are authenticated. Without a key from the kernel
+    /// they follow from the agent's seed, so that a simulated run repeats.
+    pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
+        if self.guards.authenticator.is_some() {
+            let from_seed = || std::array::from_fn(|_| seeded.u8(..));
+            let key = entropy.0.unwrap_or_else(from_seed);
+            self.secret_ids = Some(SecretIds(Box::new(ChaCha20Rng::from_seed(key))));
+        }
+    }
+
+    /// Returns the id for a connect request to this leader.
+    pub(super) fn take_session_id(&mut self) -> i64 {
+        let id = match &mut self.secret_ids {
+            Some(SecretIds(rng)) => (FIRST + rng.next_u64() % FIRST).cast_signed(),
+            None => self.next_session_id,
+        };
+        self.next_session_id = self.next_session_id.max(id.saturating_add(1));
+        id
+    }
+}

@@ -1,0 +1,101 @@
+//! A session belongs to the ingress publication of its client.
+
+use super::{
+    admission::{answer, ask, guarded},
+    world::{IPC, TERM, World},
+};
+use crate::codecs::{
+    AdminRequestType,
+    ingress::{AdminRequest, ChallengeResponse, SessionCloseRequest},
+};
+
+/// Ann has session 1. What is sent next comes from a client that has failed authentication.
+fn beside_a_rejected_client(test: &str) -> World {
+    let mut world = guarded(test);
+    ask(&mut world, 7, b"ann");
+    assert!(answer(&mut world).contains("code: Ok"));
+    world.speak_through(IPC);
+    ask(&mut world, 8, b"mallory");
+    assert!(answer(&mut world).contains("AuthenticationRejected"));
+    world.events();
+    world
+}
+
+#[test]
+fn another_client_cannot_send_close_or_administrate_in_a_session() {
+    let mut world = beside_a_rejected_client("sessions-foreign");
+    world.send(TERM, 1, b"foreign");
+    world.say(&AdminRequest {
+        leadership_term_id: TERM,
+        cluster_session_id: 1,
+        correlation_id: 9,
+        request_type: Some(AdminRequestType::Snapshot),
+        payload: &[],
+    });
+    world.say(&SessionCloseRequest {
+        leadership_term_id: TERM,
+        cluster_session_id: 1,
+    });
+    world.lead();
+    assert_eq!(world.events(), []);
+    assert_eq!(world.sessions.take_snapshot_requests(), []);
+    let faults = world.faults();
+    let is_named = |fault: &str| fault.contains("clusterSessionId=1 belongs to another");
+    assert!(matches!(&faults[..], [it] if is_named(it)), "{faults:?}");
+
+    world.swap_streams();
+    world.send(TERM, 1, b"own");
+    world.lead();
+    assert_eq!(world.events().len(), 1);
+}
+
+#[test]
+fn another_client_cannot_keep_a_session_alive() {
+    let mut world = beside_a_rejected_client("sessions-foreign-sign");
+    world.pass(9);
+    world.keep_alive(TERM, 1);
+    world.lead();
+    world.pass(2);
+    world.lead();
+    assert!(world.sessions.is_empty());
+}
+
+#[test]
+fn another_client_cannot_answer_a_challenge() {
+    let mut world = guarded("sessions-foreign-answer");
+    ask(&mut world, 7, b"bob");
+    assert!(answer(&mut world).starts_with("Challenge"));
+    let respond = |world: &mut World, encoded_credentials| {
+        world.say(&ChallengeResponse {
+            correlation_id: 8,
+            cluster_session_id: 1,
+            encoded_credentials,
+        });
+    };
+    world.speak_through(IPC);
+    respond(&mut world, b"wrong");
+    world.lead();
+    assert_eq!(world.sessions.pending(), 1);
+    world.swap_streams();
+    respond(&mut world, b"bob!");
+    assert!(answer(&mut world).contains("code: Ok"));
+}
+
+/// Aeron's clients open a new publication for each new leader, also if it is the same member.
+#[test]
+fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term() {
+    let mut world = World::leader("sessions-rebound");
+    let id = world.open(1);
+    world.sessions.prepare_for_election(world.log.position());
+    world.sessions.lead(TERM, world.time);
+    world.send(TERM - 1, id, b"late");
+    world.lead();
+    world.speak_through(IPC);
+    world.send(TERM, id, b"own");
+    world.lead();
+    assert_eq!(world.events().len(), 1);
+    world.swap_streams();
+    world.send(TERM, id, b"foreign");
+    world.lead();
+    assert_eq!(world.events(), []);
+}
