@@ -1,6 +1,6 @@
 //! Checking passwords, which takes long by intent: done by an agent of its own, so that nobody is held up by it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded, unbounded};
 use taranis_runtime::{
@@ -15,9 +15,15 @@ use super::{Authenticator, Users, Verdict};
 const QUEUE: usize = 64;
 
 /// Checks passwords for [`UserAuthenticator`]s, one per turn.
+///
+/// It skips requests whose session has been decided, and takes the newest of the others. Under
+/// overload, the oldest request is the one whose client is about to time out, or has done so
+/// unnoticed. In order of arrival, every check would come too late.
 #[derive(Debug)]
 pub struct PasswordDesk {
     requests: Receiver<Request>,
+    /// The oldest comes first.
+    waiting: Vec<Request>,
 }
 
 /// Where authenticators bring what is to be checked.
@@ -30,6 +36,8 @@ struct Request {
     session_id: i64,
     users: Arc<Users>,
     encoded_credentials: Vec<u8>,
+    /// It is alive for as long as the authenticator waits for the verdict.
+    interest: Weak<()>,
     reply: Sender<(i64, Verdict)>,
 }
 
@@ -43,11 +51,17 @@ impl PasswordDesk {
     /// A desk, and the way to it.
     pub fn new() -> (Self, PasswordCounter) {
         let (sender, requests) = bounded(QUEUE);
-        (Self { requests }, PasswordCounter { requests: sender })
+        let waiting = Vec::new();
+        (
+            Self { requests, waiting },
+            PasswordCounter { requests: sender },
+        )
     }
 
-    fn turn(&self) -> usize {
-        let Ok(request) = self.requests.try_recv() else {
+    fn turn(&mut self) -> usize {
+        self.waiting.extend(self.requests.try_iter());
+        self.waiting.retain(|it| it.interest.strong_count() > 0);
+        let Some(request) = self.waiting.pop() else {
             return 0;
         };
         let user = request.users.find(&request.encoded_credentials);
@@ -88,7 +102,7 @@ pub struct UserAuthenticator {
 enum Asked {
     /// Its client is not known to listen yet, or the desk had no room.
     Waiting(Vec<u8>),
-    AtDesk,
+    AtDesk(#[expect(dead_code, reason = "held for its drop")] Arc<()>),
     Known(Verdict),
 }
 
@@ -96,7 +110,7 @@ impl std::fmt::Debug for Asked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Waiting(_) => "Waiting",
-            Self::AtDesk => "AtDesk",
+            Self::AtDesk(_) => "AtDesk",
             Self::Known(_) => "Known",
         })
     }
@@ -133,16 +147,18 @@ impl Authenticator for UserAuthenticator {
         };
         match asked {
             Asked::Known(verdict) => return verdict.clone(),
-            Asked::AtDesk => {}
+            Asked::AtDesk(_) => {}
             Asked::Waiting(encoded_credentials) => {
+                let interest = Arc::new(());
                 let request = Request {
                     session_id,
                     users: Arc::clone(&self.users),
                     encoded_credentials: std::mem::take(encoded_credentials),
+                    interest: Arc::downgrade(&interest),
                     reply: self.reply.clone(),
                 };
                 *asked = match self.desk.requests.try_send(request) {
-                    Ok(()) => Asked::AtDesk,
+                    Ok(()) => Asked::AtDesk(interest),
                     Err(TrySendError::Full(request) | TrySendError::Disconnected(request)) => {
                         Asked::Waiting(request.encoded_credentials)
                     }
@@ -162,9 +178,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_newest_request_is_checked_first_and_an_abandoned_one_never() {
+        let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
+        let (mut desk, counter) = PasswordDesk::new();
+        let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
+        for id in 0..4 {
+            door.on_connect_request(id, b"ann:secret", 0);
+            door.on_connected_session(id, 0);
+        }
+        door.on_decided_session(3);
+        assert_eq!(desk.turn(), 1);
+        assert_ne!(door.on_connected_session(2, 0), Verdict::Undecided);
+        door.on_decided_session(1);
+        assert_eq!([desk.turn(), desk.turn()], [1, 0]);
+        assert_ne!(door.on_connected_session(0, 0), Verdict::Undecided);
+    }
+
+    #[test]
     fn whoever_asks_hears_of_it_after_the_desk_had_its_turn() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
-        let (desk, counter) = PasswordDesk::new();
+        let (mut desk, counter) = PasswordDesk::new();
         let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
         let last = QUEUE as i64 + 1;
         for id in 0..=last {

@@ -93,6 +93,7 @@ impl Sessions {
                 egress: Egress::for_one_answer(),
                 ingress_image: None,
                 standing,
+                has_listened: false,
                 since_ns: None,
             },
             wish: question.wish,
@@ -136,7 +137,8 @@ impl Sessions {
             return false;
         }
         match (request.egress).poll(&self.aeron, &request.response, request.id) {
-            Ok(Progress::Connected) => {}
+            Ok(Progress::Connected) => request.has_listened = true,
+            Ok(Progress::NotConnected) if request.has_listened => return false,
             Ok(Progress::Added) => {
                 request.since_ns = Some(time.mono_ns);
                 return true;

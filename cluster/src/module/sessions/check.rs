@@ -100,7 +100,9 @@ impl Sessions {
         }
         match (request.egress).poll(&self.aeron, &request.response, request.id) {
             Ok(Progress::Added) => request.since_ns = Some(time.mono_ns),
+            Ok(Progress::NotConnected) if request.has_listened => return false,
             Ok(Progress::Connected) => {
+                request.has_listened = true;
                 self.judge(request, time);
                 match request.standing {
                     Standing::Authenticated(_) => return !self.open(request, log, time),

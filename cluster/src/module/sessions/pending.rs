@@ -15,6 +15,8 @@ pub(super) struct Connecting {
     pub(super) egress: Egress,
     pub(super) ingress_image: Option<i64>,
     pub(super) standing: Standing,
+    /// Its egress has been connected. If it no longer is, the client has given up.
+    pub(super) has_listened: bool,
     /// Monotonic time since when its client is to listen; none while there is no publication, for which it can't be blamed.
     pub(super) since_ns: Option<i64>,
 }

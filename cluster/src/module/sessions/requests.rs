@@ -36,6 +36,7 @@ impl Sessions {
         }
         let is_leader = matches!(post, Post::Leader(_));
         ingress.track(|image| {
+            self.forget_requests_of(image);
             if is_leader {
                 self.on_unavailable_image(image);
             }
@@ -53,11 +54,15 @@ impl Sessions {
                 session.close(CloseReason::Timeout);
             }
         });
-        // Nothing of one that is not open yet can be lost: the image that its client speaks through then is linked then.
-        for request in &mut self.connecting {
-            if request.ingress_image == Some(image) {
-                request.ingress_image = None;
-            }
+    }
+
+    /// A client that has closed its ingress publication has given up connecting.
+    fn forget_requests_of(&mut self, image: i64) {
+        self.answers.retain(|answer| answer.ingress_image != image);
+        let is_its = |request: &Connecting| request.ingress_image == Some(image);
+        while let Some(at) = self.connecting.iter().position(is_its) {
+            let id = self.connecting.remove(at).id;
+            self.settle(id);
         }
     }
 
@@ -212,6 +217,7 @@ impl Sessions {
                 egress: self.connect(id, &session_info(request.client_info, image)),
                 ingress_image: Some(ingress_image),
                 standing,
+                has_listened: false,
                 since_ns: None,
             });
             return;

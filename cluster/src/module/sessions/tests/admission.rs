@@ -74,7 +74,7 @@ impl AuthorisationService for Rights {
     }
 }
 
-fn guarded(test: &str) -> World {
+pub(super) fn guarded(test: &str) -> World {
     let mut world = World::leader(test);
     world.sessions.guard(Guards {
         authenticator: Some(Box::<Doorman>::default()),
@@ -84,7 +84,7 @@ fn guarded(test: &str) -> World {
     world
 }
 
-fn ask(world: &mut World, correlation_id: i64, encoded_credentials: &[u8]) {
+pub(super) fn ask(world: &mut World, correlation_id: i64, encoded_credentials: &[u8]) {
     world.say(&SessionConnectRequest {
         encoded_credentials,
         ..connect_request(correlation_id)
@@ -92,7 +92,7 @@ fn ask(world: &mut World, correlation_id: i64, encoded_credentials: &[u8]) {
 }
 
 /// What the one who asked hears next.
-fn answer(world: &mut World) -> String {
+pub(super) fn answer(world: &mut World) -> String {
     let heard = world.until("an answer", |world| {
         world.lead();
         world.commit(i64::MAX / 2);
@@ -236,4 +236,39 @@ fn a_snapshot_is_for_clients_that_may_have_one() {
             "{heard}"
         );
     }
+}
+
+#[test]
+fn a_request_ends_when_its_client_closes_its_ingress_publication() {
+    let mut world = guarded("sessions-left-ingress");
+    ask(&mut world, 7, b"eve");
+    world.lead();
+    assert_eq!(world.sessions.pending(), 1);
+    world.replace_client();
+    world.lead();
+    assert_eq!(world.sessions.pending(), 0);
+}
+
+/// Its ingress publication may be shared with other clients, and stay open.
+#[test]
+fn a_request_ends_when_its_client_stops_listening() {
+    let mut world = guarded("sessions-left-egress");
+    ask(&mut world, 7, b"bob");
+    assert!(answer(&mut world).starts_with("Challenge"));
+    world.deafen();
+    world.until("the request has ended", |world| {
+        world.lead();
+        (world.sessions.pending() == 0).then_some(())
+    });
+}
+
+#[test]
+fn no_redirect_waits_for_a_client_that_has_left() {
+    let mut world = World::new("sessions-left-follower");
+    world.request(7);
+    world.follow();
+    assert_eq!(world.sessions.answers.len(), 1);
+    world.replace_client();
+    world.follow();
+    assert_eq!(world.sessions.answers.len(), 0);
 }
