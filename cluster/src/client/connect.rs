@@ -2,7 +2,7 @@
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{
-    client::{Aeron, ExclusivePublication, ImageHandlers, Pending, Subscription},
+    client::{Aeron, ClientError, ExclusivePublication, ImageHandlers, Pending, Subscription},
     log::{Action, Refused},
     security::CredentialsSupplier,
     uri::{ChannelUri, Media, keys},
@@ -115,11 +115,16 @@ impl Connect {
     /// # Errors
     /// [`ClusterError::Timeout`] past the message timeout, [`ClusterError::Refused`] when the cluster refuses,
     /// [`ClusterError::Challenged`] when it asks a client without credentials for more.
+    /// [`ClusterError::Client`] when the Aeron client is closed, or the media driver refuses the
+    /// publications to all members.
     pub fn poll(
         &mut self,
         aeron: &Aeron,
         now: Now,
     ) -> Result<Option<ClusterSession>, ClusterError> {
+        if aeron.is_closed() {
+            return Err(ClientError::Closed.into());
+        }
         let step = std::mem::replace(&mut self.step, Step::Taken);
         let waiting_for = step.waiting_for();
         self.step = match step {
@@ -234,10 +239,14 @@ impl Connect {
         egress: Subscription,
         mut members: Vec<Way>,
     ) -> Result<Step, ClusterError> {
+        let mut left = members.iter().filter(|way| !way.is_refused()).count();
         for way in &mut members {
             match way.advance(aeron, (&self.context, &self.endpoints)) {
-                // The others are tried.
-                Err(_) if way.is_refused() && !self.endpoints.is_empty() => {}
+                Err(error) if way.is_refused() && left > 1 => {
+                    left -= 1;
+                    let member = way.member_id;
+                    tracing::warn!(member, "the ingress publication was refused: {error}");
+                }
                 advanced => advanced?,
             }
         }
@@ -326,6 +335,10 @@ impl Step {
     fn waiting_for(&self) -> &'static str {
         match self {
             Self::AddEgress | Self::Egress(_) => "adding the egress subscription",
+            Self::Ingress { members, .. } if members.iter().any(Way::is_refused) => {
+                "waiting for a member to listen; the media driver refused the publication to \
+                 another, and this client's log says why"
+            }
             Self::Ingress { .. } | Self::Request { .. } => "waiting for a member to listen",
             Self::Response { .. } | Self::AnswerChallenge { .. } => "waiting for the session event",
             Self::Taken => "failing",

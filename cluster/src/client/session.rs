@@ -23,6 +23,9 @@ use crate::codecs::{
 
 /// Fragments taken in one poll.
 const FRAGMENT_LIMIT: usize = 10;
+/// Why a session ends whose own streams are gone. No leader could ever reach it again.
+const CLIENT_CLOSED: &str = "its Aeron client is closed: this client's own media driver has \
+    stopped, restarted or timed it out, or the application has closed it";
 
 /// A session with a cluster.
 ///
@@ -234,6 +237,9 @@ impl ClusterSession {
         now: Now,
         mut handler: impl FnMut(i64, Egress<'_>),
     ) -> Result<usize, ClusterError> {
+        if self.aeron.is_closed() && !matches!(self.link, Link::Closed { .. }) {
+            self.end(CLIENT_CLOSED);
+        }
         if let Link::Closed { why } = self.link {
             return Err(ClusterError::Closed { why });
         }

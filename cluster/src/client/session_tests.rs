@@ -400,3 +400,70 @@ fn a_request_that_is_too_long_is_refused_and_later_ones_allocate_nothing() {
     });
     assert_eq!(made.here, 0);
 }
+
+#[test]
+fn a_session_whose_aeron_client_is_closed_names_the_media_driver() {
+    let mut world = World::new("client-driver-gone", 1);
+    world.aeron.close();
+    world.turns.turn();
+    let polled = world.requester.session().poll(Now::read(), |_| {});
+    let error = polled.unwrap_err().to_string();
+    assert!(error.contains("media driver"), "{error}");
+    let state = world.requester.session().state();
+    assert!(matches!(state, State::Closed { .. }), "{state:?}");
+}
+
+/// Connects with ingress publications that the driver refuses, because of their MTU.
+#[test]
+fn connecting_fails_with_the_drivers_reason_if_it_refuses_every_publication() {
+    let mut world = World::new("client-refused", 1);
+    let context = ClusterContext {
+        ingress_channel: "aeron:udp?term-length=64k|mtu=7".to_owned(),
+        ingress_endpoints: "0=127.0.0.1:1,1=127.0.0.1:2".to_owned(),
+        egress_channel: IPC.to_owned(),
+        ..ClusterContext::default()
+    };
+    let now = Now::read();
+    let mut connect = super::Connect::new(context, now).unwrap();
+    let error = (0..TURNS_MAX).find_map(|_| {
+        world.turns.turn();
+        connect.poll(&world.aeron, now).err()
+    });
+    let error = error.expect("the refusal is hidden").to_string();
+    assert!(error.to_lowercase().contains("mtu"), "{error}");
+}
+
+#[test]
+fn a_request_is_not_sent_again_while_the_old_leaders_answer_is_unread() {
+    for delay in 0..2 {
+        let mut world = World::new("client-unread", 2);
+        let ingress = (world.aeron).async_add_subscription(IPC, 101, ImageHandlers::default());
+        let mut ingress = world.turns.wait(ingress.unwrap());
+        let turn = |world: &mut World| {
+            (0..10).for_each(|_| world.turns.turn());
+            world.requester.poll(Now::read()).unwrap().is_some()
+        };
+        world.requester.begin(b"once", Now::read());
+        // Each poll begins with another image.
+        (0..=delay).for_each(|_| assert!(!turn(&mut world)));
+        let header = SessionMessageHeader {
+            leadership_term_id: 4,
+            cluster_session_id: ID,
+            timestamp: 0,
+        };
+        // Answers to other sessions, which share the stream, come first.
+        let other = SessionMessageHeader {
+            cluster_session_id: ID + 1,
+            ..header
+        };
+        (0..100).for_each(|_| world.say(0, &other));
+        world.say(0, &header);
+        world.lead(1, 5);
+        assert!((0..100).any(|_| turn(&mut world)), "there is no answer");
+        let mut requests = 0;
+        ingress.poll(100, |it| {
+            requests += usize::from(it.payload.ends_with(b"once"))
+        });
+        assert_eq!(requests, 1);
+    }
+}
