@@ -8,10 +8,10 @@ use super::{
     digests::Digests,
     member::Member,
     node_control::NodeOrder,
+    order_outcome::{OrderOutcome, Ordered},
     snapshot::{Taking, Took},
     tasks::Task,
     termination::Termination,
-    toggles::Toggle,
     transfer::Transfer,
 };
 use crate::{
@@ -48,6 +48,8 @@ pub(super) struct Control {
     pub(super) held: Option<(i64, i64)>,
     /// What this node alone is doing for an operator.
     pub(super) node_order: Option<NodeOrder>,
+    /// What this leader is doing for an operator.
+    pub(super) ordered: Option<Ordered>,
 }
 
 impl Control {
@@ -67,6 +69,7 @@ impl Control {
             digests: Digests::default(),
             held: None,
             node_order: None,
+            ordered: None,
         }
     }
 
@@ -184,7 +187,7 @@ impl Member {
             &mut self.files,
             (&self.control.archive, is_replay),
         );
-        match took {
+        let outcome = match took {
             Ok(Took::Goes { holds }) => {
                 let is_last = self.control.termination.is_some();
                 let may_go_on = !holds && !is_last && self.control.next.is_none();
@@ -199,16 +202,16 @@ impl Member {
                 tracing::info!(member, log_position, took_ms, "took a snapshot");
                 self.counters.on_snapshot(took_ns);
                 self.begin_to_tidy();
+                OrderOutcome::Done
             }
             Err(error) => {
                 self.give_up_acks();
                 self.node.report(error);
+                OrderOutcome::Failed
             }
-        }
+        };
         self.control.taking = None;
-        if self.leads() && Toggle::of(self.counters.toggle()) == Some(Toggle::Snapshot) {
-            self.counters.set_toggle(Toggle::Neutral);
-        }
+        self.conclude_snapshot_order(log_position, outcome);
         match self.control.next.take() {
             Some(at) => self.begin_snapshot(at),
             None => self.go_on(),
@@ -242,6 +245,7 @@ impl Member {
     pub(super) fn take_control_back(&mut self, log_position: i64) {
         self.give_up_acks();
         self.control.taking = None;
+        self.control.ordered = None;
         if let Some(next) = self.control.next.take() {
             self.node.services.give_up_snapshot(next.log_position);
         }

@@ -6,7 +6,11 @@ use taranis_transport::{
 };
 
 use super::{
-    context::ModuleContext, error::ModuleError, node_control::NodeToggle, toggles::Toggle,
+    context::ModuleContext,
+    error::ModuleError,
+    node_control::NodeToggle,
+    order_outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME},
+    toggles::Toggle,
 };
 use crate::{
     adding::Adding,
@@ -59,11 +63,13 @@ enum Which {
     MaxSnapshot,
     SnapshotsExceeded,
     Differences,
+    OrderOutcome,
+    ValidationOutcome,
     StandbySnapshots,
 }
 
 /// Type, label, whether the label ends with the version, and the first value.
-const LABELS: [(i32, &str, bool, i64); 16] = [
+const LABELS: [(i32, &str, bool, i64); 18] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -130,6 +136,8 @@ const LABELS: [(i32, &str, bool, i64); 16] = [
         0,
     ),
     (DIFFERENCES, "Cluster services that differ", false, 0),
+    (ORDER_OUTCOME, "Cluster order outcome", false, 0),
+    (VALIDATION_OUTCOME, "Node validation outcome", false, 0),
 ];
 
 /// Behind these, where they are accepted.
@@ -237,6 +245,14 @@ impl ModuleCounters {
 
     pub(super) fn set_node_toggle(&self, toggle: NodeToggle) {
         self.set(Which::NodeToggle, toggle as i64);
+    }
+
+    pub(super) fn set_order_outcome(&self, outcome: OrderOutcome) {
+        self.set(Which::OrderOutcome, outcome as i64);
+    }
+
+    pub(super) fn set_validation_outcome(&self, outcome: OrderOutcome) {
+        self.set(Which::ValidationOutcome, outcome as i64);
     }
 
     pub(super) fn on_standby_snapshot(&self) {

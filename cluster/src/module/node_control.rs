@@ -1,6 +1,9 @@
 //! What an operator wants of one node, leader or not: its own toggle (09 §4.3, §17.6).
 
-use super::{archive_link::Request, error::ModuleError, member::Member, standby::Fetching};
+use super::{
+    archive_link::Request, error::ModuleError, member::Member, order_outcome::OrderOutcome,
+    standby::Fetching,
+};
 use crate::{election::State, recording_log::SnapshotSet};
 
 /// Values of counter 233.
@@ -41,6 +44,7 @@ impl Member {
         self.note_standby_snapshots();
         let toggle = self.counters.node_toggle();
         if toggle == NodeToggle::ValidateRecordingLog as i64 {
+            self.counters.set_validation_outcome(OrderOutcome::Done);
             let sets = self.files.log.snapshots(self.node.context.service_count);
             self.control.node_order = Some(NodeOrder::Validate(sets, Request::Unsent));
         } else if toggle == NodeToggle::ReplicateStandbySnapshot as i64 {
@@ -71,14 +75,14 @@ impl Member {
         }
     }
 
-    /// Whether it is done: a turn after its last finding, which has been counted by then.
+    /// Whether it is done: a turn after its last finding, which has been counted and written by then.
     fn validate(&mut self, sets: &mut Vec<SnapshotSet>, request: &mut Request) -> bool {
         sets.pop_if(|set| set.parts.is_empty());
         let Some((part, set)) = sets
             .last_mut()
             .and_then(|set| Some((*set.parts.last()?, set)))
         else {
-            return true;
+            return self.files.log.is_idle();
         };
         match self.node.archive.describe(request, part.recording_id) {
             Ok(None) => return false,
@@ -98,6 +102,7 @@ impl Member {
             }
             Err(error) => {
                 self.node.report(error);
+                self.counters.set_validation_outcome(OrderOutcome::Failed);
                 sets.clear();
             }
         }

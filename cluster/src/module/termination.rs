@@ -7,7 +7,10 @@
 //!
 //! A leader that is lost before has its cluster go on: the next one knows nothing of it.
 
-use super::{counters::ModuleState, error::ModuleError, member::Member, tools::NOBODY};
+use super::{
+    counters::ModuleState, error::ModuleError, member::Member, order_outcome::OrderOutcome,
+    tools::NOBODY,
+};
 use crate::{
     codecs::{
         consensus::{TerminationAck, TerminationPosition},
@@ -35,6 +38,10 @@ pub(super) struct Termination {
     missing: Vec<i32>,
     step: Step,
     told_ns: Option<i64>,
+    /// This member was the leader that took the order.
+    is_own: bool,
+    /// The snapshot of a shutdown has failed.
+    pub(super) lacks_snapshot: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +62,18 @@ impl Termination {
             missing,
             step: Step::Come,
             told_ns: None,
+            is_own: false,
+            lacks_snapshot: false,
+        }
+    }
+
+    /// What the leader knows of the end of a cluster of so many members.
+    fn outcome(&self, members: usize) -> OrderOutcome {
+        match self.missing.len() {
+            missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
+            _ if self.lacks_snapshot => OrderOutcome::EndedWithoutSnapshot,
+            0 => OrderOutcome::EndedWithAll,
+            _ => OrderOutcome::EndedWithMajority,
         }
     }
 
@@ -78,7 +97,10 @@ impl Member {
         let place = (log.leadership_term_id(), log.position());
         let others = self.node.members.others(self.node.own.id);
         let missing = others.map(|member| member.id).collect();
-        self.control.termination = Some(Termination::new(place, missing));
+        self.control.termination = Some(Termination {
+            is_own: true,
+            ..Termination::new(place, missing)
+        });
     }
 
     /// What another member says of an end.
@@ -107,6 +129,20 @@ impl Member {
 
     /// One look at it; whether this member is to end now.
     pub(super) fn work_on_termination(&mut self) -> Result<bool, ModuleError> {
+        let ends = self.advance_termination()?;
+        if let Some(termination) = self
+            .control
+            .termination
+            .as_ref()
+            .filter(|it| ends && it.is_own)
+        {
+            let outcome = termination.outcome(self.settings.members.len());
+            self.counters.set_order_outcome(outcome);
+        }
+        Ok(ends)
+    }
+
+    fn advance_termination(&mut self) -> Result<bool, ModuleError> {
         let (leads, leader) = (self.leads(), self.leader());
         let Some(termination) = &mut self.control.termination else {
             return Ok(false);

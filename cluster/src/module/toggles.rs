@@ -5,6 +5,7 @@ use super::{
     counters::ModuleState,
     error::ModuleError,
     member::Member,
+    order_outcome::{OrderOutcome, Ordered},
     sessions::{LogPublisher, NotAppended},
 };
 use crate::{codecs::ClusterAction, snapshot::At};
@@ -43,6 +44,10 @@ impl Toggle {
 impl Member {
     /// The leader's look at it. What the log does not take now is tried again with the next one.
     pub(super) fn obey(&mut self) {
+        if matches!(self.control.ordered, Some(Ordered::Action(at)) if at <= self.node.applied) {
+            self.control.ordered = None;
+            self.counters.set_order_outcome(OrderOutcome::Done);
+        }
         if !self.leads() || self.obey_transfer() {
             return;
         }
@@ -50,10 +55,10 @@ impl Member {
         self.hear_ipc_clients();
         let done = match (self.control.state(), Toggle::of(self.counters.toggle())) {
             (ModuleState::Active, Some(Toggle::Suspend)) => self
-                .append_action(ClusterAction::Suspend, 0)
+                .append_order(ClusterAction::Suspend, 0)
                 .map(|_| self.enter_state(ModuleState::Suspended)),
             (ModuleState::Suspended, Some(Toggle::Resume)) => {
-                self.append_action(ClusterAction::Resume, 0).map(|_| {
+                self.append_order(ClusterAction::Resume, 0).map(|_| {
                     self.enter_state(ModuleState::Active);
                     self.counters.set_toggle(Toggle::Neutral);
                 })
@@ -64,13 +69,13 @@ impl Member {
                 Ok(())
             }
             (ModuleState::Active, Some(Toggle::Snapshot)) if !self.control.is_taking() => self
-                .append_action(ClusterAction::Snapshot, 0)
+                .append_order(ClusterAction::Snapshot, 0)
                 .map(|at| self.begin_snapshot(at)),
             (ModuleState::Active, Some(Toggle::Neutral)) if self.is_snapshot_due() => self
                 .append_action(ClusterAction::Snapshot, 0)
                 .map(|at| self.begin_snapshot(at)),
             (ModuleState::Active, Some(Toggle::Shutdown)) if !self.control.is_taking() => {
-                self.append_action(ClusterAction::Snapshot, 0).map(|at| {
+                self.append_order(ClusterAction::Snapshot, 0).map(|at| {
                     self.terminate();
                     self.begin_snapshot(at);
                 })
@@ -81,7 +86,7 @@ impl Member {
                 Ok(())
             }
             (ModuleState::Active, Some(Toggle::StandbySnapshot)) => self
-                .append_action(ClusterAction::Snapshot, ON_STANDBY)
+                .append_order(ClusterAction::Snapshot, ON_STANDBY)
                 .map(|_| self.counters.set_toggle(Toggle::Neutral)),
             _ => Ok(()),
         };
@@ -107,6 +112,32 @@ impl Member {
             let control = &self.control;
             control.is_snapshot_due(log.position(), now_ns, &self.node.context)
         })
+    }
+
+    /// Appends the action for an operator's order, whose outcome is pending from now on.
+    fn append_order(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
+        let at = self.append_action(action, flags)?;
+        self.counters.set_order_outcome(OrderOutcome::Pending);
+        self.control.ordered = Some(match action {
+            ClusterAction::Snapshot if flags & ON_STANDBY == 0 => {
+                Ordered::Snapshot(at.log_position)
+            }
+            _ => Ordered::Action(at.log_position),
+        });
+        Ok(at)
+    }
+
+    /// A snapshot is over. One that began before an order does not fulfil that order.
+    pub(super) fn conclude_snapshot_order(&mut self, log_position: i64, outcome: OrderOutcome) {
+        if self.control.ordered != Some(Ordered::Snapshot(log_position)) {
+            return;
+        }
+        self.control.ordered = None;
+        self.counters.set_order_outcome(outcome);
+        self.counters.swap_toggle(Toggle::Snapshot, Toggle::Neutral);
+        if let Some(termination) = &mut self.control.termination {
+            termination.lacks_snapshot = outcome == OrderOutcome::Failed;
+        }
     }
 
     /// Has all members do something at the place that it returns.

@@ -14,7 +14,8 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::error::OperatorError;
+use super::{CLOSED, error::OperatorError, outcome::Seen};
+use crate::module::{ORDER_OUTCOME, OrderOutcome};
 
 /// Codes of counters 201 and 207.
 const LEADER: i64 = 2;
@@ -30,6 +31,8 @@ pub(super) struct View {
     counters: CountersReader,
     cluster_id: i32,
     state: ReadableCounter,
+    /// Its last value stays readable after the module has freed it. Aeron's modules lack it.
+    outcome: Option<ReadableCounter>,
 }
 
 /// What a service's container shows.
@@ -80,12 +83,30 @@ impl View {
                 cluster_id,
             });
         };
-        Ok(Self {
+        let mut view = Self {
             aeron_dir: aeron_dir.to_owned(),
             counters,
             cluster_id,
             state,
-        })
+            outcome: None,
+        };
+        view.outcome = (view.find(ORDER_OUTCOME)).and_then(|id| view.counters.readable(id));
+        Ok(view)
+    }
+
+    /// Reads the counters that tell of an order. The module writes the outcome before the toggle
+    /// and the state, and ends its term last, so they are read in this order.
+    pub(super) fn look(&self) -> Seen {
+        let (state, toggle) = (self.state(), self.toggle());
+        Seen {
+            state,
+            toggle,
+            has_ended: state == CLOSED || !self.is_there(),
+            outcome: self.outcome.as_ref().map(|it| OrderOutcome::of(it.get())),
+            snapshots: self.snapshots(),
+            commit_position: self.commit_position(),
+            led_term: self.leads().then(|| self.term()),
+        }
     }
 
     /// Whether the module has its counters still.

@@ -128,6 +128,14 @@ pub enum OperatorError {
         /// Its process, if that is known.
         pid: Option<i64>,
     },
+    /// The leader has ended, but not in the way that the order asked for.
+    #[error("{order} is not confirmed: the leader has ended, but {why}")]
+    Unconfirmed {
+        /// What was wanted.
+        order: &'static str,
+        /// What is missing.
+        why: &'static str,
+    },
     /// There is none to be invalidated, or to begin with.
     #[error("{}: recording.log names no valid snapshot; nothing was changed", cluster_dir.display())]
     NoSnapshot {

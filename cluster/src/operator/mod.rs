@@ -12,6 +12,7 @@ mod error_logs;
 mod files;
 mod members;
 mod node_orders;
+mod outcome;
 mod plan;
 mod stopped;
 mod table;
@@ -174,7 +175,7 @@ impl Member {
             });
         }
         self.check_state(order.name(), order.needs())?;
-        let before = (self.view.snapshots(), self.view.commit_position());
+        let before = self.view.look();
         let toggle = match order {
             Order::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
             _ => NEUTRAL,
@@ -187,7 +188,7 @@ impl Member {
         }
         let began = Now::read();
         loop {
-            if let Some(done) = self.outcome(order, before) {
+            if let Some(done) = self.view.look().outcome_of(order, &before) {
                 let took_ms = (Now::read().mono_ns - began.mono_ns) / 1_000_000;
                 return done.map(|what| format!("{what} after {took_ms} ms"));
             }
@@ -203,35 +204,6 @@ impl Member {
                 state: state_name(state),
                 needed: state_name(needed),
             }),
-        }
-    }
-
-    /// How it ended, once it has. A leader that is alone does what is never committed, and takes it back.
-    fn outcome(
-        &self,
-        order: Order,
-        (snapshots, commit_position): (i64, i64),
-    ) -> Option<Result<&'static str, OperatorError>> {
-        let is_committed = self.view.commit_position() > commit_position;
-        let (state, toggle) = (self.view.state(), self.view.toggle());
-        let has_ended = state == CLOSED || !self.view.is_there();
-        match order {
-            Order::Shutdown | Order::Abort => has_ended.then_some(Ok("the cluster has ended")),
-            _ if has_ended || !self.leads() => {
-                let order = order.name();
-                Some(Err(OperatorError::LeaderGone { order }))
-            }
-            Order::Suspend | Order::Resume | Order::StandbySnapshot if !is_committed => None,
-            Order::StandbySnapshot => {
-                (toggle == NEUTRAL).then_some(Ok("the log asks standby nodes for a snapshot"))
-            }
-            Order::Suspend => (state == SUSPENDED).then_some(Ok("the cluster is suspended")),
-            Order::Resume => (state == ACTIVE).then_some(Ok("the cluster goes on")),
-            Order::Snapshot if toggle != NEUTRAL => None,
-            Order::Snapshot if self.view.snapshots() > snapshots => {
-                Some(Ok("the cluster has taken a snapshot"))
-            }
-            Order::Snapshot => Some(Err(OperatorError::SnapshotFailed)),
         }
     }
 }

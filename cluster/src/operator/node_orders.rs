@@ -6,7 +6,7 @@ use taranis_runtime::clock::Now;
 use taranis_transport::counters::type_id::NODE_CONTROL_TOGGLE;
 
 use super::{ACTIVE, Member, NEUTRAL, error::OperatorError, wait};
-use crate::module::NodeToggle;
+use crate::module::{NodeToggle, OrderOutcome, VALIDATION_OUTCOME};
 
 impl Member {
     /// Has the node mark snapshots as invalid that its archive has lost; says what came of it. A node of Aeron's answers when it begins.
@@ -18,7 +18,11 @@ impl Member {
         patience: Duration,
     ) -> Result<&'static str, OperatorError> {
         let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
-        Ok(if self.order_node(order, patience)? {
+        let has_complained = self.order_node(order, patience)?;
+        if OrderOutcome::of(self.view.value(VALIDATION_OUTCOME)) == OrderOutcome::Failed {
+            return Err(OperatorError::Failed { order: order.0 });
+        }
+        Ok(if has_complained {
             "the recording log is validated; `taranis cluster errors` says what was found"
         } else {
             "the recording log is validated"

@@ -55,6 +55,10 @@ impl Member {
         loop {
             let leader = asker.ask(patience)?.leader;
             match (leader, to) {
+                (Some(leader), _) if leader == members.member_id => {
+                    let why = format!("member {leader} was elected again");
+                    return Err(OperatorError::NotTransferred { to, why });
+                }
                 (Some(leader), Some(wanted)) if leader != wanted => {
                     let why = format!("member {leader} was elected");
                     return Err(OperatorError::NotTransferred { to, why });

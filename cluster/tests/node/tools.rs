@@ -299,3 +299,16 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
     bidder.hold_and_compare(&nodes);
     has(&nodes.log(id), "starts from a snapshot");
 }
+
+/// The followers never hear of the order, and go on when they are started again.
+#[test]
+fn an_abort_that_no_majority_confirms_fails() {
+    let soon = [("cluster", "termination_timeout = \"200ms\"")];
+    let mut nodes = Nodes::start("node-abort-alone", 3, &[&CALM[..], &soon].concat());
+    let leader = nodes.await_first_leader();
+    (1..3).for_each(|step| nodes.kill((leader + step) % 3));
+    has(
+        &ours("abort", &nodes.driver_dir(leader), 1),
+        "no majority confirmed the end",
+    );
+}

@@ -11,6 +11,7 @@ mod handovers;
 mod ledger;
 mod logins;
 mod messages;
+mod orders;
 mod rejoining;
 mod responses;
 mod retention;

@@ -1,0 +1,49 @@
+//! What became of an operator's order, as counters show it to `taranis cluster`.
+//!
+//! Aeron's toggle and state change when the leader appends an action, which may never be committed,
+//! and the state CLOSED looks the same after a shutdown as after a failure.
+
+/// The type of the counter for orders to the cluster. Aeron has no such counter.
+pub(crate) const ORDER_OUTCOME: i32 = 2_115;
+/// The type of the counter for the last validation of this node's recording log.
+pub(crate) const VALIDATION_OUTCOME: i32 = 2_116;
+
+/// The values of those counters. The leader writes `Pending` before its toggle or state shows that
+/// it has taken an order, so a tool that has seen this never reads an earlier order's outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OrderOutcome {
+    Pending = 0,
+    Done = 1,
+    Failed = 2,
+    /// The leader has ended, and all members have confirmed that they reached the end of the log.
+    EndedWithAll = 3,
+    EndedWithMajority = 4,
+    /// The members that have not confirmed the end may go on without the leader.
+    EndedWithMinority = 5,
+    /// A majority has ended, but the leader's last snapshot has failed.
+    EndedWithoutSnapshot = 6,
+}
+
+impl OrderOutcome {
+    /// An unknown value proves nothing, and counts as pending.
+    pub(crate) const fn of(value: i64) -> Self {
+        match value {
+            1 => Self::Done,
+            2 => Self::Failed,
+            3 => Self::EndedWithAll,
+            4 => Self::EndedWithMajority,
+            5 => Self::EndedWithMinority,
+            6 => Self::EndedWithoutSnapshot,
+            _ => Self::Pending,
+        }
+    }
+}
+
+/// The order whose outcome a leader still has to show, with the log position after its action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ordered {
+    /// It is done when that position is committed.
+    Action(i64),
+    /// It is done when the leader has taken the snapshot at that position.
+    Snapshot(i64),
+}

@@ -1,0 +1,132 @@
+//! Decides from a leader's counters whether an order has taken effect.
+
+use super::{ACTIVE, NEUTRAL, Order, SUSPENDED, error::OperatorError};
+use crate::module::OrderOutcome;
+
+/// One reading of a member's counters.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seen {
+    pub(super) state: i64,
+    pub(super) toggle: i64,
+    pub(super) has_ended: bool,
+    /// Aeron's consensus modules, and older ones of ours, show none.
+    pub(super) outcome: Option<OrderOutcome>,
+    pub(super) snapshots: i64,
+    pub(super) commit_position: i64,
+    /// The term that the member leads, if it leads.
+    pub(super) led_term: Option<i64>,
+}
+
+type Verdict = Result<&'static str, OperatorError>;
+
+impl Seen {
+    /// Returns how an order has ended, once it has. `before` was read before the order was given.
+    pub(super) fn outcome_of(&self, order: Order, before: &Self) -> Option<Verdict> {
+        // Without an outcome, the best evidence is that anything has been committed since.
+        let has_advanced = self.commit_position > before.commit_position;
+        let is_done = self
+            .outcome
+            .map_or(has_advanced, |it| it == OrderOutcome::Done);
+        match order {
+            Order::Shutdown | Order::Abort => self.has_ended.then(|| self.ending(order.name())),
+            _ if self.has_ended || self.led_term.is_none() || self.led_term != before.led_term => {
+                let order = order.name();
+                Some(Err(OperatorError::LeaderGone { order }))
+            }
+            Order::Suspend | Order::Resume | Order::StandbySnapshot if !is_done => None,
+            Order::StandbySnapshot => {
+                (self.toggle == NEUTRAL).then_some(Ok("the log asks standby nodes for a snapshot"))
+            }
+            Order::Suspend => (self.state == SUSPENDED).then_some(Ok("the cluster is suspended")),
+            Order::Resume => (self.state == ACTIVE).then_some(Ok("the cluster goes on")),
+            Order::Snapshot if self.toggle != NEUTRAL => None,
+            Order::Snapshot if self.outcome == Some(OrderOutcome::Pending) => None,
+            Order::Snapshot if is_done && self.snapshots > before.snapshots => {
+                Some(Ok("the cluster has taken a snapshot"))
+            }
+            Order::Snapshot => Some(Err(OperatorError::SnapshotFailed)),
+        }
+    }
+
+    fn ending(&self, order: &'static str) -> Verdict {
+        let why = match self.outcome {
+            None | Some(OrderOutcome::EndedWithAll) => return Ok("the cluster has ended"),
+            Some(OrderOutcome::EndedWithMajority) => {
+                return Ok("the cluster has ended, and a minority of its members did not answer,");
+            }
+            Some(OrderOutcome::EndedWithMinority) => {
+                "no majority confirmed the end, so the other members may go on"
+            }
+            Some(OrderOutcome::EndedWithoutSnapshot) => {
+                "its snapshot failed, so it will replay its log; its error log says why"
+            }
+            Some(OrderOutcome::Pending | OrderOutcome::Done | OrderOutcome::Failed) => {
+                "for another reason, so the other members may go on; its log says why"
+            }
+        };
+        Err(OperatorError::Unconfirmed { order, why })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEFORE: Seen = Seen {
+        state: ACTIVE,
+        toggle: NEUTRAL,
+        has_ended: false,
+        outcome: Some(OrderOutcome::Done),
+        snapshots: 1,
+        commit_position: 96,
+        led_term: Some(3),
+    };
+
+    /// Whether the order counts as a success, in a cluster that keeps committing and snapshotting.
+    fn succeeds(order: Order, outcome: OrderOutcome, change: impl Fn(&mut Seen)) -> Option<bool> {
+        let mut seen = Seen {
+            outcome: Some(outcome),
+            snapshots: 2,
+            commit_position: 960,
+            ..BEFORE
+        };
+        change(&mut seen);
+        seen.outcome_of(order, &BEFORE).map(|it| it.is_ok())
+    }
+
+    #[test]
+    fn the_commit_of_other_messages_does_not_complete_an_order() {
+        for (order, state) in [
+            (Order::Suspend, SUSPENDED),
+            (Order::Resume, ACTIVE),
+            (Order::StandbySnapshot, ACTIVE),
+            (Order::Snapshot, ACTIVE),
+        ] {
+            let enter = |seen: &mut Seen| seen.state = state;
+            assert_eq!(succeeds(order, OrderOutcome::Pending, enter), None);
+            assert_eq!(succeeds(order, OrderOutcome::Done, enter), Some(true));
+        }
+    }
+
+    #[test]
+    fn another_snapshot_does_not_stand_in_for_one_that_failed() {
+        let verdict = succeeds(Order::Snapshot, OrderOutcome::Failed, |_| {});
+        assert_eq!(verdict, Some(false));
+    }
+
+    #[test]
+    fn an_election_between_two_readings_is_noticed() {
+        let elect = |seen: &mut Seen| seen.led_term = Some(4);
+        let verdict = succeeds(Order::StandbySnapshot, OrderOutcome::Done, elect);
+        assert_eq!(verdict, Some(false));
+    }
+
+    #[test]
+    fn a_shutdown_needs_a_majority_and_its_snapshot() {
+        for code in 0..=7 {
+            let end = |seen: &mut Seen| seen.has_ended = true;
+            let verdict = succeeds(Order::Shutdown, OrderOutcome::of(code), end);
+            assert_eq!(verdict, Some(matches!(code, 3 | 4)), "{code}");
+        }
+    }
+}
