@@ -12,11 +12,14 @@ use taranis_transport::{
 use crate::{election::Fatal, file_writer::WriteFailed, snapshot::SnapshotError};
 
 const SERVICE_FAILED: &str = "failed to start clustered service";
+const SERVICE_STOPPED: &str = "has stopped with an error";
 const SERVICE_GONE: &str = "Aeron client in service closed unexpectedly";
 
 /// Whether the text of a fault says only that the consensus module has lost a service.
 pub(crate) fn is_loss_of_service(fault: &str) -> bool {
-    fault.starts_with(SERVICE_GONE) || fault.ends_with(SERVICE_FAILED)
+    fault.starts_with(SERVICE_GONE)
+        || fault.contains(SERVICE_FAILED)
+        || fault.contains(SERVICE_STOPPED)
 }
 
 /// A failure of the consensus module.
@@ -78,6 +81,20 @@ pub enum ModuleError {
     ServiceFailed {
         /// Which.
         service_id: i32,
+    },
+    /// A service has stopped, and has said why.
+    #[error(
+        "service={service_id} {}: {cause}",
+        if *has_started { SERVICE_STOPPED } else { SERVICE_FAILED }
+    )]
+    #[non_exhaustive]
+    ServiceStopped {
+        /// The id of the service.
+        service_id: i32,
+        /// Whether it failed after its start.
+        has_started: bool,
+        /// The error that the service reported.
+        cause: String,
     },
     /// A service has started although one with its id had already: what the first one has done is not what the second has.
     #[error(

@@ -1,6 +1,6 @@
 //! The services of this node, on the control streams (08 §1.5–§1.7, 09 §10.1).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use taranis_runtime::{
     mem::counters::CountersReader,
@@ -28,6 +28,7 @@ use crate::{
         digest::ServiceDigest,
         service::{ClusterMembersQuery, JoinLog, ServiceAck, ServiceTerminationPosition},
     },
+    service::ServiceFailure,
 };
 
 /// Fragments taken in one poll.
@@ -38,6 +39,8 @@ const LOOK_NS: i64 = 500_000_000;
 const QUERIES_MAX: usize = 16;
 /// Digests that wait at a time: each service has one in a second of the log, and is asked after a hundred times in one of the clock.
 const DIGESTS_MAX: usize = 1_024;
+/// Polls of the control stream in search of the last message of a service that is gone.
+const LAST_POLLS: usize = 10_000;
 /// Offers of one message.
 const OFFERS: usize = 5;
 /// Longest message: a [`JoinLog`] with the longest channel.
@@ -63,6 +66,8 @@ pub(super) struct Services {
     queries: VecDeque<ClusterMembersQuery>,
     /// What they have made of the log, for the other members.
     digests: VecDeque<ServiceDigest>,
+    /// Why services have stopped, by service id.
+    failures: BTreeMap<i32, String>,
     buffer: Vec<u8>,
 }
 
@@ -107,6 +112,7 @@ impl Connecting {
                     closings: VecDeque::new(),
                     queries: VecDeque::new(),
                     digests: VecDeque::new(),
+                    failures: BTreeMap::new(),
                     buffer: vec![0; MESSAGE_MAX],
                 }),
                 (publication, subscription) => Err(Self {
@@ -130,6 +136,7 @@ impl Services {
             closings,
             queries,
             digests,
+            failures,
             ..
         } = self;
         let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
@@ -169,7 +176,14 @@ impl Services {
                 Ok(ModuleControl::Unknown(_)) => match ServiceDigest::decode(message.payload) {
                     Ok(said) if digests.len() < DIGESTS_MAX => digests.push_back(said),
                     Ok(_) => {}
-                    Err(_) => acks.on_begun(message.payload),
+                    Err(_) => match ServiceFailure::decode(message.payload) {
+                        Ok(failure) if failures.len() < acks.count() => {
+                            let cause = String::from_utf8_lossy(failure.cause).into_owned();
+                            failures.entry(failure.service_id).or_insert(cause);
+                        }
+                        Ok(_) => {}
+                        Err(_) => acks.on_begun(message.payload),
+                    },
                 },
                 Ok(ModuleControl::ClusterMembersQuery(_) | ModuleControl::RemoveMember(_)) => {}
                 Err(malformed) => report.push(ModuleError::Malformed {
@@ -260,7 +274,8 @@ impl Services {
             None if self.acks.have_started() => Step::End,
             None => Step::Start,
         };
-        let have_acked = self.acks.take(log_position, joined)?;
+        let taken = self.acks.take(log_position, joined);
+        let have_acked = taken.map_err(|error| self.with_first_cause(error))?;
         if !have_acked {
             self.awaited.on_wait(step, log_position);
         } else if joined.is_some() {
@@ -382,7 +397,32 @@ impl Services {
 
     /// Whether all that have started still live.
     pub(super) fn check_alive(&mut self, aeron: &Aeron) -> Result<(), ModuleError> {
-        self.acks.check_alive(aeron.counters())
+        self.acks.check_alive(aeron.counters()).map_err(|gone| {
+            // The node stops now, so other faults on the stream no longer matter.
+            for _ in 0..LAST_POLLS {
+                if self.poll(&mut Vec::new()) == 0 && self.has_heard_all() {
+                    break;
+                }
+            }
+            self.with_first_cause(gone)
+        })
+    }
+
+    /// Replaces the loss of a service by the failure that caused it, if the service has told it.
+    fn with_first_cause(&mut self, error: ModuleError) -> ModuleError {
+        let (service_id, has_started) = match error {
+            ModuleError::ServiceGone { service_id } => (service_id, true),
+            ModuleError::ServiceFailed { service_id } => (service_id, false),
+            _ => return error,
+        };
+        match self.failures.remove(&service_id) {
+            Some(cause) => ModuleError::ServiceStopped {
+                service_id,
+                has_started,
+                cause,
+            },
+            None => error,
+        }
     }
 
     /// Names services that this node has waited for too long, now and then.

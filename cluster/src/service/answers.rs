@@ -33,6 +33,8 @@ pub(super) enum For {
     Session(i64),
     Cluster,
     Timers,
+    /// The service has rejected an event.
+    Nobody,
 }
 
 impl Answers {
@@ -64,6 +66,7 @@ impl Answers {
             For::Session(id) => (1, id),
             For::Cluster => (2, 0),
             For::Timers => (3, 0),
+            For::Nobody => (4, 0),
         };
         let begun = mix(mix(kind, id.cast_unsigned()), log_position.cast_unsigned());
         let name = digest(begun, message);

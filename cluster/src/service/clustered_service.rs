@@ -10,6 +10,7 @@ use super::{
 use crate::codecs::{CloseReason, log::NewLeadershipTermEvent};
 
 /// Why a callback could not do its work. It stops the node: skipping a message would let its state diverge silently.
+/// A callback that has changed nothing can return a [`Rejection`](super::Rejection) instead.
 pub type ServiceError = Box<dyn Error + Send + Sync>;
 
 /// A deterministic state machine that every member of a cluster feeds with the same log.
@@ -38,7 +39,7 @@ pub trait ClusteredService: Send {
     /// A client's session was opened; it comes before the session's first message. `timestamp` is the cluster's time.
     ///
     /// # Errors
-    /// The node stops.
+    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
     fn on_session_open(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -51,7 +52,7 @@ pub trait ClusteredService: Send {
     /// A client's session was closed: nothing can be sent to it any more.
     ///
     /// # Errors
-    /// The node stops.
+    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
     fn on_session_close(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -65,7 +66,7 @@ pub trait ClusteredService: Send {
     /// A message of a client, or of a service of the cluster, which has no session.
     ///
     /// # Errors
-    /// The node stops.
+    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
     fn on_session_message(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -80,7 +81,7 @@ pub trait ClusteredService: Send {
     /// One that a callback has moved or cancelled when its time had come may still fire once: `timestamp` is before the deadline that it was moved to.
     ///
     /// # Errors
-    /// The node stops.
+    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
     fn on_timer_event(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -141,7 +142,7 @@ pub trait ClusteredService: Send {
     /// A leader began its term.
     ///
     /// # Errors
-    /// The node stops.
+    /// The node stops, unless the error is a [`Rejection`](super::Rejection).
     fn on_new_leadership_term_event(
         &mut self,
         _cluster: &mut Cluster<'_>,

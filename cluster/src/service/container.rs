@@ -431,6 +431,9 @@ impl ServiceContainer {
                 Ok(Turn::Finished)
             }
             End::Failed(error) => {
+                if let Stage::Running(running) = &self.stage {
+                    running.node.module.say_failure(&error.to_string());
+                }
                 self.record(cycle, &error);
                 Err(Fault::stop(error))
             }
@@ -509,6 +512,7 @@ fn fail_start(
     let Broken::Failed(error) = broken else {
         return Err(End::Stopped);
     };
+    node.module.say_failure(&error.to_string());
     node.ack(-1);
     Ok(FailedStart {
         module: node.module,

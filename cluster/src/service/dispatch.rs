@@ -63,7 +63,7 @@ impl Dispatch<'_> {
         node.enter(position, timestamp, &**service);
         let id = message.header.cluster_session_id;
         let session = node.sessions.get(id).map(|_| ClientSession::of(id));
-        node.call(*turns, "on_session_message", |cluster| {
+        node.apply(*turns, ("on_session_message", session), |cluster| {
             service.on_session_message(cluster, session, timestamp, message.payload)
         })?;
         Ok(node.flow())
@@ -102,7 +102,7 @@ impl Dispatch<'_> {
         {
             node.faults.push(error);
         }
-        node.call(*turns, "on_session_open", |cluster| {
+        node.apply(*turns, ("on_session_open", None), |cluster| {
             service.on_session_open(cluster, ClientSession::of(id), event.timestamp)
         })
     }
@@ -120,7 +120,7 @@ impl Dispatch<'_> {
                 .push(ContainerError::UnknownSession { id, reason });
             return Ok(());
         }
-        node.call(*turns, "on_session_close", |cluster| {
+        node.apply(*turns, ("on_session_close", None), |cluster| {
             service.on_session_close(cluster, ClientSession::of(id), event.timestamp, reason)
         })
     }
@@ -132,7 +132,7 @@ impl Dispatch<'_> {
             turns,
         } = self;
         node.enter(position, event.timestamp, &**service);
-        node.call(*turns, "on_timer_event", |cluster| {
+        node.apply(*turns, ("on_timer_event", None), |cluster| {
             service.on_timer_event(cluster, event.correlation_id, event.timestamp)
         })
     }
@@ -150,7 +150,7 @@ impl Dispatch<'_> {
         node.leadership_term_id = event.leadership_term_id;
         node.time_unit = Some(event.time_unit);
         node.enter(event.log_position, event.timestamp, &**service);
-        node.call(*turns, "on_new_leadership_term_event", |cluster| {
+        node.apply(*turns, ("on_new_leadership_term_event", None), |cluster| {
             service.on_new_leadership_term_event(cluster, event)
         })
     }

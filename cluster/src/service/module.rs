@@ -9,7 +9,8 @@ use taranis_transport::{
 };
 
 use super::{
-    clustered_service::Role, context::ServiceContext, error::ContainerError, session::encoded,
+    clustered_service::Role, context::ServiceContext, error::ContainerError,
+    failure::ServiceFailure, session::encoded,
 };
 use crate::adding::Adding;
 use crate::codecs::{
@@ -21,6 +22,8 @@ use crate::codecs::{
 
 /// Encoded, a [`ServiceAck`] is the longest fixed message to the consensus module.
 const MESSAGE_MAX: usize = 64;
+/// The longest cause of a failure that the consensus module is told, in characters.
+const CAUSE_MAX: usize = 1_000;
 
 /// The control streams while they are being added.
 #[derive(Debug)]
@@ -115,6 +118,19 @@ impl ModuleProxy {
         let _ = self.send(digest);
     }
 
+    /// Says why the service stops. If that does not arrive, only the service's own log has it.
+    pub(super) fn say_failure(&self, cause: &str) {
+        let cause: String = cause.chars().take(CAUSE_MAX).collect();
+        let failure = ServiceFailure {
+            service_id: self.service_id,
+            cause: cause.as_bytes(),
+        };
+        let message = failure.to_vec();
+        if self.publication.offer(&message) == Err(Refused::AdminAction) {
+            let _ = self.publication.offer(&message);
+        }
+    }
+
     /// Asks for the end of a client's session.
     pub(super) fn close_session(&self, cluster_session_id: i64) -> Result<i64, Refused> {
         self.send(&CloseSession { cluster_session_id })
@@ -145,6 +161,14 @@ impl ModuleProxy {
             .expect("acks and requests have at most 64 bytes");
         self.publication
             .offer_parts(&[bytes.split_at(length).0, behind])
+    }
+}
+
+impl Drop for ModuleProxy {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.say_failure("its thread panicked; the output of its process has the message");
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     error::{ContainerError, NotSent},
     module::ModuleProxy,
     recovery::RecoveryState,
-    session::{MOCKED_OFFER, Sessions},
+    session::{MOCKED_OFFER, Sessions, encoded},
 };
 use crate::codecs::{ClusterTimeUnit, SessionMessageHeader};
 use crate::mark::ClusterMark;
@@ -47,6 +47,8 @@ pub(super) struct Node {
     pub(super) silent_in: Option<&'static str>,
     /// A callback was told that the node is stopping.
     pub(super) was_stopped: bool,
+    /// The monotonic time from which the next rejection is recorded.
+    pub(super) records_rejection_from_ns: i64,
     pub(super) mark: Option<ClusterMark>,
     /// To be reported when the turn ends: at most one an event.
     pub(super) faults: Vec<ContainerError>,
@@ -90,6 +92,7 @@ impl Node {
             snapshot_took_ns: None,
             silent_in: None,
             was_stopped: false,
+            records_rejection_from_ns: i64::MIN,
             mark,
             faults: Vec::new(),
         }
@@ -159,7 +162,12 @@ impl Node {
         };
         let faults = &mut self.faults;
         let report = |error| faults.push(error);
-        let sent = session.send((&header, message), &self.aeron, report);
+        let sent = session.send(
+            session_id,
+            &[&encoded(&header), message],
+            &self.aeron,
+            report,
+        );
         self.offered(name, sent)
     }
 

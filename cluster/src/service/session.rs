@@ -111,6 +111,21 @@ impl ClientSession {
         patience: Duration,
         error: ContainerError,
     ) -> Result<(), Stopping> {
+        let detail = error.to_string();
+        let session = cluster.node.sessions.get_mut(self.id);
+        if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
+            cluster.node.faults.push(error);
+        }
+        self.send_error(cluster, patience, &detail)
+    }
+
+    /// Sends the client a session event with the code ERROR, if this member answers it.
+    pub(super) fn send_error(
+        self,
+        cluster: &mut Cluster<'_>,
+        patience: Duration,
+        detail: &str,
+    ) -> Result<(), Stopping> {
         let event = SessionEvent {
             cluster_session_id: self.id,
             correlation_id: -1,
@@ -119,21 +134,15 @@ impl ClientSession {
             code: EventCode::Error,
             version: PROTOCOL_VERSION,
             leader_heartbeat_timeout_ns: None,
-            detail: &error.to_string(),
+            detail,
         }
         .to_vec();
-        let session = cluster.node.sessions.get_mut(self.id);
-        if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
-            cluster.node.faults.push(error);
-        }
-        let tell = |cluster: &mut Cluster<'_>| match cluster
-            .node
-            .sessions
-            .get(self.id)
-            .map(|session| &session.egress)
-        {
-            Some(Egress::Open(publication)) => Ok(publication.offer(&event)?),
-            _ => Err(Refused::NotConnected.into()),
+        let tell = |cluster: &mut Cluster<'_>| {
+            let node = &mut *cluster.node;
+            let session = node.sessions.get_mut(self.id);
+            let session = session.ok_or(NotSent::UnknownSession { id: self.id })?;
+            let report = |error| node.faults.push(error);
+            Ok(session.send(self.id, &[&event], &node.aeron, report)?)
         };
         // A client that takes not even this is gone, or was closed.
         self.within(cluster, patience, tell).map(drop)
@@ -312,16 +321,17 @@ impl Session {
         }
     }
 
-    /// Sends header and message. A way that can't be opened is reported, once.
+    /// Sends the parts as one message. A way that can't be opened is reported, once.
     #[inline]
     pub(super) fn send(
         &mut self,
-        (header, message): (&SessionMessageHeader, &[u8]),
+        id: i64,
+        parts: &[&[u8]],
         aeron: &Aeron,
         report: impl FnOnce(ContainerError),
     ) -> Result<i64, Refused> {
         if let Egress::Ask = self.egress
-            && let Err(error) = self.connect(header.cluster_session_id, aeron)
+            && let Err(error) = self.connect(id, aeron)
         {
             report(error);
             return Err(Refused::NotConnected);
@@ -331,16 +341,15 @@ impl Session {
                 Ok(Some(publication)) => self.egress = Egress::Open(Box::new(publication)),
                 Ok(None) => return Err(Refused::BackPressured),
                 Err(source) => {
-                    return Err(self.on_refused(header.cluster_session_id, source, aeron, report));
+                    return Err(self.on_refused(id, source, aeron, report));
                 }
             }
         }
         match &self.egress {
             Egress::Open(publication) => {
-                let parts = [&encoded(header), message];
-                match publication.offer_parts(&parts) {
+                match publication.offer_parts(parts) {
                     // The term has been rotated, and the next one is ready.
-                    Err(Refused::AdminAction) => publication.offer_parts(&parts),
+                    Err(Refused::AdminAction) => publication.offer_parts(parts),
                     offered => offered,
                 }
             }

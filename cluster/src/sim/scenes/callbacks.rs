@@ -1,9 +1,13 @@
 //! Services that pass every error on with `?`. Errors that say nothing about the replicated state
 //! must not stop their nodes.
 
-use taranis_runtime::sim::Fate;
+use taranis_runtime::{
+    agent::{Agent, Fault, Turn},
+    cycle::Cycle,
+    sim::Fate,
+};
 use taranis_transport::{
-    client::Refused,
+    client::{Aeron, Refused},
     counters::{StreamKey, type_id},
 };
 
@@ -12,12 +16,14 @@ use super::{
     stage::{ALL, Stage},
 };
 use crate::{
+    client::{ClusterError, Connect, Requester},
     codecs::CloseReason,
     service::{
-        ClientSession, Cluster, ClusteredService, NotSent, Role, ServiceContext, ServiceError,
+        ClientSession, Cluster, ClusteredService, NotSent, Rejection, Role, ServiceContext,
+        ServiceError,
     },
     sim::{
-        configs::{CLIENT, ip},
+        configs::{self, CLIENT, ip},
         slow_names::SECOND_NS,
     },
 };
@@ -225,4 +231,147 @@ fn an_error_in_a_role_change_is_reported_and_stops_no_member() {
     let is_role_change = |(_, fault): &(_, String)| fault.contains("on_role_change failed");
     assert!(!faults.is_empty(), "the error was not reported");
     assert!(faults.iter().all(is_role_change), "{faults:?}");
+}
+
+/// Counts messages of eight bytes, and rejects others.
+struct Strict(Counting);
+
+impl ClusteredService for Strict {
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if message.len() != 8 {
+            return Err(Rejection::new("a request has 8 bytes").into());
+        }
+        self.0
+            .on_session_message(cluster, session, timestamp, message)
+    }
+}
+
+/// Makes six requests, of which the first and every other one is too short.
+struct Careless {
+    aeron: Aeron,
+    connect: Connect,
+    requester: Option<Requester>,
+    done: Shared,
+}
+
+impl Agent for Careless {
+    fn name(&self) -> &str {
+        "careless"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        let now = cycle.now;
+        if self.done.get() == 6 {
+            return Ok(Turn::Finished);
+        }
+        cycle.wake.at(now.mono_ns + 200_000);
+        let is_short = || self.done.get() % 2 == 0;
+        let requester = if let Some(requester) = &mut self.requester {
+            match requester.poll(now) {
+                Ok(None) => return Ok(Turn::Worked(0)),
+                Ok(Some(_)) => assert!(!is_short()),
+                Err(ClusterError::Unanswerable { detail }) if is_short() => {
+                    assert!(detail.ends_with("a request has 8 bytes"), "{detail}");
+                }
+                Err(error) => panic!("{error}"),
+            }
+            self.done.add(1);
+            requester
+        } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
+            self.requester.insert(session.into())
+        } else {
+            return Ok(Turn::Worked(0));
+        };
+        requester.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
+        Ok(Turn::Worked(1))
+    }
+}
+
+#[test]
+fn a_rejected_message_is_answered_and_stops_no_member_now_or_on_replay() {
+    let mut stage = Stage::new(1);
+    stage.service = |counting| Box::new(Strict(counting));
+    stage.start_all();
+    let done = Shared::default();
+    stage.start_client(configs::client(&stage.members), |aeron, connect| Careless {
+        aeron,
+        connect,
+        requester: None,
+        done: done.clone(),
+    });
+    stage.until("all is answered", |_| done.get() == 6);
+    for _ in 0..2 {
+        stage.settle();
+        assert_eq!(stage.count(), 3);
+        let faults = stage.simulation.take_faults();
+        let is_rejection = |(_, fault): &&(_, String)| fault.contains("the service rejected it");
+        assert_eq!(faults.iter().filter(is_rejection).count(), 3, "{faults:?}");
+        ALL.into_iter().for_each(|member| stage.kill(member));
+        ALL.into_iter().for_each(|member| stage.start(member));
+    }
+}
+
+/// Fails in the callback of this name.
+struct Failing(&'static str);
+
+impl Failing {
+    fn run(&self, callback: &str) -> Result<(), ServiceError> {
+        if callback == self.0 {
+            return Err("its state is damaged".into());
+        }
+        Ok(())
+    }
+}
+
+impl ClusteredService for Failing {
+    fn on_start(&mut self, _: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        self.run("on_start")
+    }
+
+    fn on_session_message(
+        &mut self,
+        _: &mut Cluster<'_>,
+        _: Option<ClientSession>,
+        _: i64,
+        _: &[u8],
+    ) -> Result<(), ServiceError> {
+        self.run("on_session_message")
+    }
+}
+
+#[test]
+fn a_node_names_the_failure_of_its_service_in_another_process() {
+    for callback in ["on_start", "on_session_message"] {
+        let mut stage = Stage::new(1);
+        stage.set = |settings| {
+            let context = &mut settings.cluster.context;
+            context.service_count = if context.member_id == 2 { 2 } else { 1 };
+        };
+        ALL.into_iter().for_each(|member| stage.start(member));
+        stage.simulation.run_for(SECOND_NS / 50);
+        let settings = stage.settings(2);
+        let mut process = stage.machines[2].another_process("service");
+        let started = process.start(&mut stage.simulation, &settings, |parts| {
+            parts.add_service_as(&settings, 1, Box::new(Failing(callback)))
+        });
+        started.unwrap();
+        if callback != "on_start" {
+            stage.settle();
+            stage.start_streamer().add(1);
+        }
+        stage.until("the node stops", |stage| !stage.is_alive(2));
+        let faults = stage.simulation.take_faults();
+        let names_it = |(_, fault): &(_, String)| {
+            ["service=1 ", callback, "its state is damaged"]
+                .iter()
+                .all(|part| fault.contains(part))
+        };
+        assert!(faults.iter().any(names_it), "{faults:?}");
+    }
 }
