@@ -1,6 +1,15 @@
 //! Leaders that hand over while clients bid (09 §19.4): no answered bid is lost, and whoever was named leads.
 
-use crate::{bidder::Bidder, harness::Nodes};
+use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
+
+use taranis_cluster::client::{AeronCluster, ClusterContext, Egress};
+use taranis_runtime::{clock::Now, config::Nanos};
+
+use crate::{
+    bid::{Answer, BID_LENGTH, Bid},
+    bidder::{Bidder, ClientDriver, context},
+    harness::{CALM, Nodes, PATIENCE},
+};
 
 /// Bids that are answered between two transfers.
 const SOME: usize = 400;
@@ -70,4 +79,69 @@ fn a_leader_leads_on_where_the_named_member_is_away() {
     assert_eq!(nodes.await_leader(), leader);
     nodes.start_node(away);
     bidder.hold_and_compare(&nodes);
+}
+
+/// Keeps bids under way and sends none again, until a new leader has answered some. It calls
+/// `on_busy` once, and returns the numbers that the auction gave the answered bids.
+fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -> BTreeSet<i64> {
+    const WINDOW: usize = 200;
+    let (mut numbers, mut under_way, mut enough) = (BTreeSet::new(), 0, usize::MAX);
+    let (mut id, deadline) = (0, std::time::Instant::now() + PATIENCE);
+    while numbers.len() < enough {
+        assert!(
+            std::time::Instant::now() < deadline,
+            "no new leader answers"
+        );
+        let bid = Bid {
+            id,
+            customer_id: 1,
+            price: id,
+        };
+        let session = cluster.session();
+        if under_way < WINDOW && session.offer(&bid.encode(BID_LENGTH), Now::read()).is_ok() {
+            (id, under_way) = (id + 1, under_way + 1);
+            continue;
+        }
+        let polled = cluster.idle_for(Duration::ZERO, |egress| match egress {
+            Egress::Message { payload, .. } => {
+                numbers.insert(Answer::decode(payload).unwrap().number);
+                under_way = under_way.saturating_sub(1);
+                if numbers.len() == SOME {
+                    on_busy();
+                }
+            }
+            Egress::NewLeader { .. } => (under_way, enough) = (0, numbers.len() + 5 * SOME),
+            Egress::Session { .. } => {}
+        });
+        polled.unwrap();
+    }
+    numbers
+}
+
+/// A client would send a bid again that was applied and not answered.
+#[test]
+fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
+    for members in [3, 1] {
+        let test = format!("node-sigterm-{members}");
+        let mut nodes = Nodes::start(&test, members, &CALM);
+        let leader = nodes.await_first_leader();
+        let driver = ClientDriver::start(&test);
+        let context = ClusterContext {
+            new_leader_timeout: Some(Nanos::from(PATIENCE)),
+            ..context(&nodes.ingress_endpoints)
+        };
+        let (is_busy, has_become_busy) = mpsc::channel();
+        let numbers = thread::scope(|scope| {
+            let bidding = scope.spawn(|| {
+                let mut cluster = AeronCluster::over(driver.client(), context).unwrap();
+                bid_across_a_new_leader(&mut cluster, move || is_busy.send(()).unwrap())
+            });
+            has_become_busy.recv().unwrap();
+            nodes.terminate(leader);
+            nodes.start_node(leader);
+            bidding.join().unwrap()
+        });
+        let unanswered = numbers.last().unwrap() - i64::try_from(numbers.len()).unwrap();
+        assert_eq!(unanswered, 0, "{}", nodes.logs());
+    }
 }

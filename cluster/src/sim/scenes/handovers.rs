@@ -3,6 +3,7 @@
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},
     cycle::Cycle,
+    sim::Act,
 };
 use taranis_transport::client::Aeron;
 
@@ -13,12 +14,8 @@ use super::{
 use crate::{
     client::{Connect, Requester},
     node::ThreadingMode,
-    service::{ClientSession, Cluster, ClusteredService, Role, ServiceError},
-    sim::configs,
+    sim::{configs, slow_names::Idle},
 };
-
-/// How often [`Slow`] idles for one message.
-const SLOW_TURNS: usize = 20_000;
 
 /// Of ten that are allowed; the rest is for a disk that falters.
 #[test]
@@ -80,59 +77,25 @@ impl Agent for Asker {
     }
 }
 
-/// Idles for longer than an election takes before it answers, if its member leads.
-struct Slow(Counting);
-
-impl ClusteredService for Slow {
-    fn on_session_message(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        session: Option<ClientSession>,
-        timestamp: i64,
-        message: &[u8],
-    ) -> Result<(), ServiceError> {
-        if cluster.role() == Role::Leader {
-            (0..SLOW_TURNS).try_for_each(|_| cluster.idle())?;
-        }
-        self.0
-            .on_session_message(cluster, session, timestamp, message)
+impl Asker {
+    /// Starts the client, and returns its count of answers.
+    fn start(stage: &mut Stage) -> Shared {
+        let answered = Shared::default();
+        stage.start_client(configs::client(&stage.members), |aeron, connect| Self {
+            aeron,
+            connect,
+            requester: None,
+            answered: answered.clone(),
+        });
+        await_answers(stage, &answered);
+        answered
     }
 }
 
-/// Changes the leader three times while a client makes requests.
-fn ask_across(mut stage: Stage, change_leader: fn(&mut Stage, usize)) {
-    stage.log_channel = "aeron:udp?term-length=1m";
-    stage.start_all();
-    let answered = Shared::default();
-    stage.start_client(configs::client(&stage.members), |aeron, connect| Asker {
-        aeron,
-        connect,
-        requester: None,
-        answered: answered.clone(),
-    });
-    let await_answers = |stage: &mut Stage| {
-        let enough = answered.get() + 5;
-        stage.until("it is answered", |_| answered.get() >= enough);
-        eprintln!("TIME {}", stage.simulation.now_ns());
-    };
-    for _ in 0..3 {
-        await_answers(&mut stage);
-        stage.until("all follow", |stage| {
-            ALL.iter()
-                .all(|at| stage.observer.shown(*at).is_some_and(|it| it.is_settled()))
-        });
-        let leader = stage.observer.leader().unwrap();
-        change_leader(&mut stage, leader);
-        stage.until("another leads", |stage| {
-            stage.observer.leader().is_some_and(|next| next != leader)
-        });
-    }
-    await_answers(&mut stage);
-}
-
-fn restart(stage: &mut Stage, leader: usize) {
-    stage.terminate(leader);
-    stage.start(leader);
+#[track_caller]
+fn await_answers(stage: &mut Stage, answered: &Shared) {
+    let enough = answered.get() + 20;
+    stage.until("it is answered", |_| answered.get() >= enough);
 }
 
 #[test]
@@ -144,22 +107,59 @@ fn a_planned_restart_of_the_leader_applies_no_request_twice() {
     ] {
         let mut stage = Stage::new(seed);
         stage.mode = mode;
-        ask_across(stage, restart);
+        stage.log_channel = "aeron:udp?term-length=1m";
+        stage.start_all();
+        let answered = Asker::start(&mut stage);
+        for _ in 0..3 {
+            let leader = stage.observer.leader().unwrap();
+            stage.terminate(leader);
+            stage.start(leader);
+            stage.until("it follows", |stage| {
+                let shown = stage.observer.shown(leader);
+                shown.is_some_and(|it| it.is_settled() && !it.is_leader())
+            });
+            await_answers(&mut stage, &answered);
+        }
     }
 }
 
-#[test]
-fn a_callback_that_idles_is_completed_before_its_leader_stops() {
-    let mut stage = Stage::new(4);
-    stage.service = |counting| Box::new(Slow(counting));
-    ask_across(stage, restart);
-}
-
+/// The service that answers runs in a process of its own. The leader's stalls for much longer than
+/// an election takes, just before the leader is stopped or told to hand over.
 #[test]
 fn a_slow_service_answers_before_its_leader_hands_over() {
-    let mut stage = Stage::new(5);
-    stage.service = |counting| Box::new(Slow(counting));
-    ask_across(stage, |stage, _| {
+    let stop: fn(&mut Stage, usize) = Stage::terminate;
+    let transfer: fn(&mut Stage, usize) = |stage, _| {
         stage.observer.order_transfer(None).unwrap();
-    });
+    };
+    for change_leader in [transfer, stop] {
+        let mut stage = Stage::new(4);
+        stage.log_channel = "aeron:udp?term-length=1m";
+        stage.service = |_| Box::new(Idle);
+        stage.set = |settings| settings.cluster.context.service_count = 2;
+        ALL.into_iter().for_each(|member| stage.start(member));
+        stage.simulation.run_for(20_000_000);
+        let services = ALL.map(|member| {
+            let settings = stage.settings(member);
+            let service = Counting {
+                count: Shared::default(),
+                member: 0,
+                pieces: 1,
+            };
+            let mut process = stage.machines[member].another_process("service");
+            let started = process.start(&mut stage.simulation, &settings, |parts| {
+                parts.add_service_as(&settings, 1, Box::new(service))
+            });
+            started.unwrap();
+            process.process.unwrap()
+        });
+        let leader = stage.settle();
+        let answered = Asker::start(&mut stage);
+        let stall = Act::Stall(services[leader], 60_000_000);
+        stage.simulation.act(stall);
+        change_leader(&mut stage, leader);
+        stage.until("another leads", |stage| {
+            stage.observer.leader().is_some_and(|next| next != leader)
+        });
+        await_answers(&mut stage, &answered);
+    }
 }

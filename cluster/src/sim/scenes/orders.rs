@@ -35,14 +35,11 @@ fn a_suspension_is_pending_until_it_is_committed() {
 #[test]
 fn a_snapshot_that_began_before_an_order_does_not_fulfil_it() {
     let mut stage = Stage::new(1);
-    stage.pieces = 200;
-    stage.set = |settings| settings.cluster.context.snapshot_log_length = Bytes(40 << 10);
+    stage.pieces = 2_000;
+    stage.set = |settings| settings.cluster.context.snapshot_log_length = Bytes(64 << 10);
     let leader = stage.start_all();
-    stage.call(10);
-    let ordered_at = stage.observer.shown(leader).unwrap().commit_position;
-    stage.until("the automatic snapshot has begun", |stage| {
-        stage.observer.shown(leader).unwrap().commit_position > ordered_at
-    });
+    stage.call(16);
+    stage.simulation.run_for(15_000_000);
     stage.call(1);
     let answered = stage.observer.shown(leader).unwrap().commit_position;
     assert_eq!(stage.snapshots(leader), [], "it is complete already");
@@ -50,5 +47,7 @@ fn a_snapshot_that_began_before_an_order_does_not_fulfil_it() {
     stage.until("the order is done", |stage| {
         stage.counter(leader, CLUSTER_CONTROL_TOGGLE) == Some(NEUTRAL)
     });
-    assert!(stage.snapshots(leader).pop() > Some(answered));
+    let taken = stage.snapshots(leader);
+    let are_both = matches!(taken[..], [first, second] if (first..second).contains(&answered));
+    assert!(are_both, "{taken:?}, ordered at {answered}");
 }
