@@ -15,7 +15,7 @@ use super::{
     acks::Acks,
     asked::Asked,
     awaited::{Awaited, Step, patience_ns},
-    context::ModuleContext,
+    context::{ModuleContext, SERVICES_MAX},
     error::ModuleError,
     kept::Kept,
     replays::{positions, read_by},
@@ -142,6 +142,9 @@ impl Services {
         let polled = subscription.controlled_poll(FRAGMENT_LIMIT, |message| {
             match ModuleControl::decode(message.payload) {
                 Ok(ModuleControl::ServiceAck(ack)) => {
+                    if let Some(trailer) = message.payload.get(ack.encoded_len()..) {
+                        keep_failure(failures, trailer);
+                    }
                     if let Err(error) = acks.queue(ack) {
                         report.push(error);
                     }
@@ -176,14 +179,8 @@ impl Services {
                 Ok(ModuleControl::Unknown(_)) => match ServiceDigest::decode(message.payload) {
                     Ok(said) if digests.len() < DIGESTS_MAX => digests.push_back(said),
                     Ok(_) => {}
-                    Err(_) => match ServiceFailure::decode(message.payload) {
-                        Ok(failure) if failures.len() < acks.count() => {
-                            let cause = String::from_utf8_lossy(failure.cause).into_owned();
-                            failures.entry(failure.service_id).or_insert(cause);
-                        }
-                        Ok(_) => {}
-                        Err(_) => acks.on_begun(message.payload),
-                    },
+                    Err(_) if keep_failure(failures, message.payload) => {}
+                    Err(_) => acks.on_begun(message.payload),
                 },
                 Ok(ModuleControl::ClusterMembersQuery(_) | ModuleControl::RemoveMember(_)) => {}
                 Err(malformed) => report.push(ModuleError::Malformed {
@@ -480,4 +477,16 @@ impl Services {
         }
         Ok(false)
     }
+}
+
+/// Keeps the first failure of each service, and returns whether the bytes are such a message.
+fn keep_failure(failures: &mut BTreeMap<i32, String>, bytes: &[u8]) -> bool {
+    let Ok(failure) = ServiceFailure::decode(bytes) else {
+        return false;
+    };
+    if failures.len() < SERVICES_MAX {
+        let cause = String::from_utf8_lossy(failure.cause).into_owned();
+        failures.entry(failure.service_id).or_insert(cause);
+    }
+    true
 }

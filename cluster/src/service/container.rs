@@ -512,7 +512,7 @@ fn fail_start(
     let Broken::Failed(error) = broken else {
         return Err(End::Stopped);
     };
-    node.module.say_failure(&error.to_string());
+    node.module.explain_ack(&error.to_string());
     node.ack(-1);
     Ok(FailedStart {
         module: node.module,

@@ -8,7 +8,7 @@ use crate::codecs::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// The last message of a service that has failed.
+    /// The last message of a service that has failed, or the trailer of its ack of a failed start.
     ServiceFailure<'a> = 1015, block 4 {
         service_id: i32,
         ;

@@ -22,7 +22,7 @@ use crate::codecs::{
 
 /// Encoded, a [`ServiceAck`] is the longest fixed message to the consensus module.
 const MESSAGE_MAX: usize = 64;
-/// The longest cause of a failure that the consensus module is told, in characters.
+/// The longest cause of a failure that the consensus module is told, in bytes.
 const CAUSE_MAX: usize = 1_000;
 
 /// The control streams while they are being added.
@@ -62,6 +62,7 @@ impl Connecting {
                     service_id,
                     next_ack_id: 0,
                     unsent: VecDeque::new(),
+                    behind_ack: Vec::new(),
                 },
             )),
             (control, module) => Err(Self { control, module }),
@@ -78,6 +79,8 @@ pub(super) struct ModuleProxy {
     /// Acks that the stream did not take yet, in order. Nothing that leads to another ack is done while there is one, so
     /// there are never more than the few of one turn.
     unsent: VecDeque<ServiceAck>,
+    /// The [`ServiceFailure`] that follows the ack of a failed start, in the same message.
+    behind_ack: Vec<u8>,
 }
 
 impl ModuleProxy {
@@ -96,7 +99,7 @@ impl ModuleProxy {
     /// Sends what acks the stream takes; whether all are gone.
     pub(super) fn flush(&mut self) -> Result<bool, ContainerError> {
         while let Some(ack) = self.unsent.front() {
-            match self.send(ack) {
+            match self.send_with(ack, &self.behind_ack) {
                 Ok(_) => {
                     self.unsent.pop_front();
                 }
@@ -120,15 +123,25 @@ impl ModuleProxy {
 
     /// Says why the service stops. If that does not arrive, only the service's own log has it.
     pub(super) fn say_failure(&self, cause: &str) {
-        let cause: String = cause.chars().take(CAUSE_MAX).collect();
-        let failure = ServiceFailure {
-            service_id: self.service_id,
-            cause: cause.as_bytes(),
-        };
-        let message = failure.to_vec();
+        let message = self.failure(cause);
         if self.publication.offer(&message) == Err(Refused::AdminAction) {
             let _ = self.publication.offer(&message);
         }
+    }
+
+    /// Has the next ack carry the reason why the service did not start. The consensus module stops
+    /// at that ack, and reads no later message.
+    pub(super) fn explain_ack(&mut self, cause: &str) {
+        self.behind_ack = self.failure(cause);
+    }
+
+    fn failure(&self, cause: &str) -> Vec<u8> {
+        let cause = cause.as_bytes();
+        let failure = ServiceFailure {
+            service_id: self.service_id,
+            cause: cause.get(..CAUSE_MAX).unwrap_or(cause),
+        };
+        failure.to_vec()
     }
 
     /// Asks for the end of a client's session.

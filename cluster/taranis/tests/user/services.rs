@@ -67,11 +67,12 @@ fn a_node_reports_the_failure_of_its_service_and_not_what_follows_from_it() {
     cluster.offer(b"nonsense", |_| {}).unwrap();
     wait_for("the consensus module has lost its service", || {
         let mark = fs::read(place.disk.join("cluster/cluster-mark.dat")).unwrap();
-        String::from_utf8_lossy(&mark).contains("Aeron client in service closed unexpectedly")
+        String::from_utf8_lossy(&mark).contains("service=0 has stopped with an error")
     });
     let cause = "the service does not know this message";
     let reason = node.reason().unwrap();
     assert!(reason.why.ends_with(cause), "{reason:?}");
+    assert!(reason.why.starts_with("on_session_message"), "{reason:?}");
     let error = node.wait().unwrap_err().to_string();
     assert!(error.contains(cause), "{error}");
 }
