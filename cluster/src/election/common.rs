@@ -46,6 +46,8 @@ pub(crate) struct Member {
     pub(crate) heard_ns: Option<i64>,
     /// An AppendPosition of it: it hears this leader, and is heard.
     pub(crate) reported_ns: Option<i64>,
+    /// What this node's clock has left out since that report.
+    pub(crate) paused_since_report_ns: i64,
     /// The last message sent to it alone or to all.
     pub(crate) sent_ns: Option<i64>,
     /// It has told a term or promise since this start.
@@ -136,6 +138,8 @@ pub struct Common {
     /// This node has handed over, and does not stand before.
     pub(crate) yields_until_ns: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
+    /// When this node last resumed after a pause.
+    pub(crate) resumed_ns: Option<i64>,
     /// How long ago the node has started.
     pub(crate) startup: Startup,
     pub(crate) since_ns: i64,
@@ -219,6 +223,7 @@ impl Common {
             gracefully_closed_leader: None,
             yields_until_ns: None,
             leader_update_ns: None,
+            resumed_ns: None,
             startup: Startup::Canvassing,
             since_ns: now_ns,
             sent_ns: None,
@@ -355,6 +360,7 @@ impl Member {
             vote: None,
             heard_ns: None,
             reported_ns: None,
+            paused_since_report_ns: 0,
             sent_ns: None,
             told: false,
             leads: None,

@@ -7,6 +7,7 @@ use super::message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, Message,
     StopCatchup,
 };
+use super::pause;
 use super::reason::Reason;
 use super::state::{
     Closed, LeaderInit, LeaderLogReplication, LeaderReady, LeaderReplay, Leading, State,
@@ -377,6 +378,9 @@ pub(crate) fn canvass_position(
     }
     turn.end_catchup(member);
     turn.common.members[member].catchup = Catchup::NotAsked;
+    if pause::is_unconfirmed(&state, turn) {
+        return pause::turn_away(state, turn);
+    }
     if is_established {
         turn.answer_established(&leading, member, log_term);
     } else if turn.rules().ours() || log_term < leading.term {
@@ -423,6 +427,11 @@ pub(crate) fn append_position(
             Rules::Mixed | Rules::Strict => turn.depose(state.code(), term),
         };
     }
+    let has_reported = turn.common.evidence[member]
+        .is_some_and(|evidence| matches!(evidence.kind, Kind::Append | Kind::Catchup));
+    if !has_reported && pause::is_unconfirmed(&state, turn) {
+        return pause::turn_away(state, turn);
+    }
     let is_catchup = message.flags & APPEND_POSITION_FLAG_CATCHUP != 0;
     let catchup = turn.common.members[member].catchup;
     let says_less = is_catchup && term < leading.term && catchup != Catchup::NotAsked;
@@ -437,6 +446,7 @@ pub(crate) fn append_position(
     turn.report_of(member, kind, Rank { term, position }, term);
     turn.common.members[member].fenced_since_ns = None;
     turn.common.members[member].reported_ns = Some(turn.now());
+    turn.common.members[member].paused_since_report_ns = 0;
     if (catchup == Catchup::Replaying || is_catchup)
         && message.log_position >= turn.catchup_end(member, message.log_position)
     {

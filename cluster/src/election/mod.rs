@@ -17,6 +17,7 @@
 //! | `lead.rs` `announce.rs` | the leader's way to its first byte, and its term |
 //! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | the follower's decision, its way, its term |
 //! | `transfer.rs` | a leader that hands over |
+//! | `pause.rs` | a leader that resumes after a pause |
 //! | `impaired.rs` | a member that has lost its files (§19.4 D) |
 //! | `java.rs` | members that run Java |
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
@@ -37,6 +38,7 @@ mod java;
 mod lead;
 mod message;
 mod packet;
+mod pause;
 mod reason;
 mod rejoin;
 mod restore;

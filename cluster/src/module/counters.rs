@@ -42,6 +42,8 @@ pub(super) struct ModuleCounters {
     commit: i64,
     longest_snapshot_ns: i64,
     snapshot_threshold_ns: i64,
+    /// What the member's clock has left out since the present snapshot began.
+    snapshot_paused_ns: i64,
     cycle_time: CycleTime,
 }
 
@@ -210,6 +212,7 @@ impl Connecting {
             counters,
             commit: 0,
             longest_snapshot_ns: 0,
+            snapshot_paused_ns: 0,
             cycle_time: CycleTime::new(context.cycle_threshold.0),
             snapshot_threshold_ns: context.total_snapshot_threshold.0,
         }))
@@ -288,8 +291,19 @@ impl ModuleCounters {
         self.set(Which::TimedOut, clients);
     }
 
-    /// A snapshot counts, and has taken so long.
+    /// The member's clock has left `paused_ns` out. The duration of a snapshot includes that time,
+    /// because a service that blocks the member's thread is what makes many snapshots slow.
+    pub(super) const fn on_pause(&mut self, paused_ns: i64, is_taking_snapshot: bool) {
+        self.snapshot_paused_ns = if is_taking_snapshot {
+            self.snapshot_paused_ns + paused_ns
+        } else {
+            0
+        };
+    }
+
+    /// A snapshot counts, and has taken so long on the member's clock.
     pub(super) fn on_snapshot(&mut self, took_ns: i64) {
+        let took_ns = took_ns + std::mem::take(&mut self.snapshot_paused_ns);
         if took_ns > self.longest_snapshot_ns {
             self.longest_snapshot_ns = took_ns;
             self.set(Which::MaxSnapshot, took_ns);

@@ -78,7 +78,7 @@ impl Leaving {
     ) -> Result<usize, ModuleError> {
         let now_ns = cycle.now.mono_ns;
         if matches!(self.step, Step::Left) {
-            member.node.now = cycle.now;
+            member.read_clock(cycle.now);
             member.sessions.send_farewells(member.time());
             return Ok(0);
         }

@@ -19,6 +19,7 @@ use super::{
     peers::{FromMember, Peers},
     purge_hold::PurgeHolds,
     retention::Retention,
+    running_clock::RunningClock,
     sessions::{Ingress, Post, Sessions, Time},
     tasks::{Catchups, Progress, Task},
 };
@@ -48,6 +49,8 @@ const INGRESS_PAUSES_NS: (i64, i64) = (100_000_000, 5_000_000_000);
 /// A member, from its recovery on.
 pub(super) struct Member {
     pub(super) node: Node,
+    /// The source of `node.now`.
+    pub(super) clock: RunningClock,
     pub(super) peers: Peers,
     pub(super) counters: ModuleCounters,
     pub(super) sessions: Sessions,
@@ -129,6 +132,7 @@ impl Member {
             bound: Committed::told(parts.node.applied, recorded),
             orphans: OrphanSearch::new(&parts.node.context),
             node: parts.node,
+            clock: RunningClock::new(now_ns, parts.settings.leader_heartbeat_interval_ns),
             peers: parts.peers,
             counters: parts.counters,
             sessions: parts.sessions,
@@ -166,7 +170,7 @@ impl Member {
     /// # Errors
     /// The node must stop.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        self.node.now = cycle.now;
+        self.read_clock(cycle.now);
         if self.node.log.publisher.is_some() {
             // Of what is written in this turn.
             self.node.log.time = self.node.timestamp();
@@ -176,7 +180,7 @@ impl Member {
             return self.finish_healing(cycle);
         }
         let mut work = self.write_files(cycle)?;
-        work += self.slow_tick(cycle)?;
+        work += self.slow_tick()?;
         work += self.node.archive.poll(&mut self.node.faults)?;
         self.take_signals();
         work += self.hear_members(cycle)?;
@@ -203,6 +207,16 @@ impl Member {
         }
     }
 
+    /// Sets the member's time, which leaves its own pauses out, from the system's.
+    pub(super) fn read_clock(&mut self, system: Now) {
+        let (now, paused_ns) = self.clock.read(system);
+        self.node.now = now;
+        if paused_ns > 0 {
+            self.common.on_pause(now.mono_ns, paused_ns);
+        }
+        self.counters.on_pause(paused_ns, self.control.is_taking());
+    }
+
     /// While tasks wait for others, one bit of work now and then: that wakes those who may not have seen yet what they are asked.
     fn wake_asked(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
@@ -214,48 +228,14 @@ impl Member {
         usize::from(is_due)
     }
 
-    /// Says when it has something to do at the latest, whatever comes in before.
-    pub(super) fn ask_for_turn(&self, cycle: &mut Cycle<'_>) {
-        let is_quiet = match &self.state {
-            State::Closed(Closed::Leader(leading)) => leading.told >= self.common.commit(),
-            State::Closed(_) => true,
-            _ => false,
-        };
-        let now_ns = self.node.now.mono_ns;
-        let soon_ns = now_ns.saturating_add(self.soon_ns());
-        let is_busy = self.control.is_taking()
-            || self.control.transfer.is_some()
-            || self.control.expects_until_ns.is_some()
-            || self.control.node_order.is_some()
-            || self.retention.is_busy()
-            || self.orphans.is_busy()
-            || self.healing.is_busy();
-        if !is_quiet || !self.tasks.is_empty() || is_busy {
-            return cycle.wake.at(soon_ns);
-        }
-        if self.is_new(now_ns) {
-            cycle.wake.at(self.slow_tick_ns);
-        }
-        cycle.wake.tick(cycle.now);
-        // A cluster without a leader waits for nobody's tick.
-        if let State::Closed(Closed::Follower(following)) = &self.state {
-            cycle.wake.at(following.silent_ns(&self.settings));
-        }
-        if let Some(timer_ns) = self.next_timer_ns() {
-            let is_refused = timer_ns <= now_ns;
-            // The log does not take it now.
-            cycle.wake.at(if is_refused { soon_ns } else { timer_ns });
-        }
-    }
-
     /// Between two looks at what it waits for.
-    fn soon_ns(&self) -> i64 {
+    pub(super) fn soon_ns(&self) -> i64 {
         let is_fresh = self.node.now.mono_ns < self.common.since_ns.saturating_add(MOMENT_NS);
         if is_fresh { AT_ONCE_NS } else { SOON_NS }
     }
 
     /// Whether its role is: then others are about to come.
-    fn is_new(&self, now_ns: i64) -> bool {
+    pub(super) fn is_new(&self, now_ns: i64) -> bool {
         now_ns < self.common.since_ns.saturating_add(NEW_NS)
     }
 
@@ -327,8 +307,8 @@ impl Member {
         Ok(work)
     }
 
-    fn slow_tick(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
-        let now_ns = cycle.now.mono_ns;
+    fn slow_tick(&mut self) -> Result<usize, ModuleError> {
+        let now_ns = self.node.now.mono_ns;
         if now_ns < self.slow_tick_ns {
             return Ok(0);
         }
@@ -497,15 +477,6 @@ impl Member {
             self.fatal = Some(ModuleError::LogEnded);
             0
         })
-    }
-
-    /// When a leader's next timer is due. While the clock is behind the log's time, that is later than it says.
-    fn next_timer_ns(&self) -> Option<i64> {
-        let deadline = self.node.services.asked.timers.next_deadline()?;
-        let Now { mono_ns, epoch_ns } = self.node.now;
-        let deadline_ns = deadline.saturating_mul(self.node.context.time_unit.nanos());
-        let left_ns = deadline_ns.saturating_sub(epoch_ns);
-        (self.leads() && self.control.is_active()).then(|| mono_ns.saturating_add(left_ns))
     }
 
     fn serve_clients(&mut self) -> usize {

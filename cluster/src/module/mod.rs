@@ -74,6 +74,7 @@ mod replays;
 pub(crate) mod replication;
 pub(crate) mod retention;
 mod retry;
+mod running_clock;
 pub mod service_messages;
 mod services;
 pub mod sessions;
@@ -89,6 +90,7 @@ mod toggles;
 mod tools;
 mod transfer;
 mod unjoined;
+mod wake;
 
 pub use crate::file_writer::WriteFailed;
 pub(crate) use agent::BEGINS_ANEW;

@@ -44,6 +44,8 @@ pub(super) struct Node {
     pub(super) signals: Vec<Signal>,
     /// To be recorded when the turn ends.
     pub(super) faults: Vec<ModuleError>,
+    /// The monotonic time is that of the member's running clock, and falls behind the system's
+    /// with each pause. It must not be compared with the time of another agent.
     pub(super) now: Now,
 }
 

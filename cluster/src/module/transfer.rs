@@ -289,7 +289,7 @@ impl Member {
     /// Returns whether a member that is being closed needs more duty cycles. A leader that has not
     /// left beforehand, for example because its service has failed, hands over now.
     pub(super) fn is_leaving(&mut self, cycle: &mut Cycle<'_>) -> bool {
-        self.node.now = cycle.now;
+        self.read_clock(cycle.now);
         if !self.control.is_leaving {
             if !self.leads() || !self.has_successor() {
                 return false;

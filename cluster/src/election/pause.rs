@@ -1,0 +1,50 @@
+//! A leader that resumes after a pause (spec 09 §19.4 G 5 and D 1).
+//!
+//! A member's clock leaves its own pauses out, but the clocks of the others run on. A member that
+//! has lost its files relies on them: it waits until a deposed leader must have stepped down, and
+//! then follows whichever leader answers. So a leader whose quorum has expired in real time lets no
+//! member join until the members that already followed it have reported again.
+
+use super::common::Common;
+use super::edges::Code;
+use super::reason::Reason;
+use super::state::State;
+use super::turn::Turn;
+
+/// How many heartbeat intervals a resumed leader keeps a joining member waiting.
+const CONFIRMATION_INTERVALS: i64 = 2;
+
+impl Common {
+    /// The member resumes at `now_ns`, and its clock has left `paused_ns` out.
+    pub(crate) fn on_pause(&mut self, now_ns: i64, paused_ns: i64) {
+        self.resumed_ns = Some(now_ns);
+        for member in &mut self.members {
+            member.paused_since_report_ns += paused_ns;
+        }
+    }
+}
+
+/// Whether this established leader has lost its quorum if its pauses are counted.
+pub(crate) fn is_unconfirmed(state: &State, turn: &Turn<'_>) -> bool {
+    let common = &*turn.common;
+    let has_paused = common.resumed_ns >= Some(common.since_ns);
+    if !has_paused || state.code() != Code::Closed || !turn.rules().ours() {
+        return false;
+    }
+    let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
+    let reporting = common.others().filter(|&index| {
+        let member = &common.members[index];
+        member.reported_ns > Some(since_ns + member.paused_since_report_ns)
+    });
+    reporting.count() + 1 < turn.needed()
+}
+
+/// An unconfirmed leader drops the message of a joining member. If its followers have had time to
+/// report, it steps down, because an election is the only way in for that member.
+pub(crate) fn turn_away(state: State, turn: &mut Turn<'_>) -> State {
+    let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
+    if turn.common.resumed_ns > Some(turn.now() - wait_ns) {
+        return state;
+    }
+    turn.enter_init(Code::Closed, Reason::InactiveQuorum)
+}
