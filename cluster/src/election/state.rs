@@ -98,6 +98,18 @@ impl State {
         }
     }
 
+    /// Whether this member follows a leader, and no catch-up replay feeds its log.
+    pub(crate) const fn follows_live_log(&self) -> bool {
+        matches!(
+            self,
+            Self::Closed(Closed::Follower(_))
+                | Self::FollowerCatchup(FollowerCatchup {
+                    live_from: Some(_),
+                    ..
+                })
+        )
+    }
+
     /// The leader followed, in every following state.
     pub(crate) const fn following_mut(&mut self) -> Option<&mut Following> {
         match self {

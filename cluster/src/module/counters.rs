@@ -34,6 +34,8 @@ pub(super) enum ModuleState {
 const TOGGLE_INACTIVE: i64 = 0;
 /// Aeron has no such counter.
 const DIFFERENCES: i32 = 2_101;
+/// The committed bytes that a follower lacks, or 0 while it keeps up. Aeron has no such counter.
+pub(crate) const FOLLOWER_LAG: i32 = 2_110;
 
 /// The counters, in the order of [`LABELS`].
 #[derive(Debug)]
@@ -67,11 +69,12 @@ enum Which {
     Differences,
     OrderOutcome,
     ValidationOutcome,
+    Lag,
     StandbySnapshots,
 }
 
 /// Type, label, whether the label ends with the version, and the first value.
-const LABELS: [(i32, &str, bool, i64); 18] = [
+const LABELS: [(i32, &str, bool, i64); 19] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
         "Consensus Module state",
@@ -140,6 +143,7 @@ const LABELS: [(i32, &str, bool, i64); 18] = [
     (DIFFERENCES, "Cluster services that differ", false, 0),
     (ORDER_OUTCOME, "Cluster order outcome", false, 0),
     (VALIDATION_OUTCOME, "Node validation outcome", false, 0),
+    (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
 ];
 
 /// Behind these, where they are accepted.
@@ -285,6 +289,10 @@ impl ModuleCounters {
     /// Services were found to differ.
     pub(super) fn on_difference(&self) {
         self.add(Which::Differences);
+    }
+
+    pub(super) fn set_lag(&self, bytes: i64) {
+        self.set(Which::Lag, bytes);
     }
 
     pub(super) fn set_timed_out(&self, clients: i64) {

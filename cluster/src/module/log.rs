@@ -10,6 +10,7 @@ use super::{
     channels::Tags,
     destinations::Destinations,
     error::ModuleError,
+    lag::{Lag, Positions},
     sessions::{LogPublisher, Sessions},
 };
 use crate::{
@@ -18,6 +19,7 @@ use crate::{
         log::{ClusterActionRequest, NewLeadershipTermEvent},
     },
     election,
+    rules::Rules,
     term_ladder::TermEvent,
     time_unit::Convention,
 };
@@ -45,6 +47,8 @@ pub(super) struct Log {
     pub(super) reading: Option<Reading>,
     /// The greatest time in the log, as far as it was read or written here.
     pub(super) time: i64,
+    /// How a follower keeps up with the live log.
+    pub(super) lag: Lag,
     /// Of all images in turn: each begins where the one before ended, perhaps inside a message (09 §13.4).
     assembler: ImageAssembler,
 }
@@ -85,6 +89,7 @@ impl Log {
         self.followers = Destinations::default();
         self.subscription = None;
         self.reading = None;
+        self.lag = Lag::default();
         self.destinations.clear();
         self.changes.clear();
         self.tags = None;
@@ -125,14 +130,37 @@ impl Log {
 
     /// How the election sees the log of a leader that is followed. One that its leader has ended is over once all of it is recorded here: what of it is not
     /// committed by then nobody will say to be, and readers that wait for that keep the image open.
-    pub(super) fn image(&self, recorded: i64) -> Option<election::Image> {
+    ///
+    /// Except under Aeron's rules, an overrun image counts as closed, so that the follower catches up.
+    pub(super) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
+        let is_given_up = rules.ours() && self.lag.is_overrun();
         Some(election::Image {
             position: recorded,
-            closed: end_of_stream || reading.image.is_closed(),
+            closed: end_of_stream || is_given_up || reading.image.is_closed(),
             end_of_stream,
         })
+    }
+
+    /// Compares what a follower has of the live log with its leader's commit position.
+    pub(super) fn watch_lag(
+        &mut self,
+        (recorded, committed): (i64, i64),
+        now_ns: i64,
+        heartbeat_interval_ns: i64,
+    ) {
+        let Some(Reading { image, .. }) = &self.reading else {
+            return;
+        };
+        let longest_frame = usize::try_from(image.info().mtu_length()).unwrap_or(usize::MAX);
+        let positions = Positions {
+            recorded,
+            committed,
+            term_length: image.info().shape().term_length().into(),
+            has_next_frame: image.block(recorded, longest_frame).is_some(),
+        };
+        self.lag.update(positions, now_ns, heartbeat_interval_ns);
     }
 
     /// Whether the leader that is followed has ended its log, or the driver has.

@@ -249,7 +249,10 @@ impl Member {
             random: cycle.rng.u64(..),
             recorded,
             applied: self.node.consumed(),
-            image: self.node.log.image(recorded.position()),
+            image: self
+                .node
+                .log
+                .image(recorded.position(), self.settings.rules),
         };
         let state = std::mem::replace(&mut self.state, State::FollowerBallot);
         self.state = step(state, &mut self.common, &facts, input, &mut self.effects);
@@ -334,6 +337,7 @@ impl Member {
         peers.send_again(&node.catchup_endpoint)?;
         node.log.settle_changes(report);
         node.log.reach_followers(now_ns, is_there, report);
+        self.watch_lag();
         self.compare_services()?;
         self.answer_tools();
         self.obey();
@@ -350,6 +354,28 @@ impl Member {
                 .set_timed_out(self.sessions.timed_out_clients());
         }
         Ok(work)
+    }
+
+    /// Watches a follower that depends on the live log alone.
+    fn watch_lag(&mut self) {
+        let log = &mut self.node.log;
+        if self.state.follows_live_log() {
+            let (was_overrun, now_ns) = (log.lag.is_overrun(), self.node.now.mono_ns);
+            let positions = (
+                self.node.recording.recorded().position(),
+                self.common.notified,
+            );
+            log.watch_lag(
+                positions,
+                now_ns,
+                self.settings.leader_heartbeat_interval_ns,
+            );
+            if log.lag.is_overrun() && !was_overrun {
+                let (member, missing) = (self.settings.member_id, log.lag.bytes());
+                tracing::info!(member, missing, "the live log has overrun this follower");
+            }
+        }
+        self.counters.set_lag(self.node.log.lag.bytes());
     }
 
     fn check_services(&mut self, now_ns: i64) -> Result<(), ModuleError> {

@@ -13,7 +13,7 @@ use super::{
     counters::{cluster_of, role_name},
     state_name,
 };
-use crate::{backup::BackupState, election::Code};
+use crate::{backup::BackupState, election::Code, module::counters::FOLLOWER_LAG};
 
 /// The state of a consensus module that takes a snapshot (08 §6.1).
 const SNAPSHOT: i64 = 3;
@@ -73,7 +73,14 @@ impl Condition {
         let election = Code::ALL.iter().find(|it| **it as i64 == code);
         let is_elected = election == Some(&Code::Closed);
         let role = role_name(value(type_id::CLUSTER_NODE_ROLE));
-        let does = if is_elected {
+        let lag = value(FOLLOWER_LAG);
+        let does = if is_elected && lag > 0 {
+            format!(
+                "{role} {}, {} bytes behind",
+                state_name(state),
+                grouped(lag)
+            )
+        } else if is_elected {
             format!("{role} {}", state_name(state))
         } else {
             format!("electing ({})", election.map_or("unknown", |it| it.name()))
@@ -82,7 +89,7 @@ impl Condition {
             .saturating_add(value(type_id::CLUSTERED_SERVICE_ERRORS));
         Self {
             part: "member",
-            is_healthy: is_elected && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
+            is_healthy: is_elected && lag == 0 && matches!(state, ACTIVE | SUSPENDED | SNAPSHOT),
             leads: is_elected && role == "LEADER",
             state: format!(
                 "{does}, term {}, commit {}, elections {}, errors {errors}, snapshots {}",
@@ -109,5 +116,28 @@ impl Condition {
                 value(type_id::BACKUP_ERRORS)
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn follower(lag: i64) -> Condition {
+        Condition::of_member(ACTIVE, &|counter| match counter {
+            type_id::ELECTION_STATE => Code::Closed as i64,
+            FOLLOWER_LAG => lag,
+            _ => 0,
+        })
+    }
+
+    #[test]
+    fn a_follower_that_lags_is_not_healthy() {
+        assert!(follower(0).is_healthy);
+        let Condition {
+            is_healthy, state, ..
+        } = follower(70_000);
+        assert!(!is_healthy);
+        assert!(state.contains("70,000 bytes behind"), "{state}");
     }
 }

@@ -12,6 +12,7 @@ mod ledger;
 mod logins;
 mod messages;
 mod orders;
+mod overruns;
 mod pauses;
 mod rejoining;
 mod responses;

@@ -1,0 +1,155 @@
+//! Whether a follower keeps up with the live log.
+//!
+//! By default the fastest follower sets the pace, and the leader retransmits only about the last
+//! half of a term buffer. A follower that misses older data is overrun: its image stays open, but
+//! nothing more arrives on it. Only a catch-up replay can bring such a follower back.
+
+/// How long a gap may stay open that a retransmission could still fill. A receiver has sent at
+/// least ten NAKs by then. The leader's sender can be further ahead than its commit position, so a
+/// gap that looks small may be out of reach as well.
+const REPAIR_NS: i64 = 1_000_000_000;
+
+/// What a follower knows about its log at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Positions {
+    /// The position that the follower's archive has recorded.
+    pub(super) recorded: i64,
+    /// The leader's commit position.
+    pub(super) committed: i64,
+    /// The term buffer length of the log.
+    pub(super) term_length: i64,
+    /// Whether the image holds the frame that is to be recorded next. If it does, the follower
+    /// waits for its own disk, and a catch-up would not help.
+    pub(super) has_next_frame: bool,
+}
+
+/// Watches how far a follower is behind its leader's commit position.
+#[derive(Debug, Default)]
+pub(super) struct Lag {
+    /// A commit position that was not recorded yet, and when it was seen.
+    goal: Option<(i64, i64)>,
+    /// Whether the follower has needed more than a heartbeat interval for its latest goal.
+    is_late: bool,
+    gap: Option<Gap>,
+    bytes: i64,
+    is_overrun: bool,
+}
+
+/// Committed data that has not arrived.
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    position: i64,
+    /// When the follower stops waiting for it.
+    deadline_ns: i64,
+}
+
+impl Lag {
+    /// Takes a new look at the positions.
+    pub(super) fn update(&mut self, at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
+        let missing = at.committed.saturating_sub(at.recorded);
+        if missing <= 0 {
+            *self = Self::default();
+            return;
+        }
+        let (goal, since_ns) = *self.goal.get_or_insert((at.committed, now_ns));
+        let is_overdue = now_ns - since_ns >= heartbeat_interval_ns;
+        if at.recorded >= goal {
+            self.goal = Some((at.committed, now_ns));
+            self.is_late = is_overdue;
+        } else {
+            self.is_late |= is_overdue;
+        }
+        let is_out_of_reach = missing > at.term_length / 2;
+        self.bytes = if self.is_late || is_out_of_reach {
+            missing
+        } else {
+            0
+        };
+
+        // Even a distant gap gets a moment, because its data may still be in the socket buffer.
+        let wait_ns = if is_out_of_reach {
+            REPAIR_NS.min(heartbeat_interval_ns / 2)
+        } else {
+            REPAIR_NS
+        };
+        let known = self.gap.filter(|gap| gap.position == at.recorded);
+        let deadline_ns = known.map_or(i64::MAX, |gap| gap.deadline_ns);
+        self.gap = (!at.has_next_frame).then_some(Gap {
+            position: at.recorded,
+            deadline_ns: deadline_ns.min(now_ns + wait_ns),
+        });
+        self.is_overrun = self.gap.is_some_and(|gap| now_ns >= gap.deadline_ns);
+    }
+
+    /// The committed bytes that the follower lacks, or 0 if it keeps up. It keeps up if it records
+    /// each commit position within a heartbeat interval, and is at most half a term buffer behind.
+    pub(super) const fn bytes(&self) -> i64 {
+        self.bytes
+    }
+
+    /// Whether the live log will not deliver what the follower needs next.
+    pub(super) const fn is_overrun(&self) -> bool {
+        self.is_overrun
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: i64 = 1_000_000;
+    const TERM: i64 = 64 << 10;
+
+    fn look(lag: &mut Lag, ms: i64, recorded: i64, committed: i64, has_next_frame: bool) {
+        let at = Positions {
+            recorded,
+            committed,
+            term_length: TERM,
+            has_next_frame,
+        };
+        lag.update(at, ms * MS, 200 * MS);
+    }
+
+    #[test]
+    fn a_follower_that_is_always_a_little_behind_keeps_up() {
+        let mut lag = Lag::default();
+        for ms in (0..5_000).step_by(10) {
+            look(&mut lag, ms, ms * 32, (ms + 100) * 32, false);
+            assert_eq!((lag.bytes(), lag.is_overrun()), (0, false), "{ms}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_is_always_late_lags_without_interruption() {
+        let mut lag = Lag::default();
+        for ms in (0..5_000).step_by(10) {
+            look(&mut lag, ms, ms * 32, (ms + 500) * 32, false);
+            assert_eq!((lag.bytes() > 0, lag.is_overrun()), (ms >= 200, false));
+        }
+    }
+
+    #[test]
+    fn a_follower_that_waits_for_its_disk_lags_and_is_not_overrun() {
+        let mut lag = Lag::default();
+        for ms in [0, 100, 60_000] {
+            look(&mut lag, ms, 0, 3 * TERM, true);
+            assert_eq!((lag.bytes(), lag.is_overrun()), (3 * TERM, false));
+        }
+    }
+
+    #[test]
+    fn the_short_wait_begins_when_a_gap_gets_out_of_reach_and_again_after_progress() {
+        let mut lag = Lag::default();
+        for (ms, recorded, committed, is_overrun) in [
+            (0, 0, TERM / 2, false),
+            (500, 0, TERM, false),
+            (599, 0, TERM, false),
+            (600, 32, TERM, false),
+            (699, 32, TERM, false),
+            (700, 32, TERM, true),
+        ] {
+            look(&mut lag, ms, recorded, committed, false);
+            assert_eq!(lag.is_overrun(), is_overrun, "{ms}");
+        }
+    }
+}
