@@ -4,7 +4,7 @@ use super::edges::Code;
 use super::effect::To;
 use super::message::{Draft, Message, Proven, RequestVote, Vote};
 use super::reason::Reason;
-use super::state::{CandidateBallot, Closed, LeaderLogReplication, State};
+use super::state::{CandidateBallot, Closed, LeaderLogReplication, Nominate, State};
 use super::transfer;
 use super::turn::Turn;
 use crate::evidence::{Kind, Rank};
@@ -179,12 +179,18 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut Turn<'_>) -> St
         if refused > turn.common.members.len() - turn.needed() {
             return turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
         }
+        if refused < turn.needed() && breaks_tie(&ballot, turn) {
+            return stand_again(turn);
+        }
     }
     if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
         return State::CandidateBallot(ballot);
     }
     if has_quorum && refused == 0 && !turn.may_have_lost_voters(ballot.term) {
         return elected(ballot, turn, Reason::QuorumLeader);
+    }
+    if granted == 1 && refused == 0 {
+        turn.stand_back();
     }
     turn.depose_java();
     turn.enter_canvass(
@@ -194,6 +200,45 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut Turn<'_>) -> St
         } else {
             Reason::BallotTimeout
         },
+    )
+}
+
+/// Whether only the vote of the lost leader is missing, and this member is the best of those that
+/// have refused it. The others go on waiting in their ballots, where they can vote.
+fn breaks_tie(ballot: &CandidateBallot, turn: &Turn<'_>) -> bool {
+    let common = &*turn.common;
+    let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
+    let vote_of = |at: usize| {
+        let vote = common.members[at].vote;
+        vote.and_then(|(term, granted)| (term == ballot.term).then_some(granted))
+    };
+    let is_lost_leader = |at: usize| {
+        let member = &common.members[at];
+        let is_silent = member.leads.is_some() && member.heard_ns <= Some(since_ns);
+        is_silent || [common.gracefully_closed_leader, common.abdicated].contains(&Some(at))
+    };
+    let is_no_obstacle = |at: usize| match vote_of(at) {
+        Some(granted) => granted || !turn.is_outranked_by(at),
+        None => is_lost_leader(at),
+    };
+    common.impaired.is_none()
+        && common.others().any(|at| vote_of(at) == Some(false))
+        && common.others().all(is_no_obstacle)
+}
+
+/// The vote is split, so nobody can win this term. The ballot has shown where the others' logs
+/// end, so the next candidacy needs neither the timeout nor another canvass.
+fn stand_again(turn: &mut Turn<'_>) -> State {
+    turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
+    let nominate = Nominate {
+        deadline_ns: turn.now(),
+        proposing: None,
+        called: None,
+    };
+    turn.enter(
+        Code::Canvass,
+        State::Nominate(nominate),
+        Reason::QuorumCanvass,
     )
 }
 

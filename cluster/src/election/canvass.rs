@@ -5,6 +5,7 @@ use super::common::Startup;
 use super::edges::Code;
 use super::effect::{Ticket, To};
 use super::message::{Draft, RequestVote};
+use super::precedence::nomination_delay;
 use super::reason::Reason;
 use super::state::{CandidateBallot, Canvass, Nominate, State};
 use super::step::Outcome;
@@ -91,8 +92,12 @@ fn may_nominate(canvass: &Canvass, turn: &Turn<'_>) -> Option<Reason> {
         return None;
     }
     let own = turn.rank();
-    let not_better =
-        |member: usize| turn.common.evidence[member].is_some_and(|evidence| evidence.rank() <= own);
+    // Members that canvassed while this one stood back may have elected a leader since.
+    let since_ns = turn.common.yields_until_ns.filter(|_| turn.majority_wins());
+    let not_better = |member: usize| {
+        turn.common.evidence[member]
+            .is_some_and(|evidence| evidence.rank() <= own && Some(evidence.at_ns) >= since_ns)
+    };
     let count = 1 + turn
         .common
         .others()
@@ -125,37 +130,6 @@ impl Canvass {
         let is_over = |since_ns: i64| turn.now() - since_ns >= patience_ns;
         turn.rules().ours() && self.deposed_since_ns.is_some_and(is_over)
     }
-}
-
-/// Uniform in [0, electionTimeout / 2); under rule M the best log heard draws from the first tenth of it, the others from the rest. Whoever is the best of all
-/// but a leader that fell silent has no rival to keep out of the way of.
-fn nomination_delay(turn: &Turn<'_>) -> i64 {
-    let half = turn.facts.settings.election_timeout_ns / 2;
-    let first = turn.facts.settings.election_timeout_ns / 20;
-    if !turn.majority_wins() {
-        return uniform(turn.facts.random, 0, half);
-    }
-    let own = (turn.rank(), std::cmp::Reverse(turn.own_id()));
-    let better = turn.common.others().any(|member| {
-        let id = turn.common.members[member].id;
-        turn.common.evidence[member]
-            .is_some_and(|evidence| (evidence.rank(), std::cmp::Reverse(id)) > own)
-    });
-    let is_known = |member: usize| {
-        turn.common.evidence[member].is_some() || turn.common.members[member].leads.is_some()
-    };
-    if better {
-        uniform(turn.facts.random, first, half)
-    } else if turn.common.others().all(is_known) {
-        0
-    } else {
-        uniform(turn.facts.random, 0, first)
-    }
-}
-
-fn uniform(random: u64, from: i64, to: i64) -> i64 {
-    let width = u64::try_from(to - from).unwrap_or(0).max(1);
-    from + i64::try_from(random % width).unwrap_or(0)
 }
 
 pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut Turn<'_>) -> State {

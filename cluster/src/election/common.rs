@@ -135,7 +135,9 @@ pub struct Common {
     /// Between two commit positions that a leader tells.
     pub(crate) commit_gap_ns: i64,
     pub(crate) gracefully_closed_leader: Option<usize>,
-    /// This node has handed over, and does not stand before.
+    /// The last leader, if it has stepped down and canvasses.
+    pub(crate) abdicated: Option<usize>,
+    /// This node has handed over or got no answers, and does not stand before this time.
     pub(crate) yields_until_ns: Option<i64>,
     pub(crate) leader_update_ns: Option<i64>,
     /// When this node last resumed after a pause.
@@ -221,6 +223,7 @@ impl Common {
             term_event_end: None,
             commit_gap_ns: COMMIT_GAP_NS,
             gracefully_closed_leader: None,
+            abdicated: None,
             yields_until_ns: None,
             leader_update_ns: None,
             resumed_ns: None,

@@ -56,6 +56,7 @@ pub(crate) fn leader_tick(mut leading: Leading, turn: &mut Turn<'_>) -> State {
     }
     let count = turn.count(&leading);
     if count.active < turn.needed() || !turn.is_acknowledged() {
+        turn.stand_back();
         return turn.enter_init(Code::Closed, Reason::InactiveQuorum);
     }
     leading.gate_open |= count.gate && turn.rules().ours();

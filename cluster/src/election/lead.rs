@@ -308,6 +308,7 @@ impl Turn<'_> {
         self.common.startup = Startup::Over;
         self.common.leadership_term_id = leadership_term_id;
         self.common.gracefully_closed_leader = None;
+        self.common.abdicated = None;
         self.out.push(Effect::Complete {
             leader: self.common.members[leader].id,
             leadership_term_id,

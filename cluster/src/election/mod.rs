@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `state.rs` `edges.rs` `turn.rs` | the 18 states, the legal edges, the one door into a state |
 //! | `init.rs` | what must be on disk before a canvass; truncation in its order |
-//! | `canvass.rs` `ballot.rs` | standing and voting |
+//! | `canvass.rs` `precedence.rs` `ballot.rs` | standing and voting |
 //! | `lead.rs` `announce.rs` | the leader's way to its first byte, and its term |
 //! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | the follower's decision, its way, its term |
 //! | `transfer.rs` | a leader that hands over |
@@ -39,6 +39,7 @@ mod lead;
 mod message;
 mod packet;
 mod pause;
+mod precedence;
 mod reason;
 mod rejoin;
 mod restore;

@@ -11,7 +11,7 @@ use super::message::{
 use super::reason::Reason;
 use super::state::{Closed, State};
 use super::turn::Turn;
-use super::{ballot, canvass, copy, established, follow, init, lead, rejoin, transfer};
+use super::{ballot, canvass, copy, established, follow, init, lead, precedence, rejoin, transfer};
 use crate::evidence::{Kind, Rank};
 use crate::proposed::TermProposed;
 use crate::term_ladder::{GAP_MAX, Ladder, LadderWritten, TermEvent};
@@ -154,7 +154,7 @@ pub fn step(
             message.follower_member_id,
             |state, turn, member| {
                 turn.note_protocol(member, message.protocol_version);
-                turn.common.members[member].leads = None;
+                turn.note_abdication(member, message);
                 turn.common.members[member].strays_since_ns = None;
                 turn.note_term(
                     member,
@@ -172,6 +172,7 @@ pub fn step(
             |state, turn, member| {
                 turn.note_protocol(member, message.protocol_version);
                 turn.common.members[member].leads = None;
+                turn.common.abdicated.take_if(|leader| *leader == member);
                 turn.note_told(member);
                 ballot::request_vote(state, turn, member, message)
             },
@@ -327,7 +328,11 @@ fn canvass_position(
         term: message.log_leadership_term_id,
         position: message.log_position,
     };
+    let is_news = turn.common.evidence[member].is_none();
     turn.report_of(member, Kind::Canvass, rank, message.leadership_term_id);
+    if is_news && let State::Nominate(nominate) = &mut state {
+        precedence::reconsider(nominate, turn);
+    }
     state
 }
 

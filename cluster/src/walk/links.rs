@@ -30,14 +30,37 @@ pub fn one_or_two_cut() -> Vec<Cuts> {
 /// nothing was answered, in rounds, and the events.
 #[must_use]
 pub fn longest_pause(cuts: &Cuts, leader: usize, seed: u64, rounds: u64) -> (u64, Vec<String>) {
+    longest_pause_at_scale(cuts, leader, seed, rounds, 1)
+}
+
+/// Like [`longest_pause`], with all timeouts and intervals multiplied by `scale`. At scale 1 the
+/// heartbeat timeout has 12 rounds, and each message and disk write takes one or two of them.
+#[must_use]
+pub fn longest_pause_at_scale(
+    cuts: &Cuts,
+    leader: usize,
+    seed: u64,
+    rounds: u64,
+    scale: u8,
+) -> (u64, Vec<String>) {
     let mut world = World::new(MEMBERS, Rules::Strict, seed);
+    for Member { settings, .. } in &mut world.members {
+        settings.leader_heartbeat_timeout_ns *= i64::from(scale);
+        settings.leader_heartbeat_interval_ns *= i64::from(scale);
+        settings.startup_canvass_timeout_ns *= i64::from(scale);
+        settings.election_timeout_ns *= i64::from(scale);
+        settings.election_status_interval_ns *= i64::from(scale);
+    }
     let appointed = world.members[leader].settings.member_id;
     for index in 0..MEMBERS {
         world.members[index].settings.appointed_leader = Some(appointed);
         world.start(index);
     }
     while !world.members.iter().all(is_in) {
-        assert!(world.round < PATIENCE, "the cluster does not begin");
+        assert!(
+            world.round < PATIENCE * u64::from(scale),
+            "the cluster does not begin"
+        );
         world.run_round();
     }
     for member in &mut world.members {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use taranis_cluster::election::Code;
 use taranis_cluster::rules::Rules;
-use taranis_cluster::walk::links::{longest_pause, one_or_two_cut};
+use taranis_cluster::walk::links::{longest_pause, longest_pause_at_scale, one_or_two_cut};
 use taranis_cluster::walk::random::{Java, Plan, Report, replay, run};
 use taranis_cluster::walk::{Planted, Violation};
 use taranis_runtime::testing::skip::say;
@@ -267,8 +267,8 @@ fn every_legal_edge_but_a_known_few_is_taken_and_no_other_09_11_1() {
 #[test]
 fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g() {
     const ROUNDS: u64 = 1_500;
-    /// Fifty heartbeat time-outs: where all three stand at once, ballots fail until one is first.
-    const PAUSE_MAX: u64 = 600;
+    /// Ten heartbeat timeouts. They are so short here that an election alone takes more than two.
+    const PAUSE_MAX: u64 = 120;
     let all = one_or_two_cut();
     assert_eq!(all.len(), 21);
     let mut longest = 0;
@@ -286,5 +286,33 @@ fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g(
     }
     say(&format!(
         "21 ways to cut links: the longest pause had {longest} rounds"
+    ));
+}
+
+/// The timeouts are ten times those of the walks, so that they dominate the pause as they do in a
+/// real cluster. An election is a chain of about twenty messages and disk writes, which alone takes
+/// more than two of the walks' timeouts.
+#[test]
+fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_19_4_m() {
+    const SCALE: u8 = 10;
+    const TIMEOUT: u64 = 12 * SCALE as u64;
+    let mut longest = 0;
+    for cuts in &one_or_two_cut() {
+        for leader in 0..3 {
+            for seed in 0..walks() / 10 {
+                let (pause, trace) =
+                    longest_pause_at_scale(cuts, leader, seed, 10 * TIMEOUT, SCALE);
+                assert!(
+                    pause <= 3 * TIMEOUT,
+                    "{cuts:?}, leader {leader}, seed {seed}: nothing was answered for {pause} \
+                     rounds\n{}",
+                    trace[..trace.len().min(80)].join("\n")
+                );
+                longest = longest.max(pause);
+            }
+        }
+    }
+    say(&format!(
+        "21 ways to cut links: the longest pause had {longest} rounds, and a timeout {TIMEOUT}"
     ));
 }

@@ -7,6 +7,7 @@ mod carrying;
 mod catch_ups;
 mod commits;
 mod errands;
+mod failovers;
 mod handovers;
 mod ledger;
 mod logins;

@@ -6,7 +6,7 @@ use taranis_runtime::{
     agent::Agent,
     config::{Bytes, Nanos},
     mem::counters::CountersReader,
-    sim::Simulation,
+    sim::{Settings, Simulation},
 };
 use taranis_transport::{
     client::Aeron,
@@ -63,6 +63,11 @@ impl Stage {
         let mut world = configs::world(seed);
         world.link.loss_ppm = loss_ppm;
         world.disk.slow_ppm = 0;
+        Self::in_world(world)
+    }
+
+    /// Nothing runs yet in a world with these settings.
+    pub(super) fn in_world(world: Settings) -> Self {
         let mut simulation = Simulation::new(world);
         let machine = |at| Machine::new(&mut simulation, &format!("node{at}"), machine_of(at));
         Self {

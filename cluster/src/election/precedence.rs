@@ -1,0 +1,91 @@
+//! The order in which members become candidates (spec 09 §19.4 M).
+//!
+//! Safety does not depend on this order. Its purpose is that one candidate stands alone, and that
+//! this candidate can both reach and hear its voters.
+
+use std::cmp::Reverse;
+
+use super::message::CanvassPosition;
+use super::state::Nominate;
+use super::turn::Turn;
+
+/// Aeron's delay is uniform in [0, electionTimeout / 2). Under rule M the members stand in the
+/// order of their logs. The best draws from the first tenth of that range, or stands at once if it
+/// has heard all but a silent leader. The rest of the range has one slot for each further place.
+pub(crate) fn nomination_delay(turn: &Turn<'_>) -> i64 {
+    let half = turn.facts.settings.election_timeout_ns / 2;
+    let first = turn.facts.settings.election_timeout_ns / 20;
+    if !turn.majority_wins() {
+        return uniform(turn.facts.random, 0, half);
+    }
+    let others = || turn.common.others();
+    let place: i64 = others().map(|at| i64::from(goes_first(turn, at))).sum();
+    let is_known = |member: usize| {
+        turn.common.evidence[member].is_some() || turn.common.members[member].leads.is_some()
+    };
+    if place > 0 {
+        let slots = i64::try_from(others().count()).unwrap_or(i64::MAX);
+        let slot = (half - first) / slots;
+        // The first half of a slot lets the request of the place before arrive.
+        let end = first + place * slot;
+        uniform(turn.facts.random, end - slot / 2, end)
+    } else if others().all(is_known) {
+        0
+    } else {
+        uniform(turn.facts.random, 0, first)
+    }
+}
+
+/// A member that is first heard during the nomination delay may change this one's place.
+pub(crate) fn reconsider(nominate: &mut Nominate, turn: &Turn<'_>) {
+    if turn.majority_wins() && nominate.called.is_none() {
+        nominate.deadline_ns = turn.common.since_ns + nomination_delay(turn);
+    }
+}
+
+/// Whether a member is expected to stand before this one. A leader that has stepped down is not,
+/// but it can complete the quorum of two followers at once, before they have heard each other.
+fn goes_first(turn: &Turn<'_>, member: usize) -> bool {
+    let is_unheard = turn.common.evidence[member].is_none();
+    match turn.common.abdicated {
+        Some(leader) => member != leader && (is_unheard || turn.is_outranked_by(member)),
+        None => turn.is_outranked_by(member),
+    }
+}
+
+impl Turn<'_> {
+    /// A member whose messages went unanswered does not stand for an election timeout, because its
+    /// own links may be at fault. With the best log it would otherwise stand first again and again,
+    /// and each time tie up the voters that it reaches for a whole ballot.
+    pub(crate) fn stand_back(&mut self) {
+        if self.majority_wins() {
+            let until_ns = self.now() + self.facts.settings.election_timeout_ns;
+            self.common.yields_until_ns = Some(until_ns);
+        }
+    }
+
+    /// Whether a member has reported a better log than this one's, or an equal log and a lower id.
+    pub(crate) fn is_outranked_by(&self, member: usize) -> bool {
+        let own = (self.rank(), Reverse(self.own_id()));
+        let id = self.common.members[member].id;
+        self.common.evidence[member].is_some_and(|evidence| (evidence.rank(), Reverse(id)) > own)
+    }
+
+    /// A leader that canvasses in its own term has stepped down, so nobody waits for its silence
+    /// or for its candidacy. A leader that has handed over differs in that it promises a later term.
+    pub(crate) fn note_abdication(&mut self, member: usize, message: &CanvassPosition) {
+        let led = self.common.members[member].leads.take();
+        let term = self.common.leadership_term_id;
+        let is_in_its_term =
+            message.log_leadership_term_id == term && message.leadership_term_id == term;
+        if self.majority_wins() && led == Some(term) && is_in_its_term {
+            self.common.leader_update_ns = None;
+            self.common.abdicated = Some(member);
+        }
+    }
+}
+
+fn uniform(random: u64, from: i64, to: i64) -> i64 {
+    let width = u64::try_from(to - from).unwrap_or(0).max(1);
+    from + i64::try_from(random % width).unwrap_or(0)
+}
