@@ -5,6 +5,7 @@ mod cuts;
 mod disks;
 mod installs;
 mod kills;
+mod overruns;
 mod purges;
 
 use std::{
@@ -108,6 +109,7 @@ fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
     let (Options { bids, members, .. }, plan) = (*story.options, story.plan);
     story.wait("a leader", |story| story.observer.leader().is_some())?;
     let election_ns = story.simulation.now_ns();
+    story.overrun_follower()?;
     let failover_ns = (members > 1).then(|| story.kill_one_by_one()).transpose()?;
     let [_, sent] = plan.sent_before;
     story.serve("the bids from before the kills", sent)?;
@@ -232,6 +234,7 @@ impl<'o> Story<'o> {
 
     fn start(&mut self, member: usize) -> Result<(), SimError> {
         let mut settings = configs::node(&self.members, member, self.plan.threading_mode);
+        self.shorten_log_terms(&mut settings);
         let storage = &mut settings.archive.storage;
         storage.file_sync_level = self.plan.sync_level();
         storage.catalog_file_sync_level = storage.file_sync_level;
