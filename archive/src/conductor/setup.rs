@@ -247,8 +247,8 @@ fn recover(
         path: progress_path(&directory),
         cause,
     };
-    let boot_id = disk.boot_id();
-    let evidence = Evidence::read(names, &path, boot_id).map_err(at)?;
+    let cache_id = disk.page_cache_id(&directory).ok();
+    let evidence = Evidence::read_either(names, &path, cache_id, disk.boot_id()).map_err(at)?;
     let rules = Rules {
         torn_tail: match context.durability() {
             Durability::Taken => context.torn_tail,
@@ -267,7 +267,7 @@ fn recover(
         );
         repaired.push(repair.recording_id);
     }
-    let progress = Progress::create(names, &path, boot_id).map_err(at)?;
+    let progress = Progress::create(names, &path, cache_id).map_err(at)?;
     Ok((catalog, progress, repaired))
 }
 

@@ -175,6 +175,21 @@ impl Evidence {
         }
     }
 
+    /// Reads the file if it was written through the page cache with that id. Earlier releases
+    /// stored the boot id in its place, which is accepted too.
+    pub(crate) fn read_either(
+        names: &dyn NameSource,
+        path: &Path,
+        page_cache_id: Option<u128>,
+        boot_id: Option<u128>,
+    ) -> io::Result<Self> {
+        let evidence = Self::read(names, path, page_cache_id)?;
+        if evidence.is_of_this_boot {
+            return Ok(evidence);
+        }
+        Self::read(names, path, boot_id)
+    }
+
     fn of(region: &Region, boot_id: Option<u128>) -> Option<Self> {
         let word = |at| Some(region.word64(at).ok()?.load_acquire());
         let boot = (word(BOOT_ID_AT)?, word(BOOT_ID_AT + 8)?);

@@ -149,7 +149,8 @@ impl ArchiveTool<'_> {
     /// Without it frames are walked, as those of Aeron's archive are.
     pub(super) fn evidence(&self) -> Evidence {
         let path = self.directory.join(progress::FILE_NAME);
-        Evidence::read(self.names, &path, self.disk.boot_id()).unwrap_or_default()
+        let cache_id = self.disk.page_cache_id(&self.directory).ok();
+        Evidence::read_either(self.names, &path, cache_id, self.disk.boot_id()).unwrap_or_default()
     }
 
     pub(super) fn segment_files(&self) -> Result<SegmentFiles, ToolError> {

@@ -23,6 +23,7 @@ pub(crate) mod interfaces;
 pub mod mail;
 pub mod net;
 pub mod open_files;
+mod page_cache;
 pub mod plain;
 pub mod setup;
 pub mod socket;

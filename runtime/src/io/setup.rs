@@ -109,6 +109,17 @@ pub trait Disk {
     /// A number that is another one after each start of the machine, and so tells whether what processes wrote without
     /// syncing can have been lost. `None` where the system does not say.
     fn boot_id(&self) -> Option<u128>;
+
+    /// Returns a number that stays the same only while unsynced writes to the files of a directory
+    /// cannot have been lost. A reboot, a remount and a write-back error change it.
+    ///
+    /// # Errors
+    /// The reason why the system gives no such evidence.
+    #[doc(hidden)]
+    fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
+        let unknown = || io::Error::new(io::ErrorKind::Unsupported, "the boot id is unknown");
+        self.boot_id().ok_or_else(unknown)
+    }
 }
 
 /// The file system.
@@ -203,6 +214,10 @@ impl Disk for OsDisk {
     fn boot_id(&self) -> Option<u128> {
         let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
+    }
+
+    fn page_cache_id(&self, directory: &Path) -> io::Result<u128> {
+        super::page_cache::id(self.boot_id(), directory)
     }
 }
 
