@@ -10,7 +10,7 @@ use taranis_runtime::{
 use super::{error::ModuleError, healing::NoteFile};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
-    node_state::{self, NodeState},
+    node_state::{self, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
     term_ladder::{Change, Planned},
@@ -39,6 +39,20 @@ impl ModuleFiles {
         directory: &Path,
         file_sync_level: u32,
     ) -> Result<Self, ModuleError> {
+        Self::open_with_archive(disk, directory, None, file_sync_level)
+    }
+
+    /// Opens the files like [`Self::open`], for a module whose archive has its files in that
+    /// directory. The member then also notices when the archive's file system may have lost data.
+    ///
+    /// # Errors
+    /// [`ModuleError::File`].
+    pub fn open_with_archive(
+        disk: &mut dyn Disk,
+        directory: &Path,
+        archive_directory: Option<&Path>,
+        file_sync_level: u32,
+    ) -> Result<Self, ModuleError> {
         let durability = if file_sync_level > 0 {
             Durability::OnDisk
         } else {
@@ -50,12 +64,14 @@ impl ModuleFiles {
         };
         disk.create_directory(directory)
             .map_err(|error| failed("")(error.into()))?;
-        let state = NodeState::open(disk, directory, durability)
+        let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
+        let cache = PageCache::of(disk, &directories, durability);
+        let state = NodeState::open(disk, directory, durability, cache)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
         // At every level: bytes of a term must not outlive a power cut without its TERM, nor an entry without those before it.
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
-        let healing = NoteFile::open(disk, directory, &log);
+        let healing = NoteFile::open(disk, directory, &log, cache.known_id());
         Ok(Self {
             log,
             state,

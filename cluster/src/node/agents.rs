@@ -124,13 +124,12 @@ pub(crate) fn module(
     settings: &NodeSettings,
     environment: &mut Environment,
     (aeron, conductor): Connected,
-    (before, halt, guards, departure): (Predecessors, Halt, Guards, Departure),
+    (files, before, guards): (ModuleFiles, Predecessors, Guards),
+    (halt, departure): (Halt, Departure),
     shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
-    let sync_level = settings.archive.storage.file_sync_level;
-    let files = ModuleFiles::open(&mut *environment.disk, &context.dir, sync_level)?;
     let spec = context.mark(&settings.aeron_dir(), archive.control_stream_id);
     let owners = (environment.me, before);
     let page_size = aeron.file_page_size();

@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     login::Credentials,
+    module::ModuleFiles,
     service::{ClusteredService, ServiceContext},
 };
 
@@ -51,6 +52,8 @@ pub struct Parts {
     pub(super) chores: ChoreCounter,
     /// The driver's directory, and whether it is to go when the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
+    /// The directory of the archive, if this process runs one.
+    archive_directory: Option<PathBuf>,
     /// The driver's, which has no turns yet, and may be held up later.
     pub(super) heart: Option<Heart>,
     /// Signs of life that go into mark files.
@@ -118,6 +121,7 @@ impl Parts {
             agents: vec![("chores", Box::new(desk)), ("resolver", Box::new(resolver))],
             chores,
             driver_directory: None,
+            archive_directory: None,
             heart: None,
             marks: Vec::new(),
             signals: None,
@@ -165,6 +169,7 @@ impl Parts {
     /// [`NodeError::InUse`], [`NodeError::Archive`].
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         let before = self.hold(&settings.archive.storage.dir)?;
+        self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.add_flushes();
         let guards = std::mem::take(&mut self.archive_guards);
         let guards =
@@ -310,12 +315,19 @@ impl Parts {
         let connected = self.connect(settings, &name)?;
         let guards = std::mem::take(&mut self.cluster_guards);
         let guards = self.with_users(guards, "cluster", settings.cluster.parts.users.as_deref())?;
-        let its = (before, self.halt.clone(), guards, self.departure.clone());
+        let settings = settings.filled();
+        let files = ModuleFiles::open_with_archive(
+            &mut *self.environment.disk,
+            &settings.cluster.context.dir,
+            self.archive_directory.as_deref(),
+            settings.archive.storage.file_sync_level,
+        )?;
         let made = agents::module(
-            &settings.filled(),
+            &settings,
             &mut self.environment,
             connected,
-            its,
+            (files, before, guards),
+            (self.halt.clone(), self.departure.clone()),
             &self.shown,
         )?;
         self.add_marked(made);

@@ -19,7 +19,13 @@ const INTENT: NodeStateEntry = NodeStateEntry {
 type Found = Option<(i64, NodeStateEntry)>;
 
 fn open(disk: &MemoryDisk) -> NodeState {
-    NodeState::open(&mut disk.clone(), Path::new(DIRECTORY), Durability::OnDisk).unwrap()
+    NodeState::open(
+        &mut disk.clone(),
+        Path::new(DIRECTORY),
+        Durability::OnDisk,
+        PageCache::UNNAMED,
+    )
+    .unwrap()
 }
 
 fn found(disk: &MemoryDisk) -> Found {
@@ -66,8 +72,12 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
         log_position: 2,
     };
     let path = Path::new(DIRECTORY).join(FILE_NAME);
-    disk.create(&path, &encode(&candidate, Some(&entry), None), 0)
-        .unwrap();
+    disk.create(
+        &path,
+        &encode(&candidate, Some(&entry), PageCache::UNNAMED),
+        0,
+    )
+    .unwrap();
     disk
 }
 
@@ -112,6 +122,12 @@ fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
 #[test]
 fn a_promise_whose_sync_had_failed_is_on_the_disk_once_it_is_read() {
     let mut after = ForgetfulDisk::new(disk(9, FLAG), disk(5, INTENT));
-    NodeState::open(&mut after, Path::new(DIRECTORY), Durability::OnDisk).unwrap();
+    NodeState::open(
+        &mut after,
+        Path::new(DIRECTORY),
+        Durability::OnDisk,
+        PageCache::UNNAMED,
+    )
+    .unwrap();
     assert_eq!(found(&after.device), Some((9, FLAG)));
 }

@@ -2,10 +2,12 @@
 //!
 //! ```text
 //!   0 version   8 header   24 candidate term, timestamp, log position   48 footer   64 header   80 our entry
-//!   120 header   136 the start of the machine since which nothing that the node relies on can have been lost
+//!   120 header   136 boot id   152 header   168 page cache id
 //! ```
 //!
 //! Readers of Aeron's stop at the footer, so that ours is never seen by them.
+
+mod cache;
 
 use std::{
     io,
@@ -14,6 +16,7 @@ use std::{
 
 use taranis_runtime::io::{Chores, Completion, Disk, Durability, FileOps};
 
+pub(crate) use self::cache::PageCache;
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket, Truncation},
     file_writer::{FileWriter, Step, WriteFailed, write_again},
@@ -30,6 +33,7 @@ const CANDIDATE_TERM: u16 = 301;
 const FOOTER: u16 = 304;
 const TARANIS_ENTRY: u16 = 400;
 const BOOT_ENTRY: u16 = 401;
+const CACHE_ENTRY: u16 = 402;
 const HEADER_LENGTH: usize = 16;
 const FIRST_AT: usize = 8;
 const CANDIDATE_AT: usize = 24;
@@ -38,7 +42,8 @@ const FOOTER_AT: usize = 48;
 const OURS_AT: usize = 64;
 const OURS_LENGTH: usize = 40;
 const BOOT_AT: usize = OURS_AT + HEADER_LENGTH + OURS_LENGTH;
-const BOOT_LENGTH: usize = 16;
+const CACHE_AT: usize = BOOT_AT + HEADER_LENGTH + ID_LENGTH;
+const ID_LENGTH: usize = 16;
 const IMPAIRED: i32 = 1;
 
 /// A node state can't be opened.
@@ -83,10 +88,10 @@ pub(crate) struct NodeState {
     /// The file as it will be when everything staged is written.
     candidate: Candidate,
     entry: Option<NodeStateEntry>,
-    /// Of this start of the machine, if the system says.
-    boot_id: Option<u128>,
-    /// The one in the file: an earlier one until a node that has forgotten something is whole again.
-    whole_since: Option<u128>,
+    /// The page cache through which this process writes.
+    cache: PageCache,
+    /// The page cache that the file names, while the node has not recovered from losing it.
+    lost: Option<PageCache>,
     /// There was a file, or one is on its way.
     exists: bool,
     recovered: Option<(TermProposed, NodeStateEntry)>,
@@ -102,11 +107,13 @@ enum Writing {
 impl NodeState {
     /// Reads the file of a cluster directory. Where there is none, the first write makes one: that it was not there is what an impaired node is known by.
     ///
-    /// So is a node whose machine has started anew where nothing is forced: it may have forgotten votes and bytes that others count on.
+    /// A node that syncs nothing is also impaired unless `cache` is the page cache that it used
+    /// before: it may have forgotten votes and bytes that others count on.
     pub(crate) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
         durability: Durability,
+        cache: PageCache,
     ) -> Result<Self, NodeStateError> {
         let path = directory.join(FILE_NAME);
         let io = |error| NodeStateError::Io {
@@ -124,16 +131,13 @@ impl NodeState {
             what,
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
-        let boot_id = disk.boot_id();
-        let mut whole_since = boot_id;
+        let mut lost = None;
         // Behind another footer there may be somebody else's.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
-            let before = boot_of(&file).filter(|before| Some(*before) != boot_id);
-            if durability == Durability::Taken
-                && let Some(before) = before
-            {
-                whole_since = Some(before);
+            let stored = cache_of(&file);
+            if durability == Durability::Taken && !cache.is_trusted_after(stored, directory) {
+                lost = Some(stored.into_lost());
                 let before = entry.unwrap_or(NodeStateEntry::ABSENT);
                 *entry = Some(NodeStateEntry {
                     impaired: true,
@@ -141,7 +145,7 @@ impl NodeState {
                 });
             }
             // Both in one write, or a kill in between would leave a node that takes itself for whole.
-            let ours = encode_ours(entry.as_ref(), whole_since);
+            let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
             file.resize(file.len().max(OURS_AT + ours.len()), 0);
             file[OURS_AT..OURS_AT + ours.len()].copy_from_slice(&ours);
             match durability {
@@ -160,8 +164,8 @@ impl NodeState {
             durability,
             candidate,
             entry,
-            boot_id,
-            whole_since,
+            cache,
+            lost,
             exists: read.is_some(),
             recovered,
         })
@@ -172,9 +176,9 @@ impl NodeState {
         self.recovered
     }
 
-    /// Whether the machine has started anew since the node was whole, and what it had not forced may be lost.
-    pub(crate) fn has_forgotten(&self) -> bool {
-        self.whole_since != self.boot_id
+    /// Whether unsynced data may have been lost since the node was last whole.
+    pub(crate) const fn has_forgotten(&self) -> bool {
+        self.lost.is_some()
     }
 
     /// Writes a candidate term, only upwards.
@@ -200,9 +204,9 @@ impl NodeState {
     pub(crate) fn write(&mut self, ticket: Ticket, entry: NodeStateEntry) {
         self.entry = Some(entry);
         if !entry.impaired {
-            self.whole_since = self.boot_id;
+            self.lost = None;
         }
-        let ours = encode_ours(Some(&entry), self.whole_since);
+        let ours = encode_ours(Some(&entry), self.lost.unwrap_or(self.cache));
         let step = self.step(OURS_AT, ours, self.durability);
         self.writer
             .stage(vec![step], Some((ticket, Writing::Entry(entry))));
@@ -259,7 +263,11 @@ impl NodeState {
         }
         self.exists = true;
         Step::Replace {
-            image: encode(&self.candidate, self.entry.as_ref(), self.whole_since),
+            image: encode(
+                &self.candidate,
+                self.entry.as_ref(),
+                self.lost.unwrap_or(self.cache),
+            ),
         }
     }
 }
@@ -278,36 +286,46 @@ impl Candidate {
     }
 }
 
-fn encode(candidate: &Candidate, entry: Option<&NodeStateEntry>, boot_id: Option<u128>) -> Vec<u8> {
+fn encode(candidate: &Candidate, entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
     let mut file = Vec::with_capacity(LENGTH);
     file.extend(VERSION.to_le_bytes());
     file.extend([0; 4]);
     file.extend(header(CANDIDATE_LENGTH, CANDIDATE_TERM));
     file.extend(candidate.encode());
     file.extend(header(0, FOOTER));
-    file.extend(encode_ours(entry, boot_id));
+    file.extend(encode_ours(entry, cache));
     file.resize(LENGTH, 0);
     file
 }
 
 /// All that is ours, behind the footer: in one sector, as what is before.
-fn encode_ours(entry: Option<&NodeStateEntry>, boot_id: Option<u128>) -> Vec<u8> {
+fn encode_ours(entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
     let mut bytes = entry.map(encode_entry).unwrap_or_default();
-    if let Some(boot_id) = boot_id {
-        bytes.resize(BOOT_AT - OURS_AT, 0);
-        bytes.extend(header(BOOT_LENGTH, BOOT_ENTRY));
-        bytes.extend(boot_id.to_le_bytes());
+    let ids = [
+        (BOOT_AT, BOOT_ENTRY, cache.boot_id),
+        (CACHE_AT, CACHE_ENTRY, cache.id),
+    ];
+    for (at, template, id) in ids {
+        if let Some(id) = id {
+            bytes.resize(at - OURS_AT, 0);
+            bytes.extend(header(ID_LENGTH, template));
+            bytes.extend(id.to_le_bytes());
+        }
     }
     bytes
 }
 
-/// The start of the machine that the file was last written in. Older releases, and Java, do not say.
-fn boot_of(file: &[u8]) -> Option<u128> {
-    let (BOOT_ENTRY, _) = entry_at(file, BOOT_AT).ok()? else {
-        return None;
+/// The page cache that the file names. Older releases store only the boot id, and Java neither id.
+fn cache_of(file: &[u8]) -> PageCache {
+    let id_at = |at: usize, wanted: u16| {
+        entry_at(file, at).ok().filter(|entry| entry.0 == wanted)?;
+        let id = file.get(at + HEADER_LENGTH..)?.first_chunk()?;
+        Some(u128::from_le_bytes(*id))
     };
-    let id = file.get(BOOT_AT + HEADER_LENGTH..)?.first_chunk()?;
-    Some(u128::from_le_bytes(*id))
+    PageCache {
+        boot_id: id_at(BOOT_AT, BOOT_ENTRY),
+        id: id_at(CACHE_AT, CACHE_ENTRY),
+    }
 }
 
 /// Our entry with its header: one write.
@@ -416,14 +434,14 @@ pub(crate) fn sample(candidate_term: i64) -> Vec<u8> {
     encode(
         &Candidate::sample(candidate_term),
         Some(&NodeStateEntry::ABSENT),
-        None,
+        PageCache::UNNAMED,
     )
 }
 
 /// The same of a node that has run Java alone.
 #[cfg(test)]
 pub(crate) fn sample_of_java(candidate_term: i64) -> Vec<u8> {
-    encode(&Candidate::sample(candidate_term), None, None)
+    encode(&Candidate::sample(candidate_term), None, PageCache::UNNAMED)
 }
 
 #[cfg(test)]

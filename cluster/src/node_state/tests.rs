@@ -6,6 +6,7 @@ use taranis_runtime::{
 };
 
 use super::*;
+use crate::file_writer::bench::{Bench, DIRECTORY};
 
 const ENTRY: NodeStateEntry = NodeStateEntry {
     impaired: true,
@@ -13,6 +14,8 @@ const ENTRY: NodeStateEntry = NodeStateEntry {
     commit: 4_096,
     truncation: Some(Truncation { to: 960, term: 2 }),
 };
+const UNNAMED: PageCache = PageCache::UNNAMED;
+const CACHE: PageCache = cache(7, 70);
 const PROMISED: Candidate = Candidate {
     term: 9,
     timestamp: 1_000,
@@ -22,7 +25,7 @@ const PROMISED: Candidate = Candidate {
 /// 08 §2.4, 09 §19.4 "node-state entry"
 #[test]
 fn the_file_is_aerons_up_to_the_footer_and_ours_behind_it() {
-    let file = encode(&PROMISED, Some(&ENTRY), None);
+    let file = encode(&PROMISED, Some(&ENTRY), UNNAMED);
     assert_eq!(file.len(), 1 << 20);
     assert_eq!(i32_at(&file, 0), Some(768));
     let words = |at: usize| -> Vec<u16> {
@@ -48,13 +51,16 @@ fn the_file_is_aerons_up_to_the_footer_and_ours_behind_it() {
         (vec![40, 400, 112, 10], Some(56))
     );
     assert_eq!(decode(&file), Ok((PROMISED, Some(ENTRY))));
-    assert_eq!(decode(&encode(&PROMISED, None, None)), Ok((PROMISED, None)));
+    assert_eq!(
+        decode(&encode(&PROMISED, None, UNNAMED)),
+        Ok((PROMISED, None))
+    );
 }
 
 #[test]
 fn a_directory_without_the_file_has_promised_nothing_and_its_first_write_makes_it() {
     let fresh = FreshDir::on_disk("node-state-new");
-    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken).unwrap();
+    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     assert_eq!(state.recovered(), None);
     let flag = state.step(OURS_AT, encode_entry(&ENTRY), Durability::Taken);
     assert!(matches!(flag, Step::Replace { .. }), "{flag:?}");
@@ -69,8 +75,8 @@ fn a_directory_without_the_file_has_promised_nothing_and_its_first_write_makes_i
 #[test]
 fn a_candidate_term_only_rises_09_19_4_p() {
     let fresh = FreshDir::on_disk("node-state-rises");
-    fs::write(fresh.join(FILE_NAME), encode(&PROMISED, None, None)).unwrap();
-    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken).unwrap();
+    fs::write(fresh.join(FILE_NAME), encode(&PROMISED, None, UNNAMED)).unwrap();
+    let mut state = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE).unwrap();
     let ticket = Ticket(1);
     state.propose(ticket, 5, (2_000, 0));
     assert_eq!(state.candidate, PROMISED);
@@ -85,10 +91,10 @@ fn a_candidate_term_only_rises_09_19_4_p() {
 fn a_damaged_file_is_refused_with_path_and_place() {
     let fresh = FreshDir::on_disk("node-state-bad");
     let refusal = |change: fn(&mut Vec<u8>)| {
-        let mut file = encode(&PROMISED, Some(&ENTRY), None);
+        let mut file = encode(&PROMISED, Some(&ENTRY), UNNAMED);
         change(&mut file);
         fs::write(fresh.join(FILE_NAME), file).unwrap();
-        let opened = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken);
+        let opened = NodeState::open(&mut OsDisk, fresh.path(), Durability::Taken, CACHE);
         opened.unwrap_err().to_string()
     };
     let empty = refusal(Vec::clear);
@@ -107,28 +113,122 @@ fn a_damaged_file_is_refused_with_path_and_place() {
     assert!(nameless.contains("no candidate term"), "{nameless}");
 }
 
-/// 09 §19.4 D: what was not forced may be lost, and nothing else tells so.
-#[test]
-fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
-    let path = Path::new("/cluster").join(FILE_NAME);
-    let mut disk = MemoryDisk::default();
+const fn cache(boot_id: u128, id: u128) -> PageCache {
+    PageCache {
+        boot_id: Some(boot_id),
+        id: Some(id),
+    }
+}
+
+/// Returns a disk with the file of a whole node, which names that page cache.
+fn whole_node(stored: PageCache) -> MemoryDisk {
     let whole = NodeStateEntry {
         impaired: false,
         ..ENTRY
     };
-    let file = encode(&PROMISED, Some(&whole), None);
+    let mut disk = MemoryDisk::default();
+    let file = encode(&PROMISED, Some(&whole), stored);
+    let path = Path::new("/cluster").join(FILE_NAME);
     disk.create(&path, &file, 0).unwrap();
-    let mut open = |boot, durability| {
-        disk.boot = boot;
-        let state = NodeState::open(&mut disk, Path::new("/cluster"), durability).unwrap();
-        let (_, entry) = state.recovered().unwrap();
-        assert_eq!((entry.commit, entry.strict_from), (4_096, 3));
-        entry.impaired
-    };
+    disk
+}
+
+fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durability) -> bool {
+    let state = NodeState::open(disk, Path::new("/cluster"), durability, cache).unwrap();
+    let (_, entry) = state.recovered().unwrap();
+    assert_eq!((entry.commit, entry.strict_from), (4_096, 3));
+    assert_eq!(state.has_forgotten(), entry.impaired);
+    entry.impaired
+}
+
+/// 09 §19.4 D: what was not forced may be lost, and nothing else tells so.
+#[test]
+fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
+    let mut disk = whole_node(UNNAMED);
+    let mut open = |cache, durability| starts_impaired(&mut disk, cache, durability);
     let (taken, forced) = (Durability::Taken, Durability::OnDisk);
-    assert!(!open(Some(7), taken), "an older release has not said");
-    assert!(!open(Some(7), taken));
-    assert!(!open(Some(8), forced), "nothing is lost");
-    assert!(open(Some(9), taken));
-    assert!(open(Some(9), taken), "until it has healed");
+    assert!(!open(CACHE, taken), "an older release has not said");
+    assert!(!open(CACHE, taken));
+    assert!(!open(cache(8, 80), forced), "nothing is lost");
+    assert!(open(cache(9, 90), taken));
+    assert!(open(cache(9, 90), taken), "until it has healed");
+}
+
+#[test]
+fn a_node_is_impaired_after_a_remount_until_it_has_healed() {
+    let mut disk = whole_node(CACHE);
+    let remounted = cache(7, 71);
+    assert!(starts_impaired(&mut disk, remounted, Durability::Taken));
+    assert!(starts_impaired(&mut disk, remounted, Durability::Taken));
+
+    let directory = Path::new(DIRECTORY);
+    let mut state = NodeState::open(&mut disk, directory, Durability::Taken, remounted).unwrap();
+    let whole = NodeStateEntry {
+        impaired: false,
+        ..ENTRY
+    };
+    state.write(Ticket(1), whole);
+    let mut bench = Bench::new(disk, FILE_NAME);
+    bench.run(&mut state.writer);
+    assert!(!starts_impaired(
+        &mut bench.disk,
+        remounted,
+        Durability::Taken
+    ));
+}
+
+#[test]
+fn a_file_with_only_a_boot_id_is_trusted_in_that_boot_and_then_names_the_page_cache() {
+    let released = PageCache { id: None, ..CACHE };
+    let mut disk = whole_node(released);
+    assert!(!starts_impaired(&mut disk, CACHE, Durability::Taken));
+    assert!(starts_impaired(&mut disk, cache(7, 71), Durability::Taken));
+    let mut disk = whole_node(released);
+    assert!(starts_impaired(&mut disk, cache(8, 80), Durability::Taken));
+}
+
+#[test]
+fn a_node_without_evidence_is_impaired_at_every_start_unless_it_syncs() {
+    // This disk has no boot id, like a system that hides `/proc/sys`.
+    let hidden = PageCache::of(
+        &MemoryDisk::default(),
+        &[Path::new("/cluster")],
+        Durability::Taken,
+    );
+    for stored in [UNNAMED, CACHE, hidden] {
+        assert!(starts_impaired(
+            &mut whole_node(stored),
+            hidden,
+            Durability::Taken
+        ));
+        assert!(!starts_impaired(
+            &mut whole_node(stored),
+            hidden,
+            Durability::OnDisk
+        ));
+    }
+    assert!(starts_impaired(
+        &mut whole_node(hidden),
+        CACHE,
+        Durability::Taken
+    ));
+}
+
+#[test]
+fn the_page_cache_id_depends_on_every_directory() {
+    let [cluster, archive] = ["cache-cluster", "cache-archive"].map(FreshDir::in_shm);
+    let look = || {
+        PageCache::of(
+            &OsDisk,
+            &[cluster.path(), archive.path()],
+            Durability::Taken,
+        )
+    };
+    let mut seen = vec![look()];
+    assert_eq!(look(), seen[0]);
+    for directory in [&archive, &cluster] {
+        fs::write(directory.join("write-back-errors.log"), "an error\n").unwrap();
+        assert!(!seen.contains(&look()));
+        seen.push(look());
+    }
 }

@@ -1,7 +1,7 @@
 //! `healing.dat`: which recordings are the beginning of a copy, and of what. It is replaced whole, and empty when there is none.
 //!
 //! ```text
-//!   i64 each:  version, boot id (2), leader, its term, the snapshot's position, its timestamp
+//!   i64 each:  version, page cache id (2), leader, its term, the snapshot's position, its timestamp
 //!              and for each copy: id there, id here, start timestamp, initial term id
 //! ```
 
@@ -48,7 +48,7 @@ pub(super) struct Note {
 #[derive(Debug)]
 pub(in crate::module) struct NoteFile {
     pub(in crate::module) writer: FileWriter<()>,
-    boot_id: Option<u128>,
+    cache_id: Option<u128>,
     /// What it said at the start.
     pub(super) found: Note,
 }
@@ -59,17 +59,17 @@ impl NoteFile {
         disk: &mut dyn Disk,
         directory: &Path,
         log: &RecordingLog,
+        cache_id: Option<u128>,
     ) -> Self {
-        let boot_id = disk.boot_id();
         let file = disk.read(&directory.join(FILE_NAME)).unwrap_or_default();
-        let mut found = decode(&file, boot_id).unwrap_or_default();
+        let mut found = decode(&file, cache_id).unwrap_or_default();
         let mut named = log.recordings_before(i64::MAX);
         named.extend(log.recording_id());
         // The process may have died when the copy had just come to count.
         found.replicas.retain(|one| !named.contains(&one.own));
         Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
-            boot_id,
+            cache_id,
             found,
         }
     }
@@ -81,20 +81,20 @@ impl NoteFile {
     }
 
     pub(super) fn write(&mut self, note: &Note) {
-        let image = encode(note, self.boot_id);
+        let image = encode(note, self.cache_id);
         self.writer.stage([Step::Replace { image }], None);
     }
 }
 
-fn halves(boot_id: u128) -> [i64; 2] {
-    [boot_id as i64, (boot_id >> 64) as i64]
+fn halves(cache_id: u128) -> [i64; 2] {
+    [cache_id as i64, (cache_id >> 64) as i64]
 }
 
-fn encode(note: &Note, boot_id: Option<u128>) -> Vec<u8> {
+fn encode(note: &Note, cache_id: Option<u128>) -> Vec<u8> {
     let Some(source) = note.source else {
         return Vec::new();
     };
-    let ([low, high], (leader, term)) = (halves(boot_id.unwrap_or(0)), source.leader);
+    let ([low, high], (leader, term)) = (halves(cache_id.unwrap_or(0)), source.leader);
     let mut words = vec![VERSION, low, high, leader, term];
     words.extend([source.log_position, source.timestamp]);
     for replica in &note.replicas {
@@ -105,7 +105,7 @@ fn encode(note: &Note, boot_id: Option<u128>) -> Vec<u8> {
     words.into_iter().flat_map(i64::to_le_bytes).collect()
 }
 
-fn decode(file: &[u8], boot_id: Option<u128>) -> Option<Note> {
+fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
     let words = file.as_chunks().0.iter().copied();
     let words: Vec<i64> = words.map(i64::from_le_bytes).collect();
     let (&[VERSION, low, high, leader, term, log_position, timestamp], rest) =
@@ -119,9 +119,9 @@ fn decode(file: &[u8], boot_id: Option<u128>) -> Option<Note> {
         birth: Some([started, term_id]),
     };
     // What a power cut has torn may read like whole.
-    let is_same_boot = boot_id.map(halves) == Some([low, high]);
+    let is_same_cache = cache_id.map(halves) == Some([low, high]);
     Some(Note {
-        source: is_same_boot.then_some(Source {
+        source: is_same_cache.then_some(Source {
             leader: (leader, term),
             log_position,
             timestamp,
