@@ -72,6 +72,7 @@ mod dropped;
 pub mod election;
 pub mod evidence;
 mod file_writer;
+mod identity;
 mod login;
 pub mod mark;
 pub mod members;

@@ -11,10 +11,12 @@ use taranis_transport::client::Aeron;
 use super::{
     context::BackupContext,
     error::BackupError,
+    identity::BackupIdentity,
     running::Backup,
     start::{Contexts, Starting},
 };
 use crate::{
+    identity::IdentityFiles,
     login::{ArchiveLogin, Credentials},
     mark::ClusterMark,
     module::ModuleContext,
@@ -87,6 +89,14 @@ impl ClusterBackup {
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.contexts.archive.credentials = credentials;
+        }
+        self
+    }
+
+    /// Stores the cluster's identity in these files, so that it outlives the process.
+    pub(crate) fn with_identity(mut self, files: IdentityFiles) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.identity = BackupIdentity::stored_in(files);
         }
         self
     }

@@ -93,6 +93,21 @@ pub enum BackupError {
         /// The end of the copy.
         log_position: i64,
     },
+    /// A member belongs to another cluster than the one that was copied.
+    #[error(
+        "the member at {endpoint} belongs to cluster {theirs:016x}, but this node holds a backup \
+         of cluster {ours:016x}, so nothing is copied. To back up the other cluster, give this \
+         node two empty directories"
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The member's consensus endpoint.
+        endpoint: String,
+        /// The identity of its cluster.
+        theirs: u64,
+        /// The identity of the cluster that was copied.
+        ours: u64,
+    },
     /// A member's archive does not answer any more.
     #[error("the archive of member {member_id} is gone")]
     SourceGone {

@@ -22,6 +22,7 @@ mod agent;
 mod context;
 mod counters;
 mod error;
+mod identity;
 mod live;
 mod running;
 mod sources;

@@ -9,6 +9,7 @@ use taranis_transport::client::Aeron;
 use super::{
     counters::{BackupState, Counters},
     error::BackupError,
+    identity::BackupIdentity,
     live::{Hands, Live, Wanted},
     sources::Sources,
     start::Contexts,
@@ -45,6 +46,7 @@ pub(super) struct Backup {
     counters: Counters,
     sources: Sources,
     log: Box<RecordingLog>,
+    identity: BackupIdentity,
     step: Step,
     live: Option<Live>,
     /// A snapshot that is whole here, and that the log has not come to yet.
@@ -68,6 +70,7 @@ pub(super) struct Parts {
     pub(super) counters: Counters,
     pub(super) sources: Sources,
     pub(super) log: Box<RecordingLog>,
+    pub(super) identity: BackupIdentity,
 }
 
 /// What is being done beside following the log.
@@ -106,6 +109,7 @@ impl Backup {
             counters: parts.counters,
             sources: parts.sources,
             log: parts.log,
+            identity: parts.identity,
             step: Step::Query,
             live: None,
             copied: None,
@@ -164,13 +168,16 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        Ok(self.log.is_idle())
+        Ok(self.log.is_idle() && self.identity.is_idle())
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
         for completion in cycle.mail.take_completions() {
-            self.log.take(completion, cycle.files, cycle.chores);
+            if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores) {
+                self.identity.take(completion, cycle.files, cycle.chores);
+            }
         }
+        self.identity.work(cycle.files, cycle.chores)?;
         self.log.work(cycle.files, cycle.chores)?;
         while self.log.next_done().is_some() {}
         Ok(())
@@ -225,8 +232,9 @@ impl Backup {
             Step::Pause if !self.pacer.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
             Step::Query => match self.sources.ask(&self.aeron, &self.contexts, now_ns)? {
-                Some(told) => {
+                Some((told, identity)) => {
                     let endpoint = self.sources.endpoint();
+                    self.identity.check(identity, &endpoint)?;
                     let told = read(told).map_err(|why| BackupError::Answer { endpoint, why })?;
                     self.choose(told, cycle)?
                 }

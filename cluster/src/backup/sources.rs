@@ -14,6 +14,7 @@ use crate::{
         egress::{Challenge, SessionEvent},
         ingress::ChallengeResponse,
     },
+    identity::{Identity, Trailer},
     login::Credentials,
     module::Told,
 };
@@ -22,6 +23,9 @@ use crate::{
 const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Fragments taken in one poll.
 const FRAGMENT_LIMIT: usize = 10;
+
+/// A member's answer, and the identity of its cluster if it has told one.
+type Answer = (Told, Option<Identity>);
 
 /// Who is asked, and the stream on which they answer.
 #[derive(Debug)]
@@ -91,7 +95,7 @@ impl Sources {
         aeron: &Aeron,
         contexts: &Contexts,
         now_ns: i64,
-    ) -> Result<Option<Told>, BackupError> {
+    ) -> Result<Option<Answer>, BackupError> {
         let Some(question) = &mut self.question else {
             self.question = Some(self.begin(aeron, contexts, now_ns)?);
             return Ok(None);
@@ -149,14 +153,19 @@ impl Sources {
 
 impl Question {
     /// The answer, if it has come; or why none will.
-    fn hear(&mut self, answers: &mut Subscription, aeron: &Aeron) -> Result<Option<Told>, String> {
+    fn hear(
+        &mut self,
+        answers: &mut Subscription,
+        aeron: &Aeron,
+    ) -> Result<Option<Answer>, String> {
         let (asked, mut told, mut refusal) = (self.correlation_id, None, None);
         answers.poll(FRAGMENT_LIMIT, |message| {
             if let Ok(ConsensusMessage::BackupResponse(response)) =
                 ConsensusMessage::decode(message.payload)
             {
                 if response.correlation_id == asked {
-                    told = Some(Told::of(&response));
+                    let identity = Trailer::of(message.payload).and_then(|it| it.identity);
+                    told = Some((Told::of(&response), identity));
                 }
                 return;
             }

@@ -11,6 +11,7 @@ use super::{
     context::{BackupContext, ReplayStart},
     counters::{self, Counters},
     error::BackupError,
+    identity::BackupIdentity,
     running::{Backup, Parts},
     sources::Sources,
 };
@@ -78,6 +79,7 @@ pub(super) struct Starting {
     aeron: Aeron,
     pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
+    pub(super) identity: BackupIdentity,
     /// From the first turn on.
     connecting: Option<Box<Connecting>>,
 }
@@ -130,6 +132,7 @@ impl Starting {
             aeron,
             contexts,
             log: Some(Box::new(log)),
+            identity: BackupIdentity::default(),
             connecting: None,
         }
     }
@@ -162,6 +165,7 @@ impl Starting {
                 counters,
                 sources,
                 log,
+                identity: std::mem::take(&mut self.identity),
             },
             now,
         ))))

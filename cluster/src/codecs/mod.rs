@@ -28,6 +28,7 @@ pub mod backup;
 pub mod consensus;
 pub mod digest;
 pub mod egress;
+pub(crate) mod identity;
 pub mod ingress;
 pub mod log;
 pub mod mark;

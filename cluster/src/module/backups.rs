@@ -41,8 +41,11 @@ impl Member {
             log: &self.files.log,
             ladder: self.common.ladder(),
         };
+        let trailer = self.peers.introductions.trailer();
         self.sessions.answer_backups(time, |correlation_id, up_to| {
-            here.answer(correlation_id, up_to)
+            let mut answer = here.answer(correlation_id, up_to);
+            answer.extend(trailer.to_bytes());
+            answer
         })
     }
 }

@@ -328,6 +328,68 @@ pub enum ModuleError {
         /// Which recording.
         recording_id: i64,
     },
+    /// The two directories of a node belong to different clusters or members.
+    #[error(
+        "cluster.dir {cluster_dir}, but archive.dir {archive_dir}. Give this node two directories \
+         that were written together, or empty both"
+    )]
+    #[non_exhaustive]
+    ForeignArchive {
+        /// The cluster directory and whom it belongs to, in words.
+        cluster_dir: String,
+        /// The same for the archive's directory.
+        archive_dir: String,
+    },
+    /// A member runs on the directories of another cluster than this one does.
+    #[error(
+        "member {member_id} belongs to cluster {theirs:016x}, but this member's directory {} \
+         belongs to cluster {ours:016x}, so its messages are dropped. Start the member that has \
+         the wrong directories on its own or on empty ones",
+        cluster_dir.display()
+    )]
+    #[non_exhaustive]
+    OtherCluster {
+        /// The sender.
+        member_id: i32,
+        /// The identity of its cluster.
+        theirs: u64,
+        /// The identity of this member's cluster.
+        ours: u64,
+        /// This member's cluster directory.
+        cluster_dir: PathBuf,
+    },
+    /// A member that does not know its cluster's identity hears of two.
+    #[error(
+        "member {member_id} belongs to cluster {theirs:016x}, but another member belongs to \
+         cluster {other:016x}. This member has no identity yet, and ignores both until a majority \
+         agrees or one of them stops"
+    )]
+    #[non_exhaustive]
+    TwoClusters {
+        /// The sender.
+        member_id: i32,
+        /// The identity of its cluster.
+        theirs: u64,
+        /// The other identity.
+        other: u64,
+    },
+    /// Two nodes count different members, so each may find a majority without the other.
+    #[error(
+        "the settings of two nodes do not match: member {member_id} has the ids {theirs} in \
+         cluster.members, and this member {own_id} has {ours}. All members need the same ids \
+         there, and each a cluster.member_id of its own"
+    )]
+    #[non_exhaustive]
+    MembersDiffer {
+        /// The sender.
+        member_id: i32,
+        /// The ids that it lists.
+        theirs: String,
+        /// This member.
+        own_id: i32,
+        /// The ids that this member lists.
+        ours: String,
+    },
     /// The recording log names a recording that the archive does not have.
     #[error("unknown recording id: {recording_id}")]
     UnknownRecording {

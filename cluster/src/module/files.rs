@@ -1,4 +1,4 @@
-//! The module's own files: `recording.log`, `node-state.dat` and `healing.dat`.
+//! The module's own files: `recording.log`, `node-state.dat`, `healing.dat` and the identity.
 
 use std::path::Path;
 
@@ -7,9 +7,10 @@ use taranis_runtime::{
     io::{Disk, Durability},
 };
 
-use super::{error::ModuleError, healing::NoteFile};
+use super::{error::ModuleError, healing::NoteFile, sessions::Entropy};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
+    identity::IdentityFiles,
     node_state::{self, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
@@ -25,7 +26,8 @@ pub struct ModuleFiles {
     pub(super) log: RecordingLog,
     state: NodeState,
     pub(super) healing: NoteFile,
-    pub(super) entropy: super::sessions::Entropy,
+    pub(super) entropy: Entropy,
+    pub(super) identity: IdentityFiles,
 }
 
 impl ModuleFiles {
@@ -43,10 +45,11 @@ impl ModuleFiles {
     }
 
     /// Opens the files like [`Self::open`], for a module whose archive has its files in that
-    /// directory. The member then also notices when the archive's file system may have lost data.
+    /// directory. The member then also notices when the archive's file system may have lost data,
+    /// and stores the cluster's identity in both directories.
     ///
     /// # Errors
-    /// [`ModuleError::File`].
+    /// [`ModuleError::File`], [`ModuleError::ForeignArchive`].
     pub fn open_with_archive(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -64,6 +67,7 @@ impl ModuleFiles {
         };
         disk.create_directory(directory)
             .map_err(|error| failed("")(error.into()))?;
+        let identity = IdentityFiles::open(disk, directory, archive_directory)?;
         let directories: Vec<&Path> = [directory].into_iter().chain(archive_directory).collect();
         let cache = PageCache::of(disk, &directories, durability);
         let state = NodeState::open(disk, directory, durability, cache)
@@ -76,7 +80,8 @@ impl ModuleFiles {
             log,
             state,
             healing,
-            entropy: super::sessions::Entropy::read(disk),
+            entropy: Entropy::read(disk),
+            identity,
         })
     }
 
@@ -105,24 +110,30 @@ impl ModuleFiles {
             log,
             state,
             healing,
+            identity,
             ..
         } = self;
         for completion in cycle.mail.take_completions() {
             if let Some(completion) = log.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
             {
                 healing.writer.take(completion, cycle.files, cycle.chores);
             }
         }
         log.work(cycle.files, cycle.chores)?;
         state.work(cycle.files, cycle.chores)?;
+        identity.work(cycle.files, cycle.chores)?;
         healing.writer.work(cycle.files, cycle.chores)?;
         Ok(())
     }
 
     /// Whether nothing is left to be written.
     pub(super) fn is_idle(&self) -> bool {
-        self.log.is_idle() && self.state.is_idle() && self.healing.writer.is_idle()
+        self.log.is_idle()
+            && self.state.is_idle()
+            && self.healing.writer.is_idle()
+            && self.identity.is_idle()
     }
 
     /// What has been done since.

@@ -180,7 +180,7 @@ impl Member {
             return self.finish_healing(cycle);
         }
         let mut work = self.write_files(cycle)?;
-        work += self.slow_tick()?;
+        work += self.slow_tick(cycle)?;
         work += self.node.archive.poll(&mut self.node.faults)?;
         self.take_signals();
         work += self.hear_members(cycle)?;
@@ -310,7 +310,7 @@ impl Member {
         Ok(work)
     }
 
-    fn slow_tick(&mut self) -> Result<usize, ModuleError> {
+    fn slow_tick(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         let now_ns = self.node.now.mono_ns;
         if now_ns < self.slow_tick_ns {
             return Ok(0);
@@ -338,6 +338,7 @@ impl Member {
         node.log.settle_changes(report);
         node.log.reach_followers(now_ns, is_there, report);
         self.watch_lag();
+        self.introduce(cycle)?;
         self.compare_services()?;
         self.answer_tools();
         self.obey();

@@ -28,6 +28,7 @@
 //! | `asked`, `timers/`, `service_messages/` | what services ask of the log |
 //! | `digests/` | whether they are the same on all members |
 //! | `peers`, `services`, `acks`, `tools` | the other members, the services, Aeron's tools |
+//! | `introductions` | the identity of the cluster, and messages of other clusters |
 //! | `replays`, `unjoined`, `awaited` | what is kept for services that come late to a log; services that wait for one that is gone, or are waited for |
 //! | `kept` | what services have asked for up to a snapshot's place, while one of them is still before it |
 //! | `archive_link`, `orders` | the archive; what it was asked to start, which must end |
@@ -54,6 +55,7 @@ mod files;
 mod healing;
 mod held_log;
 mod ingress;
+mod introductions;
 mod kept;
 mod ladder_check;
 mod lag;

@@ -10,7 +10,7 @@ use taranis_transport::{
 
 use super::{
     channels, context::ModuleContext, error::ModuleError, healing::AboutSnapshots,
-    notices::Notices, retry::Retry, termination::Ending,
+    introductions::Introductions, notices::Notices, retry::Retry, termination::Ending,
 };
 use crate::{
     codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},
@@ -50,6 +50,9 @@ pub(super) struct Peers {
     /// Refused, and tried again until the election changes state.
     unsent: Vec<(To, election::Message)>,
     buffer: [u8; MESSAGE_MAX],
+    /// The message that is being sent, with its trailer.
+    framed: Vec<u8>,
+    pub(super) introductions: Introductions,
 }
 
 #[derive(Debug)]
@@ -76,6 +79,7 @@ pub(super) struct Connecting {
     subscription: Pending<Subscription>,
     peers: Vec<Peer>,
     stream_id: i32,
+    introductions: Introductions,
 }
 
 impl Connecting {
@@ -109,6 +113,7 @@ impl Connecting {
             )?,
             peers,
             stream_id,
+            introductions: Introductions::new(context, members),
         })
     }
 
@@ -127,6 +132,8 @@ impl Connecting {
             get_ready: None,
             unsent: Vec::new(),
             buffer: [0; MESSAGE_MAX],
+            framed: Vec::with_capacity(2 * MESSAGE_MAX),
+            introductions: self.introductions,
         }))
     }
 }
@@ -184,10 +191,16 @@ impl Peers {
             about_snapshots,
             digests,
             get_ready,
+            introductions,
             ..
         } = self;
         subscription.poll(FRAGMENT_LIMIT, |message| {
-            match ConsensusMessage::decode(message.payload) {
+            let decoded = ConsensusMessage::decode(message.payload);
+            let is_query = decoded.as_ref().is_ok_and(is_query);
+            if !is_query && !introductions.admit(message.payload, report) {
+                return;
+            }
+            match decoded {
                 Ok(ConsensusMessage::TerminationPosition(wanted)) => {
                     endings.push_back(Ending::Wanted(wanted));
                 }
@@ -254,9 +267,13 @@ impl Peers {
 
     /// The same of a message that is made.
     pub(super) fn tell_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
+        let bytes = self
+            .introductions
+            .trailer()
+            .behind(message, &mut self.framed);
         for peer in &mut self.peers {
             if to == To::All || to == To::Member(peer.id) {
-                peer.offer(message)?;
+                peer.offer(bytes)?;
             }
         }
         Ok(())
@@ -301,6 +318,7 @@ impl Peers {
             return Ok(true);
         };
         let bytes = self.buffer.get(..length).unwrap_or_default();
+        let bytes = self.introductions.trailer().behind(bytes, &mut self.framed);
         let mut is_taken = true;
         for peer in &mut self.peers {
             if to == To::All || to == To::Member(peer.id) {
@@ -416,6 +434,18 @@ const fn encode_term(m: &election::NewLeadershipTerm) -> consensus::NewLeadershi
         is_startup: m.is_startup,
         commit_position: m.commit_position,
     }
+}
+
+/// Whether backup and standby nodes send this message. It then has no trailer, and it may end with
+/// credentials that look like one.
+const fn is_query(message: &ConsensusMessage<'_>) -> bool {
+    matches!(
+        message,
+        ConsensusMessage::BackupQuery(_)
+            | ConsensusMessage::HeartbeatRequest(_)
+            | ConsensusMessage::StandbySnapshot(_)
+            | ConsensusMessage::ChallengeResponse(_)
+    )
 }
 
 /// What of the stream the election takes; the rest is of backup and standby nodes.

@@ -424,6 +424,7 @@ impl Starting {
         let own: &members::Member =
             (self.members.get(self.context.member_id)).ok_or(ModuleError::AeronClosed)?;
         let mut files = self.files.take().ok_or(ModuleError::AeronClosed)?;
+        recovering.peers.introductions.begin(&mut files.identity);
         let recording_id = recovering.log.and_then(|_| files.log.recording_id());
         let (log_start, append) = recovering
             .log

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     backup::ClusterBackup,
     codecs::mark::ClusterComponentType,
+    identity::IdentityFiles,
     login::Credentials,
     mark::{ClusterMark, MarkSpec, NONE},
     module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
@@ -154,7 +155,7 @@ pub(super) fn backup(
     settings: &NodeSettings,
     environment: &mut Environment,
     (aeron, conductor): Connected,
-    before: Predecessors,
+    (identity, before): (IdentityFiles, Predecessors),
     shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
@@ -176,6 +177,7 @@ pub(super) fn backup(
     })?;
     let contexts = (settings.backup.clone(), context, archive);
     let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
+        .with_identity(identity)
         .with_credentials(shown.to_members.clone())
         .with_archive_credentials(shown.to_archives.clone());
     let agents: Agents = vec![

@@ -2,12 +2,16 @@
 
 use std::{path::Path, thread, time::Duration};
 
+use taranis_archive::catalog;
 use taranis_runtime::{
     clock::Now,
+    config::ConfigError,
+    io::Disk,
     mem::dir_lock::{DirectoryLock, LockError, Owner, Predecessors},
 };
 
 use super::{environment::Environment, error::NodeError};
+use crate::recording_log;
 
 const CLEARED_UP_NS: i64 = 1_000_000_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -18,6 +22,36 @@ pub(crate) struct Held {
     pub(crate) lock: Option<DirectoryLock>,
     /// Who held the lock before.
     pub(crate) before: Predecessors,
+}
+
+/// What a directory is used for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Role {
+    Archive,
+    Cluster,
+}
+
+impl Role {
+    /// Refuses a directory that has served only the other role. A node whose two settings are
+    /// swapped would find neither its catalog nor its recording log, and start empty.
+    pub(super) fn check(self, disk: &dyn Disk, directory: &Path) -> Result<(), NodeError> {
+        let archive = ("archive.dir", catalog::layout::FILE_NAME);
+        let cluster = ("cluster.dir", recording_log::layout::FILE_NAME);
+        let ((key, expected), (other_key, found)) = match self {
+            Self::Archive => (archive, cluster),
+            Self::Cluster => (cluster, archive),
+        };
+        let has = |name| disk.read_at(&directory.join(name), 0, &mut []).is_ok();
+        if has(expected) || !has(found) {
+            return Ok(());
+        }
+        let fault = format!(
+            "{key}=`{}` is refused: it holds {found} and no {expected}, so it was used as \
+             {other_key}. Check whether the two settings are swapped",
+            directory.display()
+        );
+        Err(NodeError::Settings(vec![ConfigError::Contradiction(fault)]))
+    }
 }
 
 /// Makes the directory if need be, and locks it by the lock file of that name.

@@ -24,12 +24,13 @@ use taranis_transport::{
 use super::{
     agents::{self, Agents, Connected, MODULE_ROLE, Shown, client_context, service_roles},
     cluster_settings::ModuleChoice,
-    directories::{Held, hold},
+    directories::{Held, Role, hold},
     environment::Environment,
     error::NodeError,
     settings::{NodeSettings, Purpose},
 };
 use crate::{
+    identity::IdentityFiles,
     login::Credentials,
     module::ModuleFiles,
     service::{ClusteredService, ServiceContext},
@@ -168,6 +169,7 @@ impl Parts {
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Archive`].
     pub fn add_archive(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        Role::Archive.check(&*self.environment.disk, &settings.archive.storage.dir)?;
         let before = self.hold(&settings.archive.storage.dir)?;
         self.archive_directory = Some(settings.archive.storage.dir.clone());
         self.add_flushes();
@@ -289,6 +291,7 @@ impl Parts {
         settings: &NodeSettings,
         service: Option<Box<dyn ClusteredService>>,
     ) -> Result<(), NodeError> {
+        Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold(&settings.cluster.context.dir)?;
         match settings.cluster.parts.module {
             ModuleChoice::Own => self.add_module(settings, before)?,
@@ -353,15 +356,21 @@ impl Parts {
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Mark`] where a member lives or has lived, [`NodeError::Backup`].
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold(&settings.cluster.context.dir)?;
         self.add_flushes();
         let name = format!("cluster-backup-{}", settings.cluster.context.cluster_id);
         let connected = self.connect(settings, &name)?;
+        let identity = IdentityFiles::open(
+            &*self.environment.disk,
+            &settings.cluster.context.dir,
+            self.archive_directory.as_deref(),
+        )?;
         let made = agents::backup(
             settings,
             &mut self.environment,
             connected,
-            before,
+            (identity, before),
             &self.shown,
         )?;
         self.add_marked(made);

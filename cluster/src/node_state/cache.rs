@@ -7,6 +7,9 @@ use taranis_runtime::io::{Disk, Durability};
 /// The id that stands for a page cache about which nothing is known. It matches no other id.
 const NO_EVIDENCE: u128 = 0;
 
+/// The start of the hash, which keeps a page cache id of zero from meaning no evidence.
+const SEED: u128 = 1;
+
 /// Names the page caches that hold a member's unsynced data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageCache {
@@ -26,7 +29,7 @@ impl PageCache {
 
     /// Looks at the member's directories, and warns if it needs evidence that the system withholds.
     pub(crate) fn of(disk: &dyn Disk, directories: &[&Path], durability: Durability) -> Self {
-        let id = directories.iter().try_fold(0_u128, |hash, directory| {
+        let id = directories.iter().try_fold(SEED, |hash, directory| {
             let id = disk.page_cache_id(directory).inspect_err(|cause| {
                 if durability == Durability::Taken {
                     tracing::warn!(

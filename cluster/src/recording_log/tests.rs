@@ -103,7 +103,7 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     let file = fs::read(theirs.join(node_state::FILE_NAME)).unwrap();
     assert_eq!(file, node_state::sample_of_java(3));
 
-    let cache = crate::node_state::PageCache::of(&OsDisk, &[theirs.path()], Durability::Taken);
+    let cache = node_state::PageCache::of(&OsDisk, &[theirs.path()], Durability::Taken);
     let state = NodeState::open(&mut OsDisk, theirs.path(), Durability::Taken, cache).unwrap();
     let (proposed, entry) = state.recovered().unwrap();
     assert_eq!(proposed.candidate_term(), 3);

@@ -17,6 +17,8 @@ mod audit;
 mod disk;
 mod drama;
 mod history;
+#[cfg(test)]
+mod identity;
 pub mod links;
 mod member;
 mod network;

@@ -5,7 +5,7 @@ use crate::election::Packet;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFlight {
-    due: u64,
+    pub(super) due: u64,
     pub(crate) from: usize,
     pub(crate) to: usize,
     pub(crate) packet: Packet,

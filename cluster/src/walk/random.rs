@@ -213,23 +213,23 @@ fn move_one(plan: &Plan, world: &mut World) {
 
 /// The faults of one walk: one in so many rounds; 0 for never.
 #[derive(Clone, Copy, Debug)]
-struct Faults {
+pub(super) struct Faults {
     kill: u64,
     restart: u64,
     cut: u64,
     heal: u64,
     sleep: u64,
-    wipe: u64,
+    pub(super) wipe: u64,
     /// A member is killed or cut off just as it enters a state.
     ambush: u64,
     /// A leader is muted and another elected beside it.
-    drama: u64,
+    pub(super) drama: u64,
     /// A leader hands over.
     transfer: u64,
 }
 
 impl Faults {
-    fn draw(plan: &Plan, world: &mut World) -> Self {
+    pub(super) fn draw(plan: &Plan, world: &mut World) -> Self {
         let mut draw = |choices: [u64; 4]| choices[world.rng.index(4)];
         let faults = Self {
             kill: draw([0, 150, 80, 40]),
@@ -282,7 +282,7 @@ impl Faults {
         faults
     }
 
-    fn strike(&self, world: &mut World) {
+    pub(super) fn strike(&self, world: &mut World) {
         let members = world.members.len();
         let any = world.rng.index(members);
         if world.rng.one_in(self.kill) {
@@ -336,7 +336,7 @@ impl Faults {
 }
 
 /// A log from before, of which some members lack the end: nobody has answered it.
-fn earlier_life(world: &mut World) {
+pub(super) fn earlier_life(world: &mut World) {
     for index in 0..world.members.len() {
         let append = 100 + 100 * world.rng.below(6);
         world.members[index].disk =
@@ -386,6 +386,17 @@ pub(super) fn isolate(world: &mut World, index: usize) {
 
 /// A disk, or the end of a log, is lost only while every other member is whole: the rules promise nothing for two at once.
 pub(super) fn wipe(world: &mut World, index: usize) {
+    if are_others_whole(world, index) {
+        if world.rng.one_in(3) && world.tear_log(index) {
+            world.note(index, "has lost the end of its log");
+            return;
+        }
+        world.note(index, "wiped");
+        world.wipe(index);
+    }
+}
+
+pub(super) fn are_others_whole(world: &World, index: usize) -> bool {
     let whole = |member: &super::member::Member| {
         let is_marked = member.disk.entry.is_some_and(|entry| entry.impaired)
             || member.disk.candidate.is_none()
@@ -396,33 +407,29 @@ pub(super) fn wipe(world: &mut World, index: usize) {
                 .as_ref()
                 .is_none_or(|process| !process.common.is_impaired())
     };
-    let others_are_whole = world
+    world
         .members
         .iter()
         .filter(|member| member.index != index)
-        .all(whole);
-    if others_are_whole {
-        if world.rng.one_in(3) && world.tear_log(index) {
-            world.note(index, "has lost the end of its log");
-            return;
-        }
-        world.note(index, "wiped");
-        world.wipe(index);
-    }
+        .all(whole)
 }
 
-/// All faults end. Rounds until every member is in one term, applied to the end, and whole.
-fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
+pub(super) fn end_faults(world: &mut World) {
     world.note(0, "calm");
     world.network.heal();
     world.chore_delay = 2;
     world.stalls = 0;
     world.replay_speed = 16;
     world.append_one_in = 8;
-    for index in 0..plan.members {
+    for index in 0..world.members.len() {
         world.members[index].asleep_until = 0;
         world.start(index);
     }
+}
+
+/// All faults end. Rounds until every member is in one term, applied to the end, and whole.
+fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
+    end_faults(world);
     let before = world.history.position();
     for calm in 1..=plan.calm_rounds {
         world.run_round();
@@ -434,7 +441,7 @@ fn come_to_rest(plan: &Plan, world: &mut World) -> u64 {
     plan.calm_rounds
 }
 
-fn is_at_rest(world: &World, before: i64) -> bool {
+pub(super) fn is_at_rest(world: &World, before: i64) -> bool {
     let term = world.members[0].is_settled().map(|(term, _)| term);
     let same_term = term.is_some()
         && world

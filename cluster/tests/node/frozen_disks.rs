@@ -13,6 +13,7 @@ use taranis_runtime::testing::{FreshDir, skip::left_out};
 use crate::{
     bidder::Bidder,
     harness::{Nodes, SETTINGS},
+    identity::await_identity,
 };
 
 const IMAGE_BYTES: u64 = 1 << 30;
@@ -73,6 +74,7 @@ fn child_whose_disk_stands_still() {
     let first = [("cluster", "appointed_leader_id = 0")];
     let mut nodes = Nodes::start("node-frozen", 3, &first);
     nodes.await_first_leader();
+    await_identity(&nodes, &[0, 1, 2]);
     nodes.terminate(0);
     give_disk(&nodes, 0, disk.path());
     nodes.start_node(0);

@@ -9,6 +9,7 @@ use std::{
 use crate::{
     bidder::Bidder,
     harness::Nodes,
+    identity::await_identity,
     snapshots::{order_to, taken},
     transfers::transfer,
 };
@@ -130,6 +131,11 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
 
     for id in ALL {
         assert_eq!(running_binary(&nodes, id), current, "member {id}");
+    }
+    await_identity(&nodes, &ALL);
+    for id in ALL {
+        let log = nodes.log(id);
+        assert!(!log.contains("does not trust its unsynced data"), "{log}");
     }
     bidder.hold_and_compare(&nodes);
     let (bids, sessions) = (bidder.answered(), bidder.sessions());

@@ -1,0 +1,80 @@
+//! Ties a backup to the first cluster that tells it an identity (09 §19.4 I).
+
+use taranis_runtime::io::{Chores, Completion, FileOps};
+
+use super::error::BackupError;
+use crate::{
+    file_writer::WriteFailed,
+    identity::{BACKUP, Claim, Identity, IdentityFiles},
+};
+
+/// The identity of the cluster that is copied.
+#[derive(Debug, Default)]
+pub(super) struct BackupIdentity {
+    identity: Option<Identity>,
+    /// A backup that a program has assembled by itself has none.
+    files: Option<IdentityFiles>,
+}
+
+impl BackupIdentity {
+    pub(super) fn stored_in(mut files: IdentityFiles) -> Self {
+        files.store(files.claim(), BACKUP);
+        Self {
+            identity: files.claim().confirmed(),
+            files: Some(files),
+        }
+    }
+
+    /// Refuses the answer of another cluster's member. An answer without an identity is accepted.
+    pub(super) fn check(
+        &mut self,
+        told: Option<Identity>,
+        endpoint: &str,
+    ) -> Result<(), BackupError> {
+        let Some(theirs) = told else {
+            return Ok(());
+        };
+        let ours = *self.identity.get_or_insert(theirs);
+        if ours == theirs {
+            return Ok(());
+        }
+        Err(BackupError::OtherCluster {
+            endpoint: endpoint.to_owned(),
+            theirs: theirs.get(),
+            ours: ours.get(),
+        })
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.files.as_ref().is_none_or(IdentityFiles::is_idle)
+    }
+
+    /// Writes an identity that is not on disk yet.
+    pub(super) fn work(
+        &mut self,
+        operations: &mut FileOps,
+        chores: &mut Chores,
+    ) -> Result<(), WriteFailed> {
+        let Some(files) = &mut self.files else {
+            return Ok(());
+        };
+        files.work(operations, chores)?;
+        if let Some(identity) = self.identity
+            && files.is_idle()
+        {
+            files.store(Claim::Confirmed(identity), BACKUP);
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(
+        &mut self,
+        completion: Completion,
+        operations: &mut FileOps,
+        chores: &mut Chores,
+    ) {
+        if let Some(files) = &mut self.files {
+            files.take(completion, operations, chores);
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! How the members of a cluster agree on one identity (09 §19.4 I).
+//!
+//! ```text
+//!   None ──1, 2──► Proposed(x) ──3──► Confirmed(x)
+//!     └───────────────4───────────────────▲
+//! ```
+//!
+//! Each member tells all others what it has on disk. Leaders and terms play no part, so an election
+//! cannot interrupt the agreement. A member is *settled* while it is whole and leads or follows.
+//!
+//! 1. The member with the lowest id draws a proposal once it is settled, and every other member has
+//!    told it since then that it has nothing.
+//! 2. A member that has nothing accepts any proposal, unless it hears of a confirmed identity. It
+//!    never exchanges its proposal for another proposal.
+//! 3. A member confirms its proposal when all others hold it too, or when one has confirmed it.
+//! 4. A member adopts an identity that a majority, or every other member, has confirmed. A settled
+//!    member that has nothing also adopts the only confirmed identity that it hears of.
+//! 5. A confirmed identity never changes, and only a confirmed identity excludes other members.
+//! 6. A member without one that hears of two listens to neither side until rule 3 or 4 applies.
+//!
+//! **There are never two.** An identity is first confirmed by rule 3, so every member has had it
+//! on disk. A second one would also have to be on every disk as a proposal, and a disk takes only
+//! one proposal. Every member would have to lose its files in between.
+//!
+//! Java members and older releases tell nothing, so a cluster gets its identity only when the last
+//! of them is replaced. Their messages carry no identity and are always admitted.
+
+use super::{Claim, Identity};
+
+/// What the other members have told, and what follows from it. It does no I/O and reads no clock.
+#[derive(Clone, Debug)]
+pub(crate) struct Agreement {
+    own_id: i32,
+    others: Vec<Other>,
+    /// How long the claim of a silent member is remembered.
+    timeout_ns: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Other {
+    id: i32,
+    /// Its latest claim, and when that was heard.
+    told: Option<(Claim, i64)>,
+}
+
+impl Agreement {
+    pub(crate) fn new(own_id: i32, members: &[i32], timeout_ns: i64) -> Self {
+        let others = members.iter().filter(|id| **id != own_id);
+        Self {
+            own_id,
+            others: others.map(|&id| Other { id, told: None }).collect(),
+            timeout_ns,
+        }
+    }
+
+    /// The id of the member that draws the proposal.
+    pub(crate) fn founder(&self) -> i32 {
+        let ids = self.others.iter().map(|other| other.id);
+        ids.fold(self.own_id, i32::min)
+    }
+
+    /// Notes what a member has on disk. Returns `false` if the id is not that of another member.
+    pub(crate) fn hear(&mut self, member_id: i32, claim: Claim, now_ns: i64) -> bool {
+        let other = self.others.iter_mut().find(|other| other.id == member_id);
+        other.map(|it| it.told = Some((claim, now_ns))).is_some()
+    }
+
+    /// Returns the identity that keeps a message with `theirs` out, if there is one (rules 5, 6).
+    pub(crate) fn conflict(&self, own: Claim, theirs: Identity) -> Option<Identity> {
+        match own {
+            Claim::Confirmed(ours) => (ours != theirs).then_some(ours),
+            Claim::None | Claim::Proposed(_) => self.confirmed().find(|other| *other != theirs),
+        }
+    }
+
+    /// Returns what the member is to store in the place of `own`, if anything. The member must
+    /// neither tell a claim nor call this again until that write is on disk.
+    pub(crate) fn next(
+        &mut self,
+        own: Claim,
+        is_settled: bool,
+        now_ns: i64,
+        random: impl FnOnce() -> u64,
+    ) -> Option<Claim> {
+        for other in &mut self.others {
+            // A founder that lost its disk must not act on what it heard before it recovered: its
+            // earlier proposal may still have been on its way to that member.
+            other.told.take_if(|(claim, heard_ns)| {
+                let is_early = *claim == Claim::None && !is_settled;
+                is_early || now_ns.saturating_sub(*heard_ns) > self.timeout_ns
+            });
+        }
+        match own {
+            Claim::Confirmed(_) => None,
+            Claim::Proposed(ours) => {
+                let is_agreed = self.all_claim(own) || self.confirmed().any(|it| it == ours);
+                let identity = is_agreed.then_some(ours).or_else(|| self.of_majority());
+                identity.map(Claim::Confirmed)
+            }
+            Claim::None => match self.confirmed().next() {
+                Some(heard) => {
+                    let is_ours = is_settled && self.conflict(own, heard).is_none();
+                    let identity = is_ours.then_some(heard).or_else(|| self.of_majority());
+                    identity.map(Claim::Confirmed)
+                }
+                None => {
+                    let founds = is_settled && self.founder() == self.own_id && self.all_claim(own);
+                    let accepted = self.claims().find_map(Claim::proposed);
+                    let proposal = accepted.or_else(|| founds.then(|| Identity::drawn(random())));
+                    proposal.map(Claim::Proposed)
+                }
+            },
+        }
+    }
+
+    fn claims(&self) -> impl Iterator<Item = Claim> {
+        self.others.iter().filter_map(|other| Some(other.told?.0))
+    }
+
+    fn confirmed(&self) -> impl Iterator<Item = Identity> {
+        self.claims().filter_map(Claim::confirmed)
+    }
+
+    fn all_claim(&self, claim: Claim) -> bool {
+        self.claims().filter(|told| *told == claim).count() == self.others.len()
+    }
+
+    /// The identity that a majority of the members, or every other member, has confirmed.
+    fn of_majority(&self) -> Option<Identity> {
+        let members = self.others.len() + 1;
+        let needed = (members / 2 + 1).min(self.others.len());
+        let votes = |identity: &Identity| self.confirmed().filter(|it| it == identity).count();
+        self.confirmed().find(|identity| votes(identity) >= needed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT_NS: i64 = 100;
+
+    fn id(value: u64) -> Identity {
+        Identity::drawn(value)
+    }
+
+    /// Returns the agreement of member 0, which has heard these claims of members 1, 2 and so on.
+    fn having_heard(claims: &[Option<Claim>]) -> Agreement {
+        let members: Vec<i32> = (0..).take(claims.len() + 1).collect();
+        let mut agreement = Agreement::new(0, &members, TIMEOUT_NS);
+        for (member_id, claim) in (1..).zip(claims) {
+            assert!(claim.is_none_or(|claim| agreement.hear(member_id, claim, 0)));
+        }
+        agreement
+    }
+
+    fn next(own: Claim, is_settled: bool, claims: &[Option<Claim>]) -> Option<Claim> {
+        having_heard(claims).next(own, is_settled, 0, || 7)
+    }
+
+    #[test]
+    fn only_the_settled_founder_draws_and_only_when_all_others_have_nothing() {
+        let nothing = Some(Claim::None);
+        let drawn = Some(Claim::Proposed(id(7)));
+        assert_eq!(next(Claim::None, true, &[nothing, nothing]), drawn);
+        assert_eq!(next(Claim::None, true, &[]), drawn);
+        assert_eq!(next(Claim::None, true, &[nothing, None]), None);
+        let held = Some(Claim::Proposed(id(1)));
+        assert_eq!(next(Claim::None, true, &[nothing, held]), held);
+
+        let mut early = having_heard(&[nothing, nothing]);
+        assert_eq!(early.next(Claim::None, false, 0, || 7), None);
+        assert_eq!(early.next(Claim::None, true, 1, || 7), None);
+
+        let mut second = Agreement::new(1, &[0, 1], TIMEOUT_NS);
+        second.hear(0, Claim::None, 0);
+        assert_eq!(second.next(Claim::None, true, 0, || 7), None);
+    }
+
+    #[test]
+    fn a_proposal_is_confirmed_by_all_members_and_never_exchanged_for_another() {
+        let (own, other) = (Claim::Proposed(id(1)), Claim::Proposed(id(2)));
+        let confirmed = Some(Claim::Confirmed(id(1)));
+        assert_eq!(next(own, false, &[Some(own), Some(own)]), confirmed);
+        assert_eq!(next(own, false, &[confirmed, None]), confirmed);
+        assert_eq!(next(own, true, &[Some(own), None]), None);
+        assert_eq!(next(own, true, &[Some(other), Some(other)]), None);
+        assert_eq!(next(other, true, &[confirmed, None]), None);
+        assert_eq!(next(other, true, &[confirmed, confirmed]), confirmed);
+    }
+
+    #[test]
+    fn an_empty_member_does_not_take_the_identity_of_a_foreign_disk() {
+        let [ours, foreign] = [1, 9].map(|value| Some(Claim::Confirmed(id(value))));
+        assert_eq!(next(Claim::None, false, &[foreign, None]), None);
+        assert_eq!(next(Claim::None, true, &[foreign, ours]), None);
+        assert_eq!(next(Claim::None, false, &[foreign, ours, ours, ours]), ours);
+        assert_eq!(next(Claim::None, true, &[None, ours]), ours);
+    }
+
+    #[test]
+    fn an_empty_member_ignores_two_identities_until_one_falls_silent() {
+        let [ours, foreign] = [1, 9].map(|value| Claim::Confirmed(id(value)));
+        let mut agreement = having_heard(&[Some(ours), Some(foreign)]);
+        assert_eq!(agreement.conflict(Claim::None, id(1)), Some(id(9)));
+        assert_eq!(agreement.conflict(Claim::None, id(9)), Some(id(1)));
+        assert_eq!(agreement.conflict(ours, id(1)), None);
+        agreement.hear(1, ours, TIMEOUT_NS);
+        agreement.next(Claim::None, false, TIMEOUT_NS + 1, || 7);
+        assert_eq!(agreement.conflict(Claim::None, id(1)), None);
+    }
+}

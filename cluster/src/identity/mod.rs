@@ -1,0 +1,71 @@
+//! The identity of a cluster: a random number that tells its members, archives and backups from
+//! those of any other cluster (09 §19.4 I).
+//!
+//! | file | what |
+//! |---|---|
+//! | `agreement` | how the members agree on one identity, as a pure state machine |
+//! | `files` | how it is stored in the cluster directory and the archive directory |
+//! | `trailer` | how it travels at the end of each message between members |
+
+mod agreement;
+mod files;
+mod trailer;
+
+use std::{fmt, num::NonZeroU64};
+
+pub(crate) use agreement::Agreement;
+pub(crate) use files::{BACKUP, IdentityFiles};
+pub(crate) use trailer::Trailer;
+
+/// The identity of a cluster. On the wire, zero stands for none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Identity(NonZeroU64);
+
+impl Identity {
+    pub(crate) fn new(value: u64) -> Option<Self> {
+        NonZeroU64::new(value).map(Self)
+    }
+
+    /// Makes an identity from any random number.
+    pub(crate) fn drawn(random: u64) -> Self {
+        Self(NonZeroU64::new(random).unwrap_or(NonZeroU64::MIN))
+    }
+
+    pub(crate) const fn get(self) -> u64 {
+        self.0.get()
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a member has on disk about the identity of its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// It knows none.
+    #[default]
+    None,
+    /// It has accepted this proposal, which excludes nobody yet.
+    Proposed(Identity),
+    /// This is the identity of its cluster for good.
+    Confirmed(Identity),
+}
+
+impl Claim {
+    pub(crate) const fn proposed(self) -> Option<Identity> {
+        match self {
+            Self::Proposed(identity) => Some(identity),
+            Self::None | Self::Confirmed(_) => None,
+        }
+    }
+
+    pub(crate) const fn confirmed(self) -> Option<Identity> {
+        match self {
+            Self::Confirmed(identity) => Some(identity),
+            Self::None | Self::Proposed(_) => None,
+        }
+    }
+}

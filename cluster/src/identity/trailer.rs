@@ -1,0 +1,89 @@
+//! The 40 bytes that end each message between members. SBE decoders, Java's too, ignore them.
+//!
+//! ```text
+//!   0 identity   8 incarnation   16 roster term   24 roster version
+//!   28 member id   32 flags   36 magic
+//! ```
+//!
+//! The incarnation, the roster's stamp and the flags are reserved for changes of membership. They
+//! are written as zero and not read.
+
+use taranis_runtime::sbe::MessageHeader;
+
+use super::Identity;
+
+const LENGTH: usize = 40;
+const MEMBER_ID_AT: usize = 28;
+const MAGIC_AT: usize = 36;
+/// No message of a member ends like this by itself. The bytes are not UTF-8, and as a number, or
+/// as the high half of one, they are far below -1.
+const MAGIC: [u8; 4] = [0x54, 0x52, 0xc0, 0xf5];
+
+/// Who has sent a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Trailer {
+    /// The sender's confirmed identity.
+    pub(crate) identity: Option<Identity>,
+    pub(crate) member_id: i32,
+}
+
+impl Trailer {
+    pub(crate) fn to_bytes(self) -> [u8; LENGTH] {
+        let mut bytes = [0; LENGTH];
+        bytes[..8].copy_from_slice(&self.identity.map_or(0, Identity::get).to_le_bytes());
+        bytes[MEMBER_ID_AT..MEMBER_ID_AT + 4].copy_from_slice(&self.member_id.to_le_bytes());
+        bytes[MAGIC_AT..].copy_from_slice(&MAGIC);
+        bytes
+    }
+
+    /// Puts a message and this trailer into `buffer`, and returns them.
+    pub(crate) fn behind<'a>(self, message: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        buffer.clear();
+        buffer.extend_from_slice(message);
+        buffer.extend_from_slice(&self.to_bytes());
+        buffer
+    }
+
+    /// Reads the trailer of a message. Java members and older releases send none.
+    pub(crate) fn of(message: &[u8]) -> Option<Self> {
+        let bytes: &[u8; LENGTH] = message.get(MessageHeader::LENGTH..)?.last_chunk()?;
+        if !bytes.ends_with(&MAGIC) {
+            return None;
+        }
+        Some(Self {
+            identity: Identity::new(u64::from_le_bytes(*bytes.first_chunk()?)),
+            member_id: i32::from_le_bytes(*bytes[MEMBER_ID_AT..].first_chunk()?),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use taranis_runtime::sbe::{Decode as _, Message as _};
+
+    use super::*;
+    use crate::codecs::consensus::CatchupPosition;
+
+    #[test]
+    fn a_trailer_is_found_only_where_it_was_appended_and_hides_nothing_from_a_decoder() {
+        let message = CatchupPosition {
+            leadership_term_id: 3,
+            log_position: 960,
+            follower_member_id: 2,
+            catchup_endpoint: "a-host-with-a-long-name.example.org:20004",
+        };
+        let mut bytes = message.to_vec();
+        for length in 0..=bytes.len() {
+            assert_eq!(Trailer::of(&bytes[..length]), None);
+        }
+        for identity in [None, Identity::new(u64::MAX)] {
+            let trailer = Trailer {
+                identity,
+                member_id: 2,
+            };
+            bytes.extend(trailer.to_bytes());
+            assert_eq!(Trailer::of(&bytes), Some(trailer));
+            assert_eq!(CatchupPosition::decode(&bytes), Ok(message));
+        }
+    }
+}

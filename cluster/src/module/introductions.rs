@@ -1,0 +1,230 @@
+//! Keeps the messages of other clusters out, and runs the agreement on this cluster's identity
+//! (09 §19.4 I).
+
+use std::path::PathBuf;
+
+use taranis_runtime::{
+    cycle::Cycle,
+    sbe::{Decode as _, Message as _},
+};
+
+use super::{context::ModuleContext, error::ModuleError, member::Member};
+use crate::{
+    NOTICE,
+    codecs::identity::Introduction,
+    election::{Closed, State, To},
+    identity::{Agreement, Claim, Identity, IdentityFiles, Trailer},
+    members::Members,
+};
+
+/// The time between two introductions while nothing changes.
+const INTERVAL_NS: i64 = 1_000_000_000;
+/// How long the claim of a silent member is remembered.
+const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
+/// The time after which a conflict that lasts is reported again.
+const REPORT_AGAIN_NS: i64 = 60_000_000_000;
+/// The most conflicts that are reported in that time.
+const REPORTS_MAX: usize = 32;
+
+/// What this member tells the others about itself, and what it concludes from their messages.
+#[derive(Debug)]
+pub(super) struct Introductions {
+    own_id: i32,
+    member_ids: String,
+    cluster_dir: PathBuf,
+    agreement: Agreement,
+    /// The claim that is on disk.
+    claim: Claim,
+    was_settled: bool,
+    /// The time of the last slow tick.
+    now_ns: i64,
+    /// When the next introduction is sent.
+    due_ns: i64,
+    reported: Vec<(i32, Conflict)>,
+    report_again_ns: i64,
+}
+
+/// What is wrong with a sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Conflict {
+    Identity(Identity),
+    MemberIds,
+}
+
+impl Introductions {
+    pub(super) fn new(context: &ModuleContext, members: &Members) -> Self {
+        let mut ids = members.ids();
+        ids.sort_unstable();
+        let texts: Vec<String> = ids.iter().map(i32::to_string).collect();
+        Self {
+            own_id: context.member_id,
+            member_ids: texts.join(","),
+            cluster_dir: context.dir.clone(),
+            agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
+            claim: Claim::None,
+            was_settled: false,
+            now_ns: 0,
+            due_ns: i64::MIN,
+            reported: Vec::new(),
+            report_again_ns: i64::MIN,
+        }
+    }
+
+    /// Takes the stored claim, and marks the directories as this member's. Call it before any
+    /// message is sent or received.
+    pub(super) fn begin(&mut self, files: &mut IdentityFiles) {
+        self.claim = files.claim();
+        files.store(self.claim, self.own_id);
+    }
+
+    /// The trailer of this member's messages.
+    pub(super) const fn trailer(&self) -> Trailer {
+        Trailer {
+            identity: self.claim.confirmed(),
+            member_id: self.own_id,
+        }
+    }
+
+    /// Looks at a member's message before anything else does, and returns whether it may be used.
+    pub(super) fn admit(&mut self, message: &[u8], report: &mut Vec<ModuleError>) -> bool {
+        let Some(Trailer {
+            identity,
+            member_id,
+        }) = Trailer::of(message)
+        else {
+            return true;
+        };
+        if let Some(theirs) = identity {
+            (self.agreement).hear(member_id, Claim::Confirmed(theirs), self.now_ns);
+        }
+        if let Ok(introduction) = Introduction::decode(message) {
+            self.on_introduction(member_id, identity, &introduction, report);
+        }
+        let Some(theirs) = identity else {
+            return true;
+        };
+        let Some(other) = self.agreement.conflict(self.claim, theirs) else {
+            return true;
+        };
+        if self.is_new(member_id, Conflict::Identity(theirs)) {
+            let (theirs, other) = (theirs.get(), other.get());
+            report.push(match self.claim {
+                Claim::Confirmed(_) => ModuleError::OtherCluster {
+                    member_id,
+                    theirs,
+                    ours: other,
+                    cluster_dir: self.cluster_dir.clone(),
+                },
+                Claim::None | Claim::Proposed(_) => ModuleError::TwoClusters {
+                    member_id,
+                    theirs,
+                    other,
+                },
+            });
+        }
+        false
+    }
+
+    fn on_introduction(
+        &mut self,
+        member_id: i32,
+        identity: Option<Identity>,
+        introduction: &Introduction<'_>,
+        report: &mut Vec<ModuleError>,
+    ) {
+        let claim = match (
+            identity,
+            Identity::new(introduction.proposal.cast_unsigned()),
+        ) {
+            (Some(identity), _) => Claim::Confirmed(identity),
+            (None, Some(proposal)) => Claim::Proposed(proposal),
+            (None, None) => Claim::None,
+        };
+        let is_listed = self.agreement.hear(member_id, claim, self.now_ns);
+        if is_listed && claim == Claim::None && member_id == self.agreement.founder() {
+            // The founder waits for a fresh answer from every member.
+            self.due_ns = i64::MIN;
+        }
+        let is_alike = is_listed && introduction.member_ids == self.member_ids;
+        if !is_alike && self.is_new(member_id, Conflict::MemberIds) {
+            let theirs = introduction.member_ids.chars().take(200);
+            report.push(ModuleError::MembersDiffer {
+                member_id,
+                theirs: theirs.flat_map(char::escape_default).collect(),
+                own_id: self.own_id,
+                ours: self.member_ids.clone(),
+            });
+        }
+    }
+
+    /// Returns whether a conflict has not been reported lately, and notes that it is now.
+    fn is_new(&mut self, member_id: i32, conflict: Conflict) -> bool {
+        if self.now_ns >= self.report_again_ns {
+            self.report_again_ns = self.now_ns.saturating_add(REPORT_AGAIN_NS);
+            self.reported.clear();
+        }
+        let key = (member_id, conflict);
+        let is_new = self.reported.len() < REPORTS_MAX && !self.reported.contains(&key);
+        if is_new {
+            self.reported.push(key);
+        }
+        is_new
+    }
+
+    /// Advances the agreement. Returns an introduction if one is due.
+    fn work(
+        &mut self,
+        files: &mut IdentityFiles,
+        is_settled: bool,
+        now_ns: i64,
+        random: impl FnOnce() -> u64,
+    ) -> Option<Vec<u8>> {
+        self.now_ns = now_ns;
+        if !files.is_idle() {
+            return None;
+        }
+        if files.claim() != self.claim {
+            (self.claim, self.due_ns) = (files.claim(), now_ns);
+            if let Claim::Confirmed(identity) = self.claim {
+                let own_id = self.own_id;
+                tracing::info!(target: NOTICE, "member {own_id} belongs to cluster {identity}");
+            }
+        }
+        if is_settled && !self.was_settled && self.claim == Claim::None {
+            self.due_ns = now_ns;
+        }
+        self.was_settled = is_settled;
+        if let Some(claim) = self.agreement.next(self.claim, is_settled, now_ns, random) {
+            files.store(claim, self.own_id);
+            return None;
+        }
+        if now_ns < self.due_ns {
+            return None;
+        }
+        self.due_ns = now_ns.saturating_add(INTERVAL_NS);
+        let introduction = Introduction {
+            proposal: self.claim.proposed().map_or(0, Identity::get).cast_signed(),
+            member_ids: &self.member_ids,
+        };
+        Some(introduction.to_vec())
+    }
+}
+
+impl Member {
+    /// Gives the introductions their slow tick, and sends what they return.
+    pub(super) fn introduce(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
+        let has_role = matches!(
+            self.state,
+            State::Closed(Closed::Leader(_) | Closed::Follower(_))
+        );
+        let is_settled = has_role && !self.common.is_impaired();
+        let now = self.node.now;
+        // The clock keeps identities apart even if two processes seeded their generators alike.
+        let random = || cycle.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
+        let files = &mut self.files.identity;
+        match (self.peers.introductions).work(files, is_settled, now.mono_ns, random) {
+            Some(introduction) => self.peers.tell_bytes(To::All, &introduction),
+            None => Ok(()),
+        }
+    }
+}

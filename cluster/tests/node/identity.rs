@@ -1,0 +1,147 @@
+//! Directories and settings that do not belong together (09 §19.4 I).
+
+use std::{fs, path::Path};
+
+use taranis_runtime::testing::until;
+
+use crate::{
+    backup_node::{BackupNode, restore},
+    harness::Nodes,
+};
+
+/// Returns the confirmed identity that a directory holds.
+fn identity_in(directory: &Path) -> Option<String> {
+    let text = fs::read_to_string(directory.join("cluster-identity.txt")).ok()?;
+    let identity = text.lines().next()?.strip_prefix("identity=")?;
+    text.contains("state=confirmed")
+        .then(|| identity.to_owned())
+}
+
+/// Waits until both directories of these members hold an identity, and checks that it is the same.
+pub(crate) fn await_identity(nodes: &Nodes, ids: &[usize]) -> String {
+    let all: Vec<String> = nodes.until("the members have stored an identity", || {
+        let directories = |id: &usize| [nodes.cluster_dir(*id), nodes.archive_dir(*id)];
+        let directories = ids.iter().flat_map(directories);
+        directories.map(|it| identity_in(&it)).collect()
+    });
+    assert!(all.iter().all(|it| *it == all[0]), "{all:?}");
+    all[0].clone()
+}
+
+/// Waits until a line of the member's log contains all of these texts.
+fn await_line(nodes: &Nodes, id: usize, texts: &[&str]) {
+    nodes.until(&format!("member {id} logs {texts:?}"), || {
+        let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
+        nodes.log(id).lines().any(has_all).then_some(())
+    });
+}
+
+fn members_line(config: &str) -> &str {
+    let mut lines = config.lines();
+    lines.find(|line| line.starts_with("members")).unwrap()
+}
+
+#[test]
+fn a_member_of_another_cluster_is_named_by_both_sides_and_a_wiped_one_joins() {
+    let mut nodes = Nodes::start("node-identity", 3, &[]);
+    let ours = await_identity(&nodes, &[0, 1, 2]);
+    let stranger = (nodes.await_first_leader() + 1) % 3;
+    let others = [(stranger + 1) % 3, (stranger + 2) % 3];
+
+    // The member lists only itself, so it founds a cluster of its own.
+    nodes.kill(stranger);
+    nodes.wipe(stranger);
+    let config = fs::read_to_string(nodes.config(stranger)).unwrap();
+    let line = members_line(&config);
+    let all = line.split('"').nth(1).unwrap();
+    let alone = config.replace(all, all.split('|').nth(stranger).unwrap());
+    fs::write(nodes.config(stranger), alone).unwrap();
+    nodes.start_node(stranger);
+    let theirs = await_identity(&nodes, &[stranger]);
+    assert_ne!(theirs, ours);
+    await_line(&nodes, stranger, &["has the ids 0,1,2 in cluster.members"]);
+
+    nodes.kill(stranger);
+    fs::write(nodes.config(stranger), &config).unwrap();
+    nodes.start_node(stranger);
+    for id in 0..3 {
+        await_line(&nodes, id, &[&ours, &theirs, "messages are dropped"]);
+    }
+    assert!(!nodes.has_settled(stranger));
+    nodes.until("the others have a leader", || {
+        others.iter().all(|id| nodes.has_settled(*id)).then_some(())
+    });
+
+    nodes.kill(stranger);
+    nodes.wipe(stranger);
+    nodes.start_node(stranger);
+    assert_eq!(await_identity(&nodes, &[0, 1, 2]), ours);
+    nodes.until("the member has joined", || {
+        nodes.has_settled(stranger).then_some(())
+    });
+}
+
+fn swap(one: &Path, other: &Path) {
+    let aside = one.with_extension("aside");
+    for (from, to) in [(one, &*aside), (other, one), (&*aside, other)] {
+        fs::rename(from, to).unwrap();
+    }
+}
+
+#[test]
+fn swapped_directories_and_the_archive_of_another_member_are_refused() {
+    let mut nodes = Nodes::start("node-swapped", 2, &[]);
+    let identity = await_identity(&nodes, &[0, 1]);
+    (0..2).for_each(|id| nodes.kill(id));
+
+    let (archive, cluster) = (nodes.archive_dir(0), nodes.cluster_dir(0));
+    for (other, cause) in [
+        (cluster, "the two settings are swapped"),
+        (nodes.archive_dir(1), "belongs to member 1"),
+    ] {
+        swap(&archive, &other);
+        nodes.start_node(0);
+        let log = nodes.await_end(0);
+        assert!(log.contains(cause), "{log}");
+        swap(&archive, &other);
+    }
+
+    (0..2).for_each(|id| nodes.start_node(id));
+    nodes.await_first_leader();
+    assert_eq!(await_identity(&nodes, &[0, 1]), identity);
+}
+
+#[test]
+fn a_backup_refuses_another_cluster_and_restores_the_identity_of_its_own() {
+    let mut nodes = Nodes::start("node-identity-copy", 1, &[]);
+    let identity = await_identity(&nodes, &[0]);
+    let config = fs::read_to_string(nodes.config(0)).unwrap();
+    let mut backup = BackupNode::start("node-identity-copy", members_line(&config), &[]);
+    backup.await_position(1);
+    let (archive, cluster) = (backup.archive_dir(), backup.cluster_dir());
+    for directory in [&archive, &cluster] {
+        let stored = until("the backup has an identity", || identity_in(directory));
+        assert_eq!(stored, identity);
+    }
+    backup.terminate();
+
+    nodes.kill(0);
+    nodes.wipe(0);
+    nodes.start_node(0);
+    let other = await_identity(&nodes, &[0]);
+    backup.start_again();
+    until("the backup names both clusters", || {
+        let log = backup.log();
+        (log.contains(&other) && log.contains(&identity)).then_some(())
+    });
+    backup.terminate();
+
+    nodes.kill(0);
+    restore(
+        (&archive, &cluster),
+        (&nodes.archive_dir(0), &nodes.cluster_dir(0)),
+    );
+    nodes.start_node(0);
+    nodes.await_first_leader();
+    assert_eq!(await_identity(&nodes, &[0]), identity);
+}

@@ -1,0 +1,96 @@
+//! A member's file system is mounted again without a reboot (09 §19.4 D).
+
+use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
+
+use taranis_runtime::testing::{FreshDir, skip::left_out};
+
+use crate::harness::{Nodes, SETTINGS};
+
+const IMAGE_BYTES: u64 = 256 << 20;
+const DISTRUST: &str = "does not trust its unsynced data";
+
+fn run(command: &mut Command) -> Result<(), String> {
+    let output = command.output().map_err(|error| error.to_string())?;
+    let refusal = || String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    output.status.success().then_some(()).ok_or_else(refusal)
+}
+
+fn mount(options: &[&str], source: &Path, target: &Path) -> Result<(), String> {
+    run(Command::new("mount").args(options).arg(source).arg(target))
+}
+
+/// Starts the member, lets it commit in a new term and stops it. Returns what it has logged.
+fn run_member(nodes: &mut Nodes) -> String {
+    let before = nodes.log(0).len();
+    nodes.start_node(0);
+    nodes.await_first_leader();
+    // The flag is the first word of Taranis's entry in the file.
+    nodes.until("the member is whole", || {
+        let state = fs::read(nodes.cluster_dir(0).join("node-state.dat")).ok()?;
+        (*state.get(80)? == 0).then_some(())
+    });
+    nodes.terminate(0);
+    nodes.log(0).split_off(before)
+}
+
+#[test]
+#[ignore = "run by the test below, in a mount namespace of its own"]
+fn child_whose_archive_is_mounted_again() {
+    let image = env::var(SETTINGS).unwrap();
+    let (image, disk) = (Path::new(&image), FreshDir::on_disk("node-remount-disk"));
+    let mount_image = || mount(&["-o", "loop"], image, disk.path());
+    let made = run(Command::new("mkfs.ext4").arg("-q").arg(image));
+    if let Err(refusal) = made.and_then(|()| mount_image()) {
+        return left_out(&format!("no disk can be mounted: {refusal}"));
+    }
+    let mut nodes = Nodes::lay_out("node-remount", None, 1, &[]);
+    fs::create_dir(disk.join("archive")).unwrap();
+    symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
+    run_member(&mut nodes);
+
+    // A restarted container sees the same superblock through a new mount.
+    if Path::new("/sys/fs/ext4").exists() {
+        mount(&["--bind"], disk.path(), disk.path()).unwrap();
+        let log = run_member(&mut nodes);
+        assert!(!log.contains(DISTRUST), "{log}");
+        run(Command::new("umount").arg(disk.path())).unwrap();
+    }
+
+    run(Command::new("umount").arg(disk.path())).unwrap();
+    mount_image().unwrap();
+    let log = run_member(&mut nodes);
+    assert!(log.contains(DISTRUST), "{log}");
+    assert!(log.contains("was mounted again"), "{log}");
+
+    let boot_id = Path::new("/proc/sys/kernel/random/boot_id");
+    if mount(&["--bind"], Path::new("/dev/null"), boot_id).is_ok() {
+        let log = run_member(&mut nodes);
+        assert!(log.contains(DISTRUST), "{log}");
+        assert!(log.contains("boot_id cannot be read"), "{log}");
+    }
+    run(Command::new("umount").arg(disk.path())).unwrap();
+}
+
+#[test]
+fn a_member_distrusts_its_unsynced_data_after_a_remount_but_not_after_a_bind_mount() {
+    let fresh = FreshDir::in_shm("node-remount-image");
+    let image = fresh.join("disk");
+    let file = fs::File::create(&image).unwrap();
+    file.set_len(IMAGE_BYTES).unwrap();
+    let mut command = Command::new("unshare");
+    command
+        .args(["--mount", "--propagation", "private", "--"])
+        .arg(env::current_exe().unwrap())
+        .args(["--exact", "remount::child_whose_archive_is_mounted_again"])
+        .args(["--ignored", "--nocapture"])
+        .env(SETTINGS, &image);
+    let output = match command.output() {
+        Ok(output) => output,
+        Err(error) => return left_out(&format!("there is no unshare: {error}")),
+    };
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if errors.starts_with("unshare: ") {
+        return left_out(&format!("there are no mount namespaces: {errors}"));
+    }
+    assert!(output.status.success(), "{errors}");
+}
