@@ -189,8 +189,8 @@ impl Inner {
         }
     }
 
-    /// How much of a write that was interrupted is there. What was there before is overwritten by whole sectors: a kill does not stop the system in the
-    /// middle of a page. A file that grows may end anywhere.
+    /// How much of a write that was interrupted is there. Linux checks for a fatal signal only between
+    /// two pages, so a buffered write overwrites whole pages. A file that grows may end anywhere.
     fn prefix(&mut self, write: &Write) -> usize {
         let prefix = self.random.disk.usize(0..=write.span.len());
         let cut = write.at.saturating_add(prefix as u64);
@@ -198,8 +198,8 @@ impl Inner {
         match write.access {
             FileAccess::Direct => prefix - prefix % SECTOR_BYTES,
             FileAccess::Buffered if overwrites && prefix < write.span.len() => {
-                let past_sector = usize::try_from(cut % SECTOR_BYTES as u64).unwrap_or(prefix);
-                prefix.saturating_sub(past_sector)
+                let past_page = usize::try_from(cut % PAGE_BYTES as u64).unwrap_or(prefix);
+                prefix.saturating_sub(past_page)
             }
             FileAccess::Buffered => prefix,
         }
