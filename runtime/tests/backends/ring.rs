@@ -1,6 +1,6 @@
 //! The io_uring backend.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use taranis_runtime::{
     invoker::BackendMaker,
@@ -67,6 +67,31 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
     assert_eq!(work.copied_bytes, 500 * 4);
     // At most eight are in flight, so a loop moves some eight of them in two calls; half of that is allowed for.
     assert!(work.system_calls < 700, "{work:?}");
+}
+
+/// Each turn sends more datagrams than an agent can receive in a turn, so the sockets stay busy.
+#[test]
+fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
+    const SOCKETS: usize = 200;
+    if !is_here() {
+        return;
+    }
+    let mut seats = Seats::new(1, make(None));
+    let (from, _) = seats.bind(0, Interest::SendOnly);
+    let addresses: Vec<_> = (0..SOCKETS)
+        .map(|_| seats.bind(0, Interest::Receive).1)
+        .collect();
+    for _ in 0..40 {
+        let addresses = addresses.clone();
+        seats.turn(0, move |cycle| {
+            for to in addresses {
+                cycle.net.send_copy(from, b"busy", Some(to)).unwrap();
+            }
+        });
+    }
+    let arrived = seats.datagrams(0, 1);
+    let served: BTreeSet<_> = arrived.iter().map(|datagram| datagram.socket).collect();
+    assert_eq!(served.len(), SOCKETS);
 }
 
 /// The kernel cancels what is linked behind a send that fails: each failure must not bring back all that is left.

@@ -225,26 +225,31 @@ impl RingBackend {
             && (self.turns_awake < TURNS_AWAKE || self.receiving() > 1);
         for at in (0..count).map(|step| (first + step) % count) {
             let slots = self.agents[at].sockets.slots();
-            for slot in (0..slots).map(|step| (first + step) % slots) {
-                self.ask(at, slot);
+            let start = first.wrapping_add(self.agents[at].sockets.lead);
+            let unserved = (0..slots).find(|step| !self.ask(at, start.wrapping_add(*step) % slots));
+            if let Some(step) = unserved {
+                // `first` advances by one, so the next round starts at this socket.
+                let lead = &mut self.agents[at].sockets.lead;
+                *lead = lead.wrapping_add(step.saturating_sub(1));
             }
         }
         self.finish_receives();
         self.first = first.wrapping_add(1);
     }
 
-    /// Asks for datagrams on one socket, as far as the bounds of a turn allow.
-    fn ask(&mut self, at: usize, slot: usize) {
+    /// Asks for datagrams on one socket, as far as the bounds of a turn allow. Returns false if
+    /// the agent has reached those bounds.
+    fn ask(&mut self, at: usize, slot: usize) -> bool {
         let ring = &self.shared.ring;
         let sockets = &mut self.agents[at].sockets;
         let Some((count, target)) = sockets.receives(slot, self.first, ring) else {
-            return;
+            return true;
         };
         for _ in 0..count {
             if !self.may_ask(at) {
                 self.finish_receives();
                 if !self.may_ask(at) {
-                    return;
+                    return false;
                 }
             }
             self.agents[at].asked += 1;
@@ -255,6 +260,7 @@ impl RingBackend {
             let ring = &mut self.shared.ring;
             self.agents[at].sockets.arm_one(slot, ring);
         }
+        true
     }
 
     fn receiving(&self) -> usize {

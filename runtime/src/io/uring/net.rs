@@ -19,6 +19,9 @@ use crate::io::{
 #[derive(Default)]
 pub(super) struct AgentSockets {
     open: Vec<Option<OpenSocket>>,
+    /// How far this agent's rounds of receives start ahead of the backend's rotation. It grows when
+    /// a round ends early, so that no socket starves while more are busy than a turn can serve.
+    pub(super) lead: usize,
 }
 
 pub(super) struct OpenSocket {

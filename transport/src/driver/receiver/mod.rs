@@ -341,7 +341,10 @@ impl Receiver {
             ..
         } = self;
         let mut work = 0;
-        let mut visit = |image: &mut Image| {
+        // If the turn's queue fills up, the next turn starts behind the image that filled it.
+        let mut next = None;
+        let mut visit = |at: usize, image: &mut Image| {
+            let had_room = net.remaining() > 0;
             let Some(endpoint) = endpoints.get(image.endpoint.0) else {
                 return;
             };
@@ -353,6 +356,9 @@ impl Receiver {
                 system,
             };
             work += image.turn(&mut voice, now_ns);
+            if had_room && net.remaining() == 0 {
+                next = Some(at + 1);
+            }
         };
         if *first >= images.len() {
             *first = 0;
@@ -361,12 +367,12 @@ impl Receiver {
             let mut at = 0;
             images.for_each_mut(|_, image| {
                 if (at < *first) == is_second_round {
-                    visit(image);
+                    visit(at, image);
                 }
                 at += 1;
             });
         }
-        *first += 1;
+        *first = next.unwrap_or(*first + 1);
         endpoints.for_each_mut(|_, endpoint| endpoint.check_pending(net, now_ns));
         work
     }
