@@ -306,6 +306,8 @@ fn an_abort_that_no_majority_confirms_fails() {
     let soon = [("cluster", "termination_timeout = \"200ms\"")];
     let mut nodes = Nodes::start("node-abort-alone", 3, &[&CALM[..], &soon].concat());
     let leader = nodes.await_first_leader();
+    // After this, the leader's whole log is committed, so it can reach the end alone.
+    take_snapshot(&nodes, &[0, 1, 2], 0);
     (1..3).for_each(|step| nodes.kill((leader + step) % 3));
     has(
         &ours("abort", &nodes.driver_dir(leader), 1),
