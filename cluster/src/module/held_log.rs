@@ -1,6 +1,6 @@
 //! A leader whose log stops, because one of its services stands still and reads it live: another member can go on.
 
-use super::{error::ModuleError, member::Member, replays::positions};
+use super::{error::ModuleError, member::Member};
 
 /// Of a term, how far a service must be behind to be the cause: a log may have half a term that it has not read.
 const PART: i64 = 4;
@@ -31,7 +31,6 @@ impl Member {
 
     /// Where the log takes nothing more, for which service, and where that is.
     fn holding_service(&mut self) -> Option<(i64, i32, i64)> {
-        let stream = (self.node.log.session_id, self.node.context.log_stream_id);
         let publisher = self.node.log.publisher.as_mut()?;
         let position = publisher.position();
         let publication = publisher.publication();
@@ -39,12 +38,7 @@ impl Member {
             return None;
         }
         let term_length = i64::from(publication.shape().term_length());
-        let counters = self.node.aeron.counters();
-        let (service_id, at) = self.node.services.slowest(|client_id| {
-            let its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
-            let reading = positions(counters).find(its);
-            reading.map(|(.., at)| at)
-        })?;
+        let (service_id, at) = self.node.slowest_service()?;
         // It may read no further than is committed: beyond that the log waits for followers.
         let is_behind = self.common.commit().saturating_sub(at) > term_length / PART;
         is_behind.then_some((position, service_id, at))

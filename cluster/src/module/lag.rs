@@ -18,9 +18,8 @@ pub(super) struct Positions {
     pub(super) committed: i64,
     /// The term buffer length of the log.
     pub(super) term_length: i64,
-    /// Whether the image holds the frame that is to be recorded next. If it does, the follower
-    /// waits for its own disk, and a catch-up would not help.
-    pub(super) has_next_frame: bool,
+    /// Whether the follower waits for its own disk or services. A catch-up would not help then.
+    pub(super) waits_for_itself: bool,
 }
 
 /// Watches how far a follower is behind its leader's commit position.
@@ -74,7 +73,7 @@ impl Lag {
         };
         let known = self.gap.filter(|gap| gap.position == at.recorded);
         let deadline_ns = known.map_or(i64::MAX, |gap| gap.deadline_ns);
-        self.gap = (!at.has_next_frame).then_some(Gap {
+        self.gap = (!at.waits_for_itself).then_some(Gap {
             position: at.recorded,
             deadline_ns: deadline_ns.min(now_ns + wait_ns),
         });
@@ -100,12 +99,12 @@ mod tests {
     const MS: i64 = 1_000_000;
     const TERM: i64 = 64 << 10;
 
-    fn look(lag: &mut Lag, ms: i64, recorded: i64, committed: i64, has_next_frame: bool) {
+    fn look(lag: &mut Lag, ms: i64, recorded: i64, committed: i64, waits_for_itself: bool) {
         let at = Positions {
             recorded,
             committed,
             term_length: TERM,
-            has_next_frame,
+            waits_for_itself,
         };
         lag.update(at, ms * MS, 200 * MS);
     }

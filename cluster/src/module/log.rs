@@ -147,6 +147,7 @@ impl Log {
     pub(super) fn watch_lag(
         &mut self,
         (recorded, committed): (i64, i64),
+        slowest_service: Option<i64>,
         now_ns: i64,
         heartbeat_interval_ns: i64,
     ) {
@@ -154,11 +155,15 @@ impl Log {
             return;
         };
         let longest_frame = usize::try_from(image.info().mtu_length()).unwrap_or(usize::MAX);
+        let term_length = i64::from(image.info().shape().term_length());
+        let consumed = image.position().min(slowest_service.unwrap_or(i64::MAX));
+        // The driver accepts nothing that is more than half a term beyond the slowest subscriber.
+        let is_held = recorded.saturating_sub(consumed) > term_length / 4;
         let positions = Positions {
             recorded,
             committed,
-            term_length: image.info().shape().term_length().into(),
-            has_next_frame: image.block(recorded, longest_frame).is_some(),
+            term_length,
+            waits_for_itself: is_held || image.block(recorded, longest_frame).is_some(),
         };
         self.lag.update(positions, now_ns, heartbeat_interval_ns);
     }

@@ -359,8 +359,11 @@ impl Member {
 
     /// Watches a follower that depends on the live log alone.
     fn watch_lag(&mut self) {
-        let log = &mut self.node.log;
         if self.state.follows_live_log() {
+            // The search through the counters is worth its cost only for a follower that lags.
+            let lags = self.node.log.lag.bytes() > 0;
+            let slowest = lags.then(|| self.node.slowest_service()).flatten();
+            let log = &mut self.node.log;
             let (was_overrun, now_ns) = (log.lag.is_overrun(), self.node.now.mono_ns);
             let positions = (
                 self.node.recording.recorded().position(),
@@ -368,6 +371,7 @@ impl Member {
             );
             log.watch_lag(
                 positions,
+                slowest.map(|(_, at)| at),
                 now_ns,
                 self.settings.leader_heartbeat_interval_ns,
             );

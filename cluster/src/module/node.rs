@@ -10,7 +10,7 @@ use super::{
     error::ModuleError,
     log::{Log, Read},
     recording::LogRecording,
-    replays::Replays,
+    replays::{Replays, positions},
     services::Services,
     sessions::Sessions,
 };
@@ -81,6 +81,16 @@ impl Node {
             self.applied = self.applied.max(position);
         }
         Ok(read)
+    }
+
+    /// The id and position of the service that is furthest behind in the live log.
+    pub(super) fn slowest_service(&self) -> Option<(i32, i64)> {
+        let stream = (self.log.session_id, self.context.log_stream_id);
+        self.services.slowest(|client_id| {
+            let its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
+            let reading = positions(self.aeron.counters()).find(its);
+            reading.map(|(.., at)| at)
+        })
     }
 
     pub(super) fn report(&mut self, error: impl Into<ModuleError>) {

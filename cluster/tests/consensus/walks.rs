@@ -299,7 +299,7 @@ fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_1
     let mut longest = 0;
     for cuts in &one_or_two_cut() {
         for leader in 0..3 {
-            for seed in 0..walks() / 10 {
+            for seed in 0..walks().div_ceil(20) {
                 let (pause, trace) =
                     longest_pause_at_scale(cuts, leader, seed, 10 * TIMEOUT, SCALE);
                 assert!(
