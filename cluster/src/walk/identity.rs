@@ -119,7 +119,11 @@ impl Walk {
             random::start(world, index);
         }
         let is_protected = |node: &Node| node.is_upgraded && node.claim.confirmed().is_some();
-        if self.foreign.is_some() && world.rng.one_in(80) {
+        // The archive protocol carries no identity. The walks assume that swapping a disk takes
+        // longer than a replication request to that machine lives.
+        let mut copies = world.members.iter().flat_map(|member| &member.copies);
+        let is_copied = copies.any(|copy| Some(copy.source) == self.foreign);
+        if is_copied || self.foreign.is_some() && world.rng.one_in(80) {
             self.remove_foreign_disk();
         } else if self.foreign.is_none()
             && self.nodes.iter().all(is_protected)
