@@ -103,7 +103,12 @@ impl Disk for HostDisk {
 
     /// Another one after each power cut: nothing that was not synced outlives one.
     fn boot_id(&self) -> Option<u128> {
+        let remounts = self.world.with(|world| world.host(self.host).remounts);
+        Some(self.page_cache_id(Path::new("/")).ok()? - u128::from(remounts))
+    }
+
+    fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let boots = self.world.with(|world| world.host(self.host).boots);
-        Some(u128::from(self.host.0) << 64 | u128::from(boots))
+        Ok(u128::from(self.host.0) << 64 | u128::from(boots))
     }
 }

@@ -262,6 +262,14 @@ impl Simulation {
         Names::new(Arc::new(HostNames::new(self.world.clone(), host)))
     }
 
+    /// A host's file system fails and is mounted again. As in a power cut, the host's processes die
+    /// and unsynced writes may be lost, but its boot id stays.
+    #[doc(hidden)]
+    pub fn fail_file_system(&mut self, host: HostId) {
+        self.act(Act::CutPower(host));
+        self.world.with(|world| world.host_mut(host).remounts += 1);
+    }
+
     /// Creates a directory of a host, and its parents.
     ///
     /// # Errors

@@ -82,6 +82,8 @@ pub(super) struct Host {
     pub(super) device: Device,
     /// Power cuts it has had.
     pub(super) boots: u64,
+    /// How many of these stand for a failed file system, after which the boot id stays.
+    pub(super) remounts: u64,
     /// Its monotonic clock at the start; no two hosts' clocks have anything in common.
     pub(super) mono_base_ns: i64,
     /// Its epoch clock at the start, and all steps since.
@@ -140,6 +142,7 @@ impl Inner {
             tree: Tree::default(),
             device: Device::default(),
             boots: 0,
+            remounts: 0,
             mono_base_ns: rng.i64(UPTIME_NS),
             epoch_base_ns: self.settings.epoch_ns,
         });

@@ -5,6 +5,7 @@ mod cuts;
 mod disks;
 mod installs;
 mod kills;
+mod mistakes;
 mod overruns;
 mod purges;
 
@@ -125,6 +126,7 @@ fn tell(mut story: Story<'_>) -> Result<Outcome, SimError> {
         story.observer.rules.release_leader();
         story.black_out(blackout, shares(7))?;
     }
+    story.remount_or_swap_disk(shares(7))?;
     story.let_send(bids);
     story.wait("all bids to be answered", |story| story.done.is_some())?;
     story.wait_for_all("all members to have all bids")?;
