@@ -4,6 +4,8 @@
 //! half of a term buffer. A follower that misses older data is overrun: its image stays open, but
 //! nothing more arrives on it. Only a catch-up replay can bring such a follower back.
 
+use super::member::Member;
+
 /// How long a gap may stay open that a retransmission could still fill. A receiver has sent at
 /// least ten NAKs by then. The leader's sender can be further ahead than its commit position, so a
 /// gap that looks small may be out of reach as well.
@@ -89,6 +91,34 @@ impl Lag {
     /// Whether the live log will not deliver what the follower needs next.
     pub(super) const fn is_overrun(&self) -> bool {
         self.is_overrun
+    }
+}
+
+impl Member {
+    /// Watches a follower that depends on the live log alone.
+    pub(super) fn watch_lag(&mut self) {
+        if self.state.follows_live_log() {
+            // The search through the counters is worth its cost only for a follower that lags.
+            let lags = self.node.log.lag.bytes() > 0;
+            let slowest = lags.then(|| self.node.slowest_service()).flatten();
+            let log = &mut self.node.log;
+            let (was_overrun, now_ns) = (log.lag.is_overrun(), self.node.now.mono_ns);
+            let positions = (
+                self.node.recording.recorded().position(),
+                self.common.notified,
+            );
+            log.watch_lag(
+                positions,
+                slowest.map(|(_, at)| at),
+                now_ns,
+                self.settings.leader_heartbeat_interval_ns,
+            );
+            if log.lag.is_overrun() && !was_overrun {
+                let (member, missing) = (self.settings.member_id, log.lag.bytes());
+                tracing::info!(member, missing, "the live log has overrun this follower");
+            }
+        }
+        self.counters.set_lag(self.node.log.lag.bytes());
     }
 }
 

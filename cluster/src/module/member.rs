@@ -357,32 +357,6 @@ impl Member {
         Ok(work)
     }
 
-    /// Watches a follower that depends on the live log alone.
-    fn watch_lag(&mut self) {
-        if self.state.follows_live_log() {
-            // The search through the counters is worth its cost only for a follower that lags.
-            let lags = self.node.log.lag.bytes() > 0;
-            let slowest = lags.then(|| self.node.slowest_service()).flatten();
-            let log = &mut self.node.log;
-            let (was_overrun, now_ns) = (log.lag.is_overrun(), self.node.now.mono_ns);
-            let positions = (
-                self.node.recording.recorded().position(),
-                self.common.notified,
-            );
-            log.watch_lag(
-                positions,
-                slowest.map(|(_, at)| at),
-                now_ns,
-                self.settings.leader_heartbeat_interval_ns,
-            );
-            if log.lag.is_overrun() && !was_overrun {
-                let (member, missing) = (self.settings.member_id, log.lag.bytes());
-                tracing::info!(member, missing, "the live log has overrun this follower");
-            }
-        }
-        self.counters.set_lag(self.node.log.lag.bytes());
-    }
-
     fn check_services(&mut self, now_ns: i64) -> Result<(), ModuleError> {
         let patience_ns = SERVICE_PATIENCE * self.settings.leader_heartbeat_timeout_ns;
         let Node {

@@ -12,7 +12,6 @@ use super::{
     counters::ModuleState,
     error::ModuleError,
     member::{IngressStream, Member},
-    replays::positions,
     toggles::Toggle,
 };
 use crate::{
@@ -228,7 +227,8 @@ impl Member {
         let Some(log_position) = log.map(|log| log.position()).filter(|_| waited_ns >= 0) else {
             return;
         };
-        if let Some(position) = self.slowest_service().filter(|at| *at < log_position)
+        if let Some((_, position)) = self.node.slowest_service()
+            && position < log_position
             && let Some(transfer) = &mut self.control.transfer
             && transfer.awaits_services(position, now_ns, timeout_ns)
         {
@@ -253,17 +253,6 @@ impl Member {
             reports.join(", ")
         );
         self.refuse_transfer(to, why);
-    }
-
-    /// The position up to which all services that read the live log have processed it.
-    fn slowest_service(&self) -> Option<i64> {
-        let stream = (self.node.log.session_id, self.node.context.log_stream_id);
-        let slowest = self.node.services.slowest(|client_id| {
-            let is_its = |(of, reader, _): &_| (*of, *reader) == (stream, client_id);
-            let reading = positions(self.node.aeron.counters()).find(is_its);
-            reading.map(|(.., position)| position)
-        });
-        slowest.map(|(_, position)| position)
     }
 
     fn has_successor(&self) -> bool {

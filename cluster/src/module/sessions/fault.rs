@@ -63,7 +63,7 @@ pub enum SessionFault {
     /// A publication other than the client's has named a session. Everything that it sends for that
     /// session is dropped, and this is reported once per session.
     #[error(
-        "WARN - a message from {sender} was dropped: clusterSessionId={id} belongs to another \
+        "a message from {sender} was dropped: clusterSessionId={id} belongs to another \
          ingress publication"
     )]
     Foreign {
