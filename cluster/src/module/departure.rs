@@ -80,6 +80,8 @@ impl Leaving {
         if matches!(self.step, Step::Left) {
             member.read_clock(cycle.now);
             member.sessions.send_farewells(member.time());
+            // A completion that is not taken in its duty cycle is lost, and its file never closes.
+            member.files.work(cycle)?;
             return Ok(0);
         }
         let work = member.work(cycle)?;

@@ -163,3 +163,16 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
         await_answers(&mut stage, &answered);
     }
 }
+
+/// A new leader is still writing its files, and a lost completion would keep it from ever ending.
+#[test]
+fn a_leader_that_is_stopped_with_writes_in_flight_ends() {
+    for step in 0..8 {
+        let mut stage = Stage::new(1);
+        ALL.into_iter().for_each(|member| stage.start(member));
+        stage.until("a member leads", |stage| stage.observer.leader().is_some());
+        stage.simulation.run_for(step * 1_000_000);
+        let leader = stage.observer.leader().unwrap();
+        stage.terminate(leader);
+    }
+}
