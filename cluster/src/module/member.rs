@@ -231,7 +231,9 @@ impl Member {
     /// Between two looks at what it waits for.
     pub(super) fn soon_ns(&self) -> i64 {
         let is_fresh = self.node.now.mono_ns < self.common.since_ns.saturating_add(MOMENT_NS);
-        if is_fresh { AT_ONCE_NS } else { SOON_NS }
+        // Clients also wait while a leader hands over.
+        let is_urgent = is_fresh || self.control.transfer.is_some();
+        if is_urgent { AT_ONCE_NS } else { SOON_NS }
     }
 
     /// Whether its role is: then others are about to come.
