@@ -172,8 +172,10 @@ impl Member {
             ),
             Report::Blank { missing } => tracing::warn!(
                 missing,
-                "this node is new, or its files are gone: it elects nobody until it has heard this member, which may know more. Start that one, on empty \
-                 directories if its own are lost; or start this node once with cluster.bootstrap = true, if nothing that only the other knows is missed"
+                "this node is new or may have lost data, so it elects nobody until it has heard this \
+                 member, which may know more. Start that member, on empty directories if its own \
+                 are lost. If nothing that only that member knows is needed, start this node once \
+                 with cluster.bootstrap = true"
             ),
         }
     }
