@@ -11,12 +11,20 @@ use crate::{
 /// Of these bids some are a segment of the log.
 const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
-pub(crate) const SETTINGS: &[(&str, &str)] = &[
-    ("archive", "segment_file_length = \"64k\""),
-    ("cluster", "log_channel = \"aeron:udp?term-length=64k\""),
-    ("cluster", "snapshots_kept = 2"),
-    ("cluster", "purge_delay = \"0ns\""),
-];
+/// The slowest follower sets the pace. Otherwise a follower that is descheduled for a moment is
+/// overrun, and abandons a snapshot that these tests expect of every member.
+pub(crate) const SETTINGS: &[(&str, &str)] =
+    &purging("log_channel = \"aeron:udp?term-length=64k|fc=min,t:1s\"");
+
+/// Members keep two snapshots and purge at once. The log channel must have terms of 64 KiB.
+pub(crate) const fn purging(log_channel: &str) -> [(&str, &str); 4] {
+    [
+        ("archive", "segment_file_length = \"64k\""),
+        ("cluster", log_channel),
+        ("cluster", "snapshots_kept = 2"),
+        ("cluster", "purge_delay = \"0ns\""),
+    ]
+}
 
 /// Where the oldest segment of a node's longest recording begins.
 fn log_start(nodes: &Nodes, id: usize) -> u64 {

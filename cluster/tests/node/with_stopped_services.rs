@@ -5,7 +5,7 @@ use std::process::{Child, Command};
 use crate::{
     bidder::Bidder,
     harness::{CALM, Nodes},
-    purged_logs::{SETTINGS, log_start_in},
+    purged_logs::{log_start_in, purging},
     snapshots::take_snapshot,
     tally::Shown,
     with_several_services::{end, start_services},
@@ -85,7 +85,8 @@ fn a_new_leader_serves_without_a_service_that_stands_still_c042() {
 #[test]
 fn a_leader_purges_nothing_that_a_member_lacks_which_it_hears() {
     let test = "node-purge-waits";
-    let (mut nodes, mut second) = start(test, &[SETTINGS, &CALM].concat());
+    let settings = purging("log_channel = \"aeron:udp?term-length=64k\"");
+    let (mut nodes, mut second) = start(test, &[&settings[..], &CALM].concat());
     let leader = nodes.await_leader();
     let (behind, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     second.signal(&[behind], "STOP");
