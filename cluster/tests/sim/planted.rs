@@ -181,7 +181,7 @@ fn an_answer_of_a_deposed_leader_is_found() {
 
 #[test]
 fn a_member_that_never_comes_back_is_found() {
-    found_in_the_world(Bug::LastingCuts, 3, "to be back after links were cut");
+    found_in_the_world(Bug::LastingCuts, 5, "to be back after links were cut");
 }
 
 #[test]

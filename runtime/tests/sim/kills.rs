@@ -161,14 +161,17 @@ fn a_kill_leaves_shared_memory_and_frees_ports_and_a_power_cut_takes_the_memory(
     assert_eq!(gone.unwrap_err().kind(), std::io::ErrorKind::NotFound);
 }
 
+/// A kill can interrupt a buffered write only between two pages.
+const WRITE_LENGTH: usize = 4 * 4096;
+
 #[test]
 fn a_write_in_flight_is_whole_a_prefix_or_absent_after_a_kill() {
     let mut seen = BTreeSet::new();
     for seed in 0..40 {
         let mut simulation = Simulation::new(Settings::seeded(seed));
         let host = simulation.add_host("host", &[]);
-        let region = Region::heap(4096);
-        region.write(0, &[7; 4096]).unwrap();
+        let region = Region::heap(WRITE_LENGTH);
+        region.write(0, &[7; WRITE_LENGTH]).unwrap();
         let (tell, told) = unbounded();
         let agent = Script::agent(write_once(region, tell));
         let process = start(&mut simulation, "writer", host, vec![agent]);
@@ -178,9 +181,10 @@ fn a_write_in_flight_is_whole_a_prefix_or_absent_after_a_kill() {
         let bytes = simulation.read_file(host, Path::new("/file")).unwrap();
         let written = bytes.iter().take_while(|byte| **byte == 7).count();
         assert!(bytes[written..].iter().all(|byte| *byte == 0));
+        assert_eq!(written % 4096, 0, "a page is torn");
         seen.insert(match written {
             0 => "absent",
-            4096 => "whole",
+            WRITE_LENGTH => "whole",
             _ => "prefix",
         });
         simulation.run_for(10_000_000);
@@ -199,12 +203,15 @@ fn write_once(
     let mut asked = false;
     move |cycle| {
         if !std::mem::replace(&mut asked, true) {
-            cycle.chores.ask(open("/file", 4096)).map_err(Fault::stop)?;
+            cycle
+                .chores
+                .ask(open("/file", WRITE_LENGTH as u64))
+                .map_err(Fault::stop)?;
         }
         for completion in cycle.mail.take_completions() {
             if let Outcome::File(token) = completion.outcome {
                 let file = cycle.files.adopt(token).map_err(Fault::stop)?;
-                let span = region.span(0, 4096).unwrap();
+                let span = region.span(0, WRITE_LENGTH).unwrap();
                 let write = cycle.files.write(file, span, 0, Durability::Taken);
                 write.map_err(Fault::stop)?;
                 tell.send(()).unwrap();
