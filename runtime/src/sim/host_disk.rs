@@ -101,14 +101,19 @@ impl Disk for HostDisk {
         }
     }
 
-    /// Another one after each power cut: nothing that was not synced outlives one.
+    /// The boot id changes with each power cut, but not when a file system fails.
     fn boot_id(&self) -> Option<u128> {
-        let remounts = self.world.with(|world| world.host(self.host).remounts);
-        Some(self.page_cache_id(Path::new("/")).ok()? - u128::from(remounts))
+        let boots = self.world.with(|world| {
+            let host = world.host(self.host);
+            host.boots - host.remounts
+        });
+        Some(u128::from(self.host.0) << 64 | u128::from(boots))
     }
 
+    /// This id changes with both. Like a real one it never equals a boot id, which the files of
+    /// older releases hold in its place.
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
-        let boots = self.world.with(|world| world.host(self.host).boots);
-        Ok(u128::from(self.host.0) << 64 | u128::from(boots))
+        let losses = self.world.with(|world| world.host(self.host).boots);
+        Ok(!(u128::from(self.host.0) << 64 | u128::from(losses)))
     }
 }
