@@ -1,4 +1,5 @@
-//! A publication one way and a subscription the other.
+//! A benchmark transport (`Wire`) over Aeron, with a publication for sending and a subscription for
+//! receiving.
 
 use taranis_transport::client::{Action, ExclusivePublication, Refused, Subscription};
 

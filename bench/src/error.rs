@@ -1,4 +1,4 @@
-//! Why a measurement has no result.
+//! The error type for a measurement that could not be completed.
 
 use std::io;
 

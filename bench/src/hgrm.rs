@@ -1,4 +1,4 @@
-//! Distributions as files that HdrHistogram's plotters read.
+//! Formats latency distributions as `.hgrm` files for the `HdrHistogram` plotting tools.
 
 use std::fmt::Write as _;
 

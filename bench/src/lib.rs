@@ -1,14 +1,16 @@
-//! Load, measurement and reports: Taranis beside the machine's floor.
+//! Benchmarks that measure the latency and throughput of Taranis against the machine's baseline
+//! (its "floor").
 //!
 //! ```text
-//!   Settings ─► Floor: the bare cache line, the bare UDP socket ──┐
+//!   Settings ─► Floor: raw cache lines, raw UDP sockets ──────────┐
 //!          └──► Rig: a driver and a client ─► AeronWire ─► Pair ──┴─► Report ─► table, JSON, .hgrm
 //! ```
 //!
-//! Every measurement is a `Pair` of threads: one near, which sends and takes the time, and one far, which
-//! sends back or only takes. What lies between them is a `Wire`. A number stands beside the floor of the same
-//! run: of the same machine, cores and idling, minutes apart. Read [`Settings`] first, then [`run`]. [`Comparison`] sets drivers
-//! and clusters of other makes beside ours, each in processes of its own ([`part`]).
+//! Every measurement uses a `Pair` of threads connected by a transport (`Wire`). The *near* thread
+//! sends and keeps time, and the *far* thread echoes or only receives. Each result is reported next
+//! to a baseline from the same run, measured within minutes on the same cores and with the same
+//! idle strategy. Read [`Settings`] first, then [`run`]. [`Comparison`] compares Taranis with other
+//! implementations of the driver and the cluster, each in its own processes ([`part`]).
 #![forbid(unsafe_code)]
 
 mod aeron_wire;

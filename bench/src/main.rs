@@ -1,7 +1,8 @@
-//! `taranis-bench`: round trips and throughput through a driver, beside the machine's floor.
+//! The `taranis-bench` command, which measures round-trip latency and throughput through a driver
+//! and compares them with the machine's baseline.
 //!
-//! Exit status: 0 for a run that kept its work budget, 1 for one that didn't or did not come to its end, 2 for flags that
-//! can't be taken.
+//! The exit status is 0 if the run stayed within its work budget, 1 if it exceeded the budget or
+//! did not finish, and 2 for invalid flags.
 #![forbid(unsafe_code)]
 
 use std::{

@@ -1,4 +1,4 @@
-//! What measurements give.
+//! The result types of measurements: round-trip times, throughput and allocation counts.
 
 use hdrhistogram::Histogram;
 

@@ -1,4 +1,5 @@
-//! Two threads that measure together: pinned, idling alike, and ended together.
+//! Runs the two threads of a measurement. It pins them, gives them the same idle strategy, and
+//! stops them together.
 
 use std::{
     hint, panic,

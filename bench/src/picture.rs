@@ -1,4 +1,4 @@
-//! Distributions of times: as lines of blocks in a terminal, and as curves over percentiles in SVG.
+//! Draws latency distributions, as block characters for a terminal and as percentile curves in SVG.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! What came of a run, for people, for machines and for plotters.
+//! The report of a benchmark run, as text, JSON, SVG and `.hgrm` files.
 
 use std::{
     fmt::Write as _,

@@ -1,4 +1,4 @@
-//! A driver, of this process or another, and streams over it.
+//! The benchmark fixture (`Rig`): an embedded or external driver, and the streams that run over it.
 
 use std::{
     env, fs, io,

@@ -1,4 +1,5 @@
-//! Round trips: the near thread sends and takes the time, the far one sends back.
+//! The round-trip latency benchmark. The near thread sends and times each message, and the far
+//! thread echoes it.
 
 use taranis_runtime::testing::allocations;
 

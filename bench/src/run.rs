@@ -1,4 +1,4 @@
-//! One run: the floor, then the driver.
+//! Performs one benchmark run, which measures the baseline and then the driver.
 
 use crate::{
     error::BenchError,

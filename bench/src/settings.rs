@@ -1,4 +1,4 @@
-//! What is to be measured.
+//! The settings of a benchmark run.
 
 use std::path::PathBuf;
 

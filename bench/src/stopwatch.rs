@@ -1,4 +1,4 @@
-//! The clock of a measurement: one read, no more.
+//! The clock for measurements. Taking a timestamp costs a single clock read.
 
 use std::time::Instant;
 

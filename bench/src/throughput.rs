@@ -1,4 +1,4 @@
-//! Throughput: the near thread sends as fast as it can, the far one takes.
+//! The throughput benchmark. The near thread sends as fast as it can, and the far thread receives.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! What lies between the near and the far thread.
+//! The transport (`Wire`) between the two threads of a benchmark, and the format and order check of
+//! its messages.
 
 use crate::{error::BenchError, settings::MESSAGE_MIN};
 

@@ -1,4 +1,5 @@
-//! The agent: all work is done in turns of one.
+//! The `Agent` trait, for non-blocking components that do their work in duty cycles, and the result
+//! and error types of a duty cycle.
 
 use std::{error::Error, fmt};
 

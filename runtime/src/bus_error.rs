@@ -1,7 +1,7 @@
-//! The end of a process that touches a page which the file system has no room for.
+//! A SIGBUS handler that explains the likely cause, a full file system, before the process dies.
 //!
-//! Shared memory and mapped files are given room at the first touch of each page, unless they are populated. A touch that finds none is SIGBUS, and the system
-//! says no more than "Bus error".
+//! Unless a mapping is populated in advance, the file system allocates each page on first access.
+//! If it has no space left, the access raises SIGBUS, and the system reports only "Bus error".
 
 use std::{io, mem, ptr};
 

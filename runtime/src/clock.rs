@@ -1,4 +1,5 @@
-//! Time: read once per turn, and handed down.
+//! The monotonic and epoch clocks. The runtime reads the time once per duty cycle and passes it to
+//! the agent.
 
 /// The clocks, read once per turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The cycle: what one turn of an agent may touch.
+//! The context (`Cycle`) of one duty cycle, through which an agent reads the time, queues I/O and
+//! receives completions.
 
 use crate::{
     bells::Household,

@@ -1,4 +1,5 @@
-//! Stopping a node: one flag for all its threads, with the reason of whoever raised it first.
+//! The stop flag (`Halt`) that all threads of a node share. It keeps the reason of the first stop
+//! request.
 
 use std::sync::{Arc, OnceLock};
 

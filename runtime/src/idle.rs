@@ -1,6 +1,7 @@
-//! Idle strategies: what a thread does when a cycle found no work (spec 01 §2).
+//! Idle strategies, which decide what a thread does after a duty cycle without work (spec 01 §2).
 //!
-//! They are pure state machines: [`IdleStrategy::idle`] says what to do, and the thread's loop does it.
+//! The strategies are pure state machines: [`IdleStrategy::idle`] returns an action, and the
+//! thread's loop performs it.
 
 use std::{hint, mem, thread, time::Duration};
 

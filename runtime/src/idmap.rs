@@ -1,8 +1,9 @@
-//! A map from ids to values that iterates in the order of insertion.
+//! A hash map with `i64` keys that iterates in insertion order.
 //!
-//! Agents iterate over their tables in every cycle, and a simulated run must replay exactly, so order is part of the
-//! contract and the hash is fixed. Keys are ids we or Aeron's counters gave out; someone who may choose them can make
-//! look-ups slow (they probe linearly), but not wrong.
+//! Agents iterate over their tables in every duty cycle, and a simulated run must replay exactly,
+//! so the order is guaranteed and the hash function is fixed. The keys are ids that Taranis or
+//! Aeron's counters have assigned. The map uses linear probing, so an attacker who can choose keys
+//! can make lookups slow, but not incorrect.
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! A set of agents on one thread whose loop belongs to the caller.
+//! The `Invoker`, which runs a set of agents on one thread, in a loop that the caller drives.
 
 use std::{
     mem,

@@ -1,17 +1,25 @@
-//! The runtime: agents and the threads they run on, and everything they may touch.
+//! The Taranis runtime: agents, the threads that run them, and their interfaces to time, I/O and
+//! shared memory.
 //!
 //! ```text
 //!   Agent::do_work(&mut Cycle) ◄── Invoker::cycle ◄── a runner's thread, or the caller's own
 //!                     │
-//!        now, mail, net, files, chores, names, rng
-//!                     │ staged, handed over once per turn
-//!        Backend: plain system calls | io_uring | sim (a seeded world)
+//!        time, completions, network, files, blocking operations, shared memory, random numbers
+//!                     │ operations are queued, and submitted once per duty cycle
+//!        Backend: plain system calls | io_uring | sim (deterministic simulation)
 //! ```
 //!
-//! An agent owns its state, is told the time, and never waits: what it wants done is staged in its [`cycle`] and comes back as
-//! mail in a later turn. Read [`agent`] first, then [`cycle`], [`invoker`] and [`io`]; [`bells`] is how threads without work wait for
-//! others, [`pulse`] what others see of one that is held up; [`pacer`] says when what failed is tried again, [`said`] when it is told again;
-//! [`mem`] holds everything that other processes see, [`config`] the settings tables, [`sim`] the world in which all of it runs from a seed.
+//! An agent owns its state, receives the current time from its caller, and never blocks. It queues
+//! I/O operations through its [`cycle`] context and receives their completions in a later duty
+//! cycle. Read [`agent`] first, then [`cycle`], [`invoker`] and [`io`]. The other main modules are:
+//!
+//! - [`bells`]: wakers for parked threads.
+//! - [`pulse`]: heartbeats on behalf of stalled threads.
+//! - [`pacer`]: retry backoff.
+//! - [`said`]: rate limiting for log messages.
+//! - [`mem`]: data structures in memory that is shared with other processes.
+//! - [`config`]: settings tables.
+//! - [`sim`]: a deterministic simulator that runs agents from a seed.
 
 pub mod agent;
 pub mod bells;

@@ -1,4 +1,4 @@
-//! When what failed is tried again.
+//! Exponential backoff (`Pacer`) for retrying failed operations.
 
 /// Pauses between tries that fail one after the other: each is twice as long as the one before, up to a longest one.
 ///

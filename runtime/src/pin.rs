@@ -1,4 +1,4 @@
-//! Cores: which there are, and binding a thread to one.
+//! CPU affinity: lists the available cores and pins a thread to one.
 
 use std::{cell::Cell, io, mem, sync::OnceLock, thread};
 

@@ -1,14 +1,16 @@
-//! Signs of life of threads that are held up.
+//! The heartbeat thread, which keeps heartbeats going for agents whose own thread is stalled.
 //!
-//! Agents show others that they live by what they store in their turns. An application's callback takes as long as it likes, though, and a disk as long as it
-//! must; meanwhile nobody on that thread has a turn, and whoever looks takes all of them for dead.
+//! Agents show that they are alive by updating heartbeats during their duty cycles. An application
+//! callback or a disk can block a thread indefinitely, however. No agent on that thread runs in the
+//! meantime, and observers would conclude that all of them have died.
 //!
 //! ```text
-//!   a turn that may be held up ── TurnClock ───────► PulseAgent, on a thread of its own: for long?
-//!   signs of life of that thread ── Pulse::keep ───► it gives them meanwhile, and says who is held up, and for how long
+//!   duty cycle that may block ── TurnClock ───► PulseAgent, on its own thread, detects a stall,
+//!   that thread's heartbeats ─── Pulse::keep ─► updates them, and logs the agent and the duration
 //! ```
 //!
-//! A turn that can't be held up by anybody is not watched: an agent of ours that hangs is one that others must miss.
+//! Only duty cycles that an application or a disk can block are watched. If one of Taranis's own
+//! agents hangs, its heartbeat must stop so that others notice.
 
 use std::thread::{self, ThreadId};
 

@@ -1,4 +1,4 @@
-//! Threads that own an invoker's loop.
+//! Runners, which start, stop and join the threads that run an `Invoker` in a loop.
 
 use std::{
     any::Any,

@@ -1,4 +1,5 @@
-//! Warnings that come again and again are told now and then, with how often they came.
+//! A rate limiter for log messages (`Said`). A recurring warning is logged only occasionally, with
+//! its repeat count.
 
 use std::{collections::VecDeque, fmt};
 

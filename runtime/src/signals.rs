@@ -1,5 +1,7 @@
-//! Ending a process by signal: SIGINT, SIGTERM and SIGHUP become a request to its [`Halt`], or are looked for; and the ends of child
-//! processes.
+//! Signal handling for shutdown, and helpers that terminate child processes.
+//!
+//! SIGINT, SIGTERM and SIGHUP either become a stop request on the process's [`Halt`], or are
+//! recorded for the program to poll.
 
 use std::{
     io,

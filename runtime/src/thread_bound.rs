@@ -1,4 +1,5 @@
-//! A value that belongs to one thread, inside something that may travel.
+//! A wrapper that can move between threads, but gives access to its value only on the thread that
+//! created it.
 
 use std::{
     mem::ManuallyDrop,

@@ -1,7 +1,8 @@
-//! Agrona's deadline timer wheel (spec 01 §11): the default timer service of Aeron's cluster. Nothing in Taranis uses it yet.
+//! Agrona's deadline timer wheel (spec 01 §11), which is the default timer service of Aeron
+//! Cluster. Nothing in Taranis uses it yet.
 //!
-//! Order matters to the byte here: which timer of a tick fires first is part of what all members of a cluster must agree
-//! on, so slots are taken and visited exactly as Agrona does.
+//! All members of a cluster must agree on the order in which the timers of one tick fire, so this
+//! implementation assigns and visits slots exactly as Agrona does.
 
 /// A slot that holds no timer.
 const NO_DEADLINE: i64 = i64::MAX;

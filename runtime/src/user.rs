@@ -1,4 +1,4 @@
-//! Who runs this process.
+//! The name of the user who runs this process, and that user's default Aeron directory.
 
 use std::{ffi::CStr, mem, path::PathBuf, ptr};
 

@@ -1,4 +1,5 @@
-//! Clusters of three nodes, ours and Java's, one after the other: two at a time would share two cores.
+//! Runs the three-node Taranis and Java clusters of a comparison. They run one at a time, because
+//! they would otherwise compete for the same cores.
 
 use taranis_runtime::testing::peer::Peer;
 

@@ -1,4 +1,5 @@
-//! Who is measured: a client that takes commands, over servers of some make.
+//! A system under test (`Contender`): a benchmark client that takes commands, and the server
+//! processes that it uses.
 
 use std::{
     env, fs,

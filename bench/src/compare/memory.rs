@@ -1,7 +1,10 @@
-//! Memory as it is found by who is measured: the same for all.
+//! Pre-faults memory before a measurement, so that every system under test starts from the same
+//! state.
 //!
-//! A virtual machine gives memory that nobody uses back to its host, and gets it again page by page at the first touch, eight times slower than
-//! its own. Without this, whoever comes after a pause pays for it, and the next one does not.
+//! A virtual machine returns unused memory to its host and gets it back page by page on first
+//! access, which is eight times slower than using memory that it already holds. Without
+//! pre-faulting, the first measurement after a pause would pay this cost and the next one would
+//! not.
 
 #![expect(clippy::disallowed_types, reason = "a file of no use to anybody")]
 

@@ -1,13 +1,15 @@
-//! Taranis beside Aeron's C and Java, on the same machine, in the same minutes, with the same settings.
+//! Compares Taranis with Aeron's C and Java implementations, on the same machine, in the same run
+//! and with the same settings.
 //!
 //! ```text
-//!   Row: what is measured ─► Contender: a client that takes commands, over a driver, an archive or a cluster of some make
-//!                                 one after the other, round after round ─► Sample, Cost
-//!   Outcome: all of a row's measurements ─► table, JSON, picture
+//!   Row: a scenario ─► Contender: a benchmark client with a driver, an archive or a cluster
+//!                      measured one at a time, in several rounds ─► Sample, Cost
+//!   Outcome: all measurements of a row ─► table, JSON, chart
 //! ```
 //!
-//! Clients of all makes do the same: one thread sends, another one takes or sends back, both yield without work. Round trips are
-//! timed from when a message was due. Read [`Comparison::run`] first.
+//! The clients of all implementations work alike: one thread sends, another receives or echoes, and
+//! both yield when idle. Round trips are timed from each message's scheduled send time. Read
+//! [`Comparison::run`] first.
 
 mod clusters;
 mod contender;

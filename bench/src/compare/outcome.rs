@@ -1,4 +1,4 @@
-//! What came of a row: all measurements of all contenders.
+//! The results of one comparison scenario: all measurements of every system under test.
 
 use super::{
     contender::Contender,

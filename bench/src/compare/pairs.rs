@@ -1,4 +1,5 @@
-//! Drivers and archives of all makes that are here, side by side, each with its clients. Whoever is not measured sleeps.
+//! Starts the drivers and archives of all available implementations, each with its clients. They
+//! run side by side, and sleep while another one is being measured.
 
 use taranis_runtime::testing::peer::Peer;
 

@@ -1,4 +1,4 @@
-//! Ports that nobody uses.
+//! Finds free ports for the processes of a comparison.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Where a contender's processor time goes, by the samples that `perf` takes.
+//! CPU profiles of a system under test, sampled with `perf`.
 
 use std::{cmp::Reverse, collections::BTreeMap, process::Command};
 

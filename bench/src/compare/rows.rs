@@ -1,4 +1,4 @@
-//! What is compared.
+//! The scenarios of the comparison, one for each row of its table.
 
 /// One line of the comparison.
 #[derive(Clone, Copy, Debug)]

@@ -1,4 +1,4 @@
-//! What one measurement of one contender gave.
+//! The result of one measurement of one system under test.
 
 use std::{collections::BTreeMap, str::FromStr};
 

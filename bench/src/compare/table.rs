@@ -1,4 +1,4 @@
-//! The comparison as tables in Markdown, which a terminal shows as well, and as JSON.
+//! Formats the comparison as JSON, and as Markdown tables that are also readable in a terminal.
 
 use std::fmt::Write as _;
 

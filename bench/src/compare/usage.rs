@@ -1,4 +1,4 @@
-//! What processes use of the machine.
+//! Reports the machine's cores and load, and counts the system calls of the measured processes.
 
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 

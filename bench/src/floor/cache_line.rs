@@ -1,4 +1,5 @@
-//! A word that goes from core to core: the floor of everything in shared memory.
+//! The baseline for shared-memory transports: two threads pass cache lines between their cores. The
+//! near thread sends, and the far thread echoes or receives.
 //!
 //! | word | only writer | ordering | reader |
 //! |---|---|---|---|

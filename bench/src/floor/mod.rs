@@ -1,8 +1,10 @@
-//! The floor: what the machine gives without any Aeron, in the same run, on the same cores, with the same idling.
+//! Baseline ("floor") benchmarks, which measure the machine without Aeron, in the same run and with
+//! the same cores and idle strategy.
 //!
-//! For throughput over IPC it is the machine's price for moving a message's bytes from one core to the other: as many cache lines as the
-//! message needs, each written and read. Its two threads run the very loops that measure the driver, so that they look, spin, yield
-//! and make system calls where those do, and the ratio is that of the ways alone.
+//! The baseline for IPC throughput is the cost of moving a message's bytes from one core to
+//! another, by writing and reading as many cache lines as the message needs. Its two threads run
+//! the same loops as the driver benchmark. They poll, spin, yield and make system calls at the same
+//! points, so the ratio of the results reflects only the transports.
 
 mod cache_line;
 mod udp_socket;

@@ -1,4 +1,4 @@
-//! Two UDP sockets on the loopback interface: the floor of everything over the network.
+//! The baseline for network transports: two UDP sockets on the loopback interface.
 
 #![expect(
     clippy::disallowed_types,

@@ -1,4 +1,5 @@
-//! An archive of ours, and a client of archives, ours or Java's, that measures recording and replay.
+//! A Taranis archive process, and a client that benchmarks recording and replay against a Taranis
+//! or Java archive.
 
 use std::{io, path::Path, thread, time::Duration};
 

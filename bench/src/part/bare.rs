@@ -1,4 +1,5 @@
-//! What the machine gives without any of the makes: bare cache lines and sockets, sleeping threads.
+//! Baselines for the comparison that use no Aeron implementation: raw cache lines, raw sockets and
+//! wake-ups of sleeping threads.
 
 #![expect(
     clippy::disallowed_types,

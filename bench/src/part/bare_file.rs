@@ -1,4 +1,4 @@
-//! What the disk and the page cache give without an archive.
+//! Baselines for the disk and the page cache: file writes, reads and syncs without an archive.
 
 #![expect(
     clippy::disallowed_types,

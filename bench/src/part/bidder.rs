@@ -1,4 +1,4 @@
-//! A client of a cluster, ours or Java's, that measures what it is told to.
+//! A cluster client that runs benchmark commands against a Taranis or Java cluster.
 
 use std::{
     io,

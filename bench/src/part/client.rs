@@ -1,4 +1,4 @@
-//! Our client, which measures what it is told to.
+//! A Taranis client that runs benchmark commands against a driver.
 
 use std::{io, path::Path};
 

@@ -1,4 +1,5 @@
-//! What is to be measured, in the words that all measuring clients understand.
+//! The text commands that describe a measurement. The benchmark clients of all implementations
+//! share this format.
 
 use taranis_runtime::pin::Core;
 

@@ -1,4 +1,4 @@
-//! Our driver with Aeron's defaults, on one thread.
+//! A single-threaded Taranis driver process with Aeron's default settings.
 
 use std::{io, path::Path};
 

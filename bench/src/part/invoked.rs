@@ -1,5 +1,5 @@
-//! Round trips between two drivers that have their turns in the measured threads: no thread hands anything to another one, but
-//! for the network.
+//! A round-trip benchmark between two drivers in invoker mode. Each runs on a measuring thread, so
+//! messages pass between threads only over the network.
 
 use std::{path::Path, sync::mpsc, time::Duration};
 

@@ -1,14 +1,14 @@
-//! What a comparison starts as processes of their own: our driver, archive and node, and clients of them, which take the same
-//! commands as those of other makes.
+//! The child processes of a comparison: the Taranis driver, archive and cluster node, and their
+//! clients. The clients take the same commands as those of other implementations.
 //!
 //! ```text
-//!   READY                                                                   once it can be talked to
-//!   ◄── throughput channel=aeron:ipc size=32 warmup_ms=250 steady_ms=500    a command, a line each
-//!   STEADY                                                                  after the warm-up
-//!   DONE messages=… bytes=… elapsed_ns=… total=… trips=NS:COUNT,…           what came of it
+//!   READY                                                                  ready for commands
+//!   ◄── throughput channel=aeron:ipc size=32 warmup_ms=250 steady_ms=500   one command per line
+//!   STEADY                                                                 after the warm-up
+//!   DONE messages=… bytes=… elapsed_ns=… total=… trips=NS:COUNT,…          the result
 //! ```
 //!
-//! Each ends when its standard input does.
+//! Each process exits when its standard input closes.
 
 mod archive;
 mod bare;

@@ -1,4 +1,4 @@
-//! A cluster node of ours that gives every message back.
+//! A Taranis cluster node whose service echoes every message.
 
 use std::{io, path::Path, time::Duration};
 

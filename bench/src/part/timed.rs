@@ -1,4 +1,5 @@
-//! Measurements that last a time, however many messages that takes: a slow side is not measured longer than a fast one.
+//! Measurements that run for a fixed duration instead of a fixed message count, so that a slow
+//! system is not measured for longer than a fast one.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! How a thread in a system call is reached: an eventfd each.
+//! The eventfds, one per thread, that wake a thread which is blocked in a system call.
 
 use std::{
     os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},

@@ -1,8 +1,10 @@
-//! The gate: how a driver's clients in other processes wake its threads.
+//! Cross-process wake-ups (`Gate`, `Knocker`), with which clients wake a driver's parked threads.
 //!
-//! Beside the driver's CnC file lies a page that says which threads wait, and where a pipe is whose every byte ends their waits. Who did
-//! something looks at the page, and writes only if somebody waits: one load otherwise. Aeron's clients know nothing of it; as long as
-//! there are some, threads look for their work by themselves, and wait for less long.
+//! A shared page next to the driver's `CnC` file records which threads are parked and identifies a
+//! pipe. Writing a byte to the pipe wakes them. After a client has produced work, it checks the
+//! page and writes to the pipe only if a thread is parked, so the usual cost is one load. Aeron's
+//! clients do not know this protocol. While any of them is connected, the driver's threads poll for
+//! work and park for shorter periods.
 //!
 //! By default the pipe has no name, because a program that copies the directory would block on it.
 //! Clients open the driver's descriptor under `/proc`. The driver polls for a client that cannot do
@@ -10,10 +12,10 @@
 //!
 //! | offset | word | written by | read by |
 //! |---|---|---|---|
-//! | 0 | threads that wait, a bit each | they set their bits and clear them; who knocks clears all | whoever may knock, relaxed |
-//! | 8 | those of them that read what clients publish | the same | the same |
-//! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; a wrong one leads to no pipe |
-//! | 64 + 8 n | a client that knocks, by its id; 0: free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
+//! | 0 | parked threads, one bit each | each thread sets and clears its bit; a waking client clears all | clients, relaxed |
+//! | 8 | parked threads that read what clients publish | as above | as above |
+//! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; with a wrong value they find no pipe |
+//! | 64 + 8 n | the id of a client that sends wake-ups, or 0 if the slot is free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
 #![expect(
     clippy::disallowed_types,
     reason = "a pipe is no file, but what wakes threads"

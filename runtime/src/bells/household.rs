@@ -1,4 +1,8 @@
-//! Who wakes a driver's threads, of those that write into its memory.
+//! The registry (`Household`) of the clients that wake a driver's threads when they have work for
+//! it.
+//!
+//! If every client does so, the threads need not poll shared memory as often and can park for
+//! longer.
 
 use std::sync::{
     Arc,

@@ -1,20 +1,23 @@
-//! Bells: the threads of a node wake each other.
+//! Wakers ("bells"), with which the threads of a node wake each other.
 //!
-//! A thread without work would either burn a core that others need, or sleep through what others do for it: messages in shared memory
-//! end no system call. So it says that it is going to wait, looks once more at everything, and waits for its sockets and for its bell;
-//! whoever did something rings those that wait.
+//! A write to shared memory does not interrupt a system call, so an idle thread would have to
+//! either spin on a core that others need, or sleep through new messages. Instead, it announces
+//! that it is about to park, checks for work once more, and then blocks on its sockets and its
+//! waker. A thread that has done work wakes the parked threads.
 //!
 //! ```text
-//!   who waits:  announce ── fence ── look (a whole cycle) ── still nothing, still not rung ── wait
-//!   who works:  a turn's stores ── fence ── who waits? ── ring, which is a system call
+//!   idle thread: announce ── fence ── one more duty cycle ── no work and no wake-up ── park
+//!   busy thread: duty cycle's stores ── fence ── check for parked threads ── wake (system call)
 //! ```
 //!
-//! One of the two sees the other, whatever the order. While nobody waits, a turn with work costs its thread a fence and a load.
+//! In any interleaving, at least one of the two threads sees the other's stores. While no thread is
+//! parked, a duty cycle that did work costs one extra fence and one load.
 //!
-//! Clients in other processes knock at a driver's [gate](Knocker).
+//! Clients in other processes wake a driver through a `Knocker`.
 //!
-//! [`Bells`] is a node's; whoever starts threads gives it to them with their [`Halt`](crate::halt::Halt). An
-//! [`Invoker`](crate::invoker::Invoker) hangs its thread's [`Bell`] and does all of the above, on a runner's thread as on a caller's.
+//! Each node has one [`Bells`], which its threads receive with their [`Halt`](crate::halt::Halt).
+//! An [`Invoker`](crate::invoker::Invoker) registers its thread's [`Bell`] and runs this protocol,
+//! whether the thread belongs to a runner or to the caller.
 
 mod door;
 mod gate;

@@ -1,4 +1,5 @@
-//! Where a helper has its turns: who hands it something wakes that thread, and no other.
+//! A wake target (`Seat`) that records which thread runs a worker agent, so that a request for the
+//! worker wakes only that thread.
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! Who waits: the one word that decides whether a wake-up is missed.
+//! The atomic bit set of parked threads, and the fences that prevent lost wake-ups.
 
 #[cfg(loom)]
 use loom::sync::atomic::{AtomicU64, Ordering, fence};

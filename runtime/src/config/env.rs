@@ -1,4 +1,4 @@
-//! Settings from the environment.
+//! Reads settings from environment variables.
 
 use super::{ConfigError, Settings};
 

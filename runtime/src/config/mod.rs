@@ -1,8 +1,10 @@
-//! Settings as tables: one row per setting gives the field, its default, its `AERON_*` name, its TOML key and its sentence.
+//! Table-driven settings. Each row defines a setting's field, default, `AERON_*` variable, TOML key
+//! and description.
 //!
-//! [`settings!`](crate::settings) makes a struct with public fields from such a table. Values come from the table's
-//! default, a TOML file ([`TomlFile`]) and the environment ([`apply_env`]); what is applied later wins, and a node applies them in
-//! this order. Whatever is wrong is reported in one go, by the spelling the user used, with the value and what is allowed.
+//! The [`settings!`](crate::settings) macro generates a struct with public fields from such a
+//! table. A node applies the defaults, then a TOML file ([`TomlFile`]), then the environment
+//! ([`apply_env`]), and later sources override earlier ones. Invalid settings are reported
+//! together, each with the name as the user spelled it, the given value and the allowed values.
 
 mod env;
 mod nearest;

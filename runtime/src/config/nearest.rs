@@ -1,4 +1,5 @@
-//! "Did you mean": the known word that is nearest to a misspelt one.
+//! "Did you mean" suggestions: finds the known word with the smallest edit distance from a misspelt
+//! one.
 
 /// The candidate with the fewest single-character edits from `word`; the first of equals. `None` when all are too far away to
 /// have been meant.

@@ -1,4 +1,4 @@
-//! Sizes and durations as Aeron writes them (spec 01 §14).
+//! Parsing and formatting of sizes and durations in Aeron's notation (spec 01 §14).
 
 use std::{num::TryFromIntError, str::FromStr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The rows of a settings table, and the macro that makes a struct of them.
+//! The row type of a settings table, and the macro that generates a settings struct from rows.
 
 use super::{Bytes, Nanos, system_environment};
 use crate::idle::IdleStrategy;

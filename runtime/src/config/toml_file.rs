@@ -1,4 +1,4 @@
-//! Settings from a TOML file, section by section.
+//! Reads settings from a TOML file, one section at a time. A key that no section uses is an error.
 
 use toml::{
     Spanned,

@@ -1,4 +1,5 @@
-//! The agents of one thread and their backend: whose turn it is, and what comes before and after it.
+//! The agent group of one thread (`Crew`), similar to Agrona's `CompositeAgent`. It runs each
+//! agent's duty cycle and drives the thread's I/O backend before and after it.
 
 mod waiting;
 

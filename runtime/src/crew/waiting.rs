@@ -1,4 +1,4 @@
-//! How a thread waits without missing what others do for it ([`crate::bells`]).
+//! Parks an agent group's thread without losing wake-ups, using the protocol of [`crate::bells`].
 
 use std::{rc::Rc, thread};
 

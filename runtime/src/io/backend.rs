@@ -1,4 +1,4 @@
-//! The seam to the world: one backend per thread.
+//! The `Backend` trait, which performs the I/O that agents queue. Each thread has one backend.
 
 use std::rc::Rc;
 

@@ -1,4 +1,5 @@
-//! How many datagrams to take from a socket at once.
+//! Adaptive batch sizing for receives from a socket. A batch starts at one datagram and grows while
+//! datagrams keep arriving.
 
 /// Receives from one socket in one turn.
 pub(super) const RECEIVES_PER_SOCKET: usize = 16;

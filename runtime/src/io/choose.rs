@@ -1,4 +1,5 @@
-//! Choosing a thread's backend: io_uring where the kernel gives it, plain system calls elsewhere.
+//! Selects a thread's I/O backend. The automatic choice is `io_uring` if the kernel allows it, and
+//! plain system calls otherwise.
 
 use std::sync::{Arc, OnceLock};
 

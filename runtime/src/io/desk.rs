@@ -1,4 +1,5 @@
-//! Everything an agent stages in its turn, in one place per agent.
+//! An agent's I/O queues (`Desk`): the submission queues that it fills during a duty cycle, and its
+//! completion queue.
 
 use super::{chores::Chores, files::FileOps, mail::Mail, net::NetOut, ticket::AgentId};
 use crate::{

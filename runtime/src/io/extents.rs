@@ -1,9 +1,11 @@
-//! What of a file has ever been written, as its file system knows it (`FIEMAP`).
+//! Finds the ranges of a file that have never been written, by asking the file system (`FIEMAP`).
 //!
-//! Bytes that are missing and bytes that are zeros read alike. A file system can tell them apart: a block that was allocated is marked
-//! as unwritten until its first write has come to the disk, so a power cut can't leave one that is half new.
+//! A read cannot distinguish missing data from written zeros, but the file system can. It marks an
+//! allocated block as unwritten until the first write to it has reached the disk, so a power
+//! failure cannot leave such a block partly written.
 //!
-//! A hole has no blocks at all, and proves nothing: a sparse copy turns written zeros into holes.
+//! A hole has no blocks at all and proves nothing, because a sparse copy turns written zeros into
+//! holes.
 
 use std::{io, ops::Range, os::fd::AsRawFd};
 

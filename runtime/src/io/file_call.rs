@@ -1,4 +1,4 @@
-//! What is done to a durable file with a plain system call, by either backend.
+//! Synchronous system calls on durable files, shared by the plain and `io_uring` backends.
 
 use std::{
     io,

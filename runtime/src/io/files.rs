@@ -1,7 +1,8 @@
-//! What an agent stages for durable files: positional reads, writes and syncs, each with a ticket.
+//! An agent's submission queue for durable files. It takes positional reads, writes and syncs, and
+//! returns a ticket that identifies each one's completion.
 //!
-//! Durable files (catalog, segments, recording.log, node-state) are never mapped by us, so that a simulated power cut can
-//! drop and tear what was not synced.
+//! Taranis never memory-maps durable files (the catalog, segment files, `recording.log` and the
+//! node state), so that a simulated power failure can drop or tear unsynced writes.
 
 use std::{fmt, ops::Range, os::fd::OwnedFd};
 

@@ -1,8 +1,9 @@
-//! What waits for a disk: done for agents by one explicit agent, so that a slow disk holds up nobody but those who need its word.
+//! The fsync worker, an agent that makes the calls that wait for a disk, so that a slow disk delays
+//! only the agents that need the result.
 //!
-//! A sync, a write that is complete only on disk, and a read of what is only there may take seconds. A backend hands them to the
-//! [`FlushDesk`]; what is staged for the same file behind them follows them there, so that a file's order stays. Without such an
-//! agent they are done inline.
+//! An fsync, a synchronous write or a read of uncached data can take seconds. A backend passes
+//! these calls to the [`FlushDesk`]. Later operations on the same file go there too, which
+//! preserves their order. Without this worker, the backend makes the calls inline.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! The addresses of this machine's network interfaces.
+//! Lists the addresses of this machine's network interfaces.
 
 use std::{
     ffi::CStr,

@@ -1,4 +1,5 @@
-//! What came back for an agent since its last turn.
+//! An agent's completion queue (`Mail`), which holds the datagrams and completions that have
+//! arrived since its last duty cycle.
 
 use std::{fmt, net::SocketAddr, vec::Drain};
 

@@ -1,14 +1,16 @@
-//! The border to the world: what an agent stages in its turn, and what comes back in its mail.
+//! Non-blocking I/O for agents. An agent queues operations during a duty cycle and receives their
+//! completions in a later one.
 //!
 //! ```text
-//!   agent's turn                     thread's backend                        next turns
-//!   net.send(..)     ┐                                                  ┌ mail.datagrams()
-//!   files.write(..)  ├ staged ─► submit: one io_uring_enter, or  ─► ...  ┤ mail.take_completions()
-//!   chores.ask(..)   ┘            syscalls, or a simulated world        └
+//!   duty cycle               thread's backend                    later duty cycles
+//!   net.send(..)     ┐                                         ┌ mail.datagrams()
+//!   files.write(..)  ├ queued ─► submit: io_uring_enter, ─► ...┤ mail.take_completions()
+//!   chores.ask(..)   ┘           system calls or simulation    └
 //! ```
 //!
-//! Staging ([`Desk`]) is apart from the [`Backend`], of which a thread has one; there are three: io_uring, plain syscalls, and the
-//! simulator's. Read [`desk`] first.
+//! Each agent has its own queues ([`Desk`]), and each thread has one [`Backend`] that executes the
+//! queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
+//! Read [`desk`] first.
 
 pub mod backend;
 mod burst;

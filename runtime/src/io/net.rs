@@ -1,4 +1,4 @@
-//! What an agent stages for the network in its turn.
+//! An agent's submission queue for network operations.
 
 use std::net::SocketAddr;
 

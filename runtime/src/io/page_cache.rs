@@ -1,7 +1,8 @@
-//! Evidence that the page cache of a directory has kept everything that was written to it.
+//! Computes a page cache id, which shows whether the page cache has kept everything that was
+//! written to a directory.
 //!
-//! Unsynced data is lost when the machine restarts, when its file system is mounted anew after a
-//! failure, and when write-back fails. The id of a page cache changes with each of these events.
+//! Unsynced data is lost when the machine restarts, when the file system is remounted after a
+//! failure, and when write-back fails. The id changes with each of these events.
 //!
 //! Device numbers and the mount ids of `/proc/self/mountinfo` are useless here, because the kernel
 //! reuses them at once.

@@ -1,7 +1,8 @@
-//! Durable files at start, synchronously: what an owner of files does before its agents have their first turn.
+//! Synchronous access to durable files (`Disk`) for start-up code.
 //!
-//! Reading one's own durable files (a catalog and its repair, a recording log) happens before the first turn, so it may
-//! block and needs no tickets. From the first turn on, everything goes through [`FileOps`](super::FileOps).
+//! A component reads its files before its agents' first duty cycle, for example to load and repair
+//! a catalog or to read a recording log. These calls may therefore block, and return their results
+//! directly. From the first duty cycle on, all file I/O goes through [`FileOps`](super::FileOps).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

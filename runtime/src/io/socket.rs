@@ -1,4 +1,5 @@
-//! Sockets as movable tokens, and as handles of the agent that adopted them.
+//! Socket types: a token that moves a bound socket between agents, the handle that its owner uses,
+//! and the socket options.
 
 use std::{
     fmt, io,

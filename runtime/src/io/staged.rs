@@ -1,4 +1,4 @@
-//! A look at what an agent is about to send, for logs of its traffic.
+//! Read access to the datagrams that an agent has queued for sending, for traffic logging.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,5 @@
-//! A bounded table of what an agent adopted: sockets and files by slot and generation.
+//! A bounded slot table for an agent's sockets and files. Each slot has a generation, so that stale
+//! handles are detected.
 
 use super::ticket::Full;
 

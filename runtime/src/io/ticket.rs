@@ -1,4 +1,4 @@
-//! Tickets: what an agent holds for an operation that is under way.
+//! Tickets, the ids with which an agent matches a completion to the operation that it queued.
 
 /// Names one staged operation of one agent's life. Unique within the thread's backend for as long as anybody can hold it.
 ///

@@ -1,4 +1,5 @@
-//! Layout + roles + cores → which agent goes where. Pure: tried on made-up machines.
+//! Assigns agents to threads and cores, given a layout, the agents' roles and the available cores.
+//! The logic is pure, so tests can run it for any machine.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,11 @@
-//! Layouts: which agents share which thread, on which core, idling how.
+//! Thread layouts, which define the agents that share each thread, and the thread's core and idle
+//! strategy.
 //!
-//! A layout is data. An agent is known by the *role* it plays (`conductor`, `sender`, …); a [`Layout`] names threads and
-//! lists roles on each, in the order of their turns; [`Layout::assign`] holds it against the roles that a component has and
-//! the machine's cores, and says what doesn't fit. Three layouts have Aeron's names (spec 01 §13.1). Its fourth mode, INVOKER,
-//! needs none: there the caller has the agents in an [`Invoker`](crate::invoker::Invoker).
+//! A layout is plain data. It identifies an agent by its *role* (`conductor`, `sender`, …). A
+//! [`Layout`] names the threads and lists the roles of each in execution order. [`Layout::assign`]
+//! checks it against a component's roles and the machine's cores, and reports any mismatch. Three
+//! layouts are named after Aeron's threading modes (spec 01 §13.1). The fourth mode, INVOKER, needs
+//! no layout, because the caller runs the agents with an [`Invoker`](crate::invoker::Invoker).
 
 mod assign;
 mod named;

@@ -1,4 +1,4 @@
-//! The layouts that have names.
+//! The predefined thread layouts, looked up by name.
 
 use super::{Layout, ThreadSpec};
 use crate::idle::IdleStrategy;

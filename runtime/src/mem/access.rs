@@ -1,8 +1,10 @@
-//! What is done with a region besides its resolved words: words at computed offsets, and byte strings copied in words of 32 bits.
+//! Access to a region by offset: atomic loads and stores of words, and copies of byte strings in
+//! 32-bit words.
 //!
-//! A scan may read a word while its owner is still writing the bytes around it (unblocking a ring, a label being
-//! replaced), and racing accesses of different size have no defined outcome. So byte strings are always accessed as whole
-//! 32-bit words, their ends too.
+//! A reader may load a word while its owner is still writing the surrounding bytes, for example
+//! when a ring buffer is unblocked or a label is replaced. Racing accesses of different sizes are
+//! undefined behaviour, so byte strings are always accessed as whole 32-bit words, even at their
+//! ends.
 
 use super::{
     atomic::{AtomicI32, Ordering},

@@ -1,7 +1,7 @@
-//! The atomics of this folder: the machine's, or loom's while a model is checked.
+//! The atomic types for shared memory: the standard library's, or loom's during model checking.
 //!
-//! Loom's can't live in a mapping, so the region has a second implementation for models (`model.rs`); the algorithms are
-//! the same code over both.
+//! Loom's atomics cannot be placed in a memory mapping, so `model.rs` provides a second
+//! implementation of a region. The algorithms use the same code with both.
 
 #[cfg(loom)]
 pub(super) use loom::sync::atomic::{AtomicI32, AtomicI64, Ordering, fence};

@@ -1,8 +1,9 @@
-//! Many words of shared memory at a time: what comes out, or is there afterwards, is as if each word had been loaded or stored by
-//! a relaxed atomic of its own.
+//! Bulk loads and stores of shared memory, which behave as if each word were accessed by its own
+//! relaxed atomic operation.
 //!
-//! Rust has no atomic access wider than a word, and compilers never join two. So on x86-64 this is done by instructions of 16
-//! bytes that the compiler can't look into. Elsewhere, and where a model or an interpreter checks the code, it is done word by word.
+//! Rust has no atomic access wider than a word, and compilers do not merge atomic accesses. On
+//! x86-64 this module therefore uses 16-byte instructions that are opaque to the compiler. On other
+//! architectures, and under a model checker or an interpreter, it accesses one word at a time.
 
 use super::atomic::{AtomicI32, Ordering};
 

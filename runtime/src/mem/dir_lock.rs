@@ -1,7 +1,8 @@
-//! A directory's owner holds a lock of the kernel's on a file in it.
+//! Exclusive ownership of a directory, enforced by a kernel lock on a file in it.
 //!
-//! The lock dies with its process, however that ends, so what a dead process left is taken over at once. Aeron's own
-//! processes know nothing of it; towards them the timestamps of mark files and of the CnC file hold.
+//! The kernel releases the lock when its process ends for any reason, so a new process can take
+//! over the directory immediately. Aeron's processes do not use this lock. For them, the timestamps
+//! in mark files and in the `CnC` file decide whether a directory is in use.
 
 use std::{
     fs::{self, OpenOptions},

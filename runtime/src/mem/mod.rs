@@ -1,19 +1,22 @@
-//! Memory that other threads and other processes see: regions, checked word handles, and Agrona's primitives on top.
+//! Memory shared between threads and processes: regions, bounds-checked atomic words, and Agrona's
+//! data structures built on them.
 //!
-//! Read [`region`] first, then [`word`]: they are the only door to atomics. Everything else here is an algorithm over a
-//! [`Region`] whose format stands in a `layout` beside it (spec 01 §3–§7):
+//! Read [`region`] first, then [`word`]; all atomic access goes through them. The data structures
+//! are algorithms over a [`Region`], and each documents its format in its `layout` module (spec
+//! 01 §3–§7):
 //!
-//! | module | what it is | who is on both ends |
+//! | module | purpose | writer → reader |
 //! |---|---|---|
-//! | [`ring`] | queue of messages | clients' commands → driver |
+//! | [`ring`] | message queue | clients' commands → driver |
 //! | [`broadcast`] | lossy one-to-many messages | driver's events → clients |
-//! | [`counters`] | numbered 64-bit values with key and label | their owner → anybody |
-//! | [`error_log`] | each error once, with count and times | its owner → anybody |
-//! | [`mark_file`] | who uses a directory, and whether it lives | its owner → anybody |
-//! | [`dir_lock`] | the kernel's word on the same | processes of ours |
+//! | [`counters`] | 64-bit values with an id, a key and a label | owner → any process |
+//! | [`error_log`] | distinct errors, with counts and times | owner → any process |
+//! | [`mark_file`] | a directory's owner and its heartbeat | owner → any process |
+//! | [`dir_lock`] | a kernel lock on a directory | between Taranis processes |
 //!
-//! What another process wrote is never trusted: a shared word is read once into a local, clamped, and the local used. So
-//! indices are masked before they are used, and no byte pattern makes these types panic or leave their region.
+//! Data that another process wrote is never trusted. A shared word is read once into a local
+//! variable and clamped, and only the local is used. Indices are masked before use, so no byte
+//! pattern can make these types panic or access memory outside their region.
 
 mod access;
 mod atomic;

@@ -1,8 +1,11 @@
-//! A region made of loom's atomics, in the place of `region.rs` while a model is checked (`--cfg loom`).
+//! A region built from loom's atomics, which replaces `region.rs` during model checking
+//! (`--cfg loom`).
 //!
-//! It offers what `region.rs` does, as far as the algorithms of this folder use it; what needs an address panics. Loom's
-//! atomics have their own size, so there is one per 32-bit word and another per 64-bit word, and each word must always be
-//! accessed with the same size (as the memory model wants it, too). Bytes are accessed as whole words.
+//! It provides the part of that API that the shared-memory algorithms use; methods that need an
+//! address panic. Loom's atomics do not have the size of the values they model, so there is one for
+//! each 32-bit word and a separate one for each 64-bit word. A word must therefore always be
+//! accessed with the same size, as the memory model also requires. Bytes are accessed as whole
+//! words.
 
 use std::{fmt, fs::File, io, sync::Arc};
 

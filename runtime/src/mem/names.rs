@@ -1,7 +1,8 @@
-//! Shared memory by name: opening and creating the objects that processes meet in.
+//! Opens and creates shared-memory files by path.
 //!
-//! An agent opens through [`Names`] in its cycle and creates through a chore, because creating may block. Start-up code
-//! (`Setup`) may do both. The simulator puts heap blocks behind the same names.
+//! An agent opens a file through the [`Names`] in its duty cycle context. Creating a file may
+//! block, so an agent requests that as a blocking operation (`Chore`). Start-up code may do both
+//! directly. The simulator maps the same paths to heap blocks.
 
 use std::{
     fmt,

@@ -1,4 +1,5 @@
-//! A region: memory that may have a path, other threads and other processes as readers and writers.
+//! The `Region` type: a file mapping or heap block that other threads and processes may read and
+//! write concurrently.
 
 use std::{
     alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error},

@@ -1,4 +1,5 @@
-//! Several words that are read together: one writer publishes them, a reader takes a consistent set or none.
+//! A sequence lock: one writer publishes several words, and a reader gets either a consistent
+//! snapshot of them or nothing.
 
 use super::atomic::{Ordering, fence};
 

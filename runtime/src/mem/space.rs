@@ -1,4 +1,5 @@
-//! Room on a file system: how much there is, and taking it for a file.
+//! File system space: queries for free space and file system properties, and preallocation of
+//! files.
 
 use std::{
     ffi::CString,

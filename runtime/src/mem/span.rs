@@ -1,4 +1,5 @@
-//! Naming a part of a region, and what is said when there is no such part.
+//! The `Span` type, a byte range that keeps its region alive, and the error for ranges that are out
+//! of bounds.
 
 use super::region::Region;
 

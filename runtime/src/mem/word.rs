@@ -1,7 +1,8 @@
-//! Checked handles on words of a region: the only door to atomics for what other threads or processes read.
+//! Bounds-checked handles to the atomic words of a region, which other threads or processes may
+//! read.
 //!
-//! The methods are named after the ordering of spec 01 §0.2. Who writes which word, with which ordering, stands in the
-//! table beside each `layout.rs`.
+//! The methods are named after the memory orderings of spec 01 §0.2. The table in each `layout.rs`
+//! lists the writer and the ordering of every word.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Fixed fields: what may stand in a block.
+//! The types that can be fixed-length fields in the block of an SBE message.
 
 use super::{Malformed, Reader, TooSmall, Writer};
 

@@ -1,4 +1,5 @@
-//! Messages: their header, how they are encoded and decoded, and the table of them.
+//! The SBE message header, the traits that encode and decode messages, and the rows of a schema's
+//! message table.
 
 use std::fmt;
 

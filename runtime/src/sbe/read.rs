@@ -1,4 +1,4 @@
-//! Reading forwards over received bytes. Nothing here can panic, whatever the bytes are.
+//! A cursor that reads a received SBE message. No input can make it panic.
 
 use super::Malformed;
 

@@ -1,5 +1,5 @@
-//! The macros that schemas are written in: [`enums!`](super::enums), [`messages!`](super::messages) and
-//! [`dispatch!`](super::dispatch).
+//! The macros that declare SBE schemas: [`enums!`](super::enums), [`messages!`](super::messages)
+//! and [`dispatch!`](super::dispatch).
 
 /// Declares enums of a schema (all are `i32` on the wire). A value outside the list is refused when decoding; where the SBE
 /// null value is allowed the field's type is `Option` of the enum.

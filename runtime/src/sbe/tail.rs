@@ -1,4 +1,5 @@
-//! What follows a block: strings, bytes, and groups of entries.
+//! The variable-length parts that follow the block of an SBE message: strings, bytes and repeating
+//! groups.
 
 use std::fmt;
 

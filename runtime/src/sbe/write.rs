@@ -1,4 +1,4 @@
-//! Writing forwards into a claimed buffer.
+//! A cursor that writes an SBE message into a claimed buffer.
 
 use super::TooSmall;
 

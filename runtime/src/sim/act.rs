@@ -1,4 +1,5 @@
-//! What may be done to a world while it runs.
+//! The external actions (`Act`) that a test can apply to a running simulation, immediately or at a
+//! scheduled time.
 
 use super::{HostId, ProcessId, world::Inner};
 

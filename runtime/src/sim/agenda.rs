@@ -1,4 +1,4 @@
-//! What is going to happen, by time.
+//! The simulator's queue of future events, ordered by time.
 
 use std::collections::BTreeMap;
 

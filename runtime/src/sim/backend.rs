@@ -1,4 +1,4 @@
-//! The third backend: a thread's door to the simulated world.
+//! The I/O backend that connects a simulated thread to the simulation.
 
 use std::{rc::Rc, sync::Weak};
 

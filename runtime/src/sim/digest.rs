@@ -1,4 +1,4 @@
-//! Outcomes as numbers, for the trace.
+//! Reduces the result of an operation to numbers for the simulation trace.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! A running 64-bit hash of everything that happened.
+//! A running 64-bit hash of all events in a simulation.
 
 /// Takes in words one by one.
 ///

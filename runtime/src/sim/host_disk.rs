@@ -1,4 +1,5 @@
-//! The durable files of a simulated host for start-up code, which may block: each call takes no virtual time.
+//! The blocking `Disk` interface to a simulated host's files, for start-up code. Its calls take no
+//! virtual time.
 
 use std::{io, ops::Range, path::Path};
 

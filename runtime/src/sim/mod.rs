@@ -1,19 +1,20 @@
-//! The third backend: a simulated world on one thread, in virtual time, from one seed.
+//! A deterministic simulator that serves as an I/O backend. It runs hosts, networks and disks on
+//! one thread, in virtual time, from one seed.
 //!
 //! ```text
-//!   Simulation ── schedule ── threads (invokers) of processes: rounds, shuffled by seed
-//!       │                        │ each with a backend that leads to
+//!   Simulation ── schedule ── threads (invokers) of processes, run in rounds in a seeded order
+//!       │                        │ each has a backend that connects to
 //!       └──────── world ◄────────┘
-//!                   ├ clock     virtual time; jumps to the next event when all are idle
-//!                   ├ agenda    arrivals and completions to come
-//!                   ├ network   sockets, ports, links that delay, lose, repeat and reorder
-//!                   ├ hosts     clocks, names (heap blocks), durable files (seen and synced bytes)
-//!                   └ trace     one line per event, and one hash over all of them
+//!                   ├ clock     virtual time; jumps to the next event when all threads are idle
+//!                   ├ agenda    future arrivals and completions
+//!                   ├ network   sockets, ports, and links that delay, drop, duplicate and reorder
+//!                   ├ hosts     clocks, shared memory, durable files (visible and synced data)
+//!                   └ trace     one line per event, and one hash of all events
 //! ```
 //!
-//! The agents are the product's own, unchanged: they know no backend. A run depends on the seed, the settings and the
-//! calls made on [`Simulation`], and on nothing else: no clock, socket or file of the system is touched. Read
-//! [`Simulation`] first, then [`settings`].
+//! The simulator runs the production agents unchanged, because agents do not depend on a particular
+//! backend. A run depends only on the seed, the settings and the calls made on [`Simulation`]; it
+//! uses no real clock, socket or file. Read [`Simulation`] first, then [`settings`].
 //!
 //! ```
 //! use taranis_runtime::{

@@ -1,4 +1,4 @@
-//! Shared memory by name on a simulated host: heap blocks behind paths.
+//! The shared-memory files of a simulated host, which are heap blocks looked up by path.
 
 use std::{io, path::Path};
 

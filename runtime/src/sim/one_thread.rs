@@ -1,4 +1,4 @@
-//! A cell that belongs to the thread that made it.
+//! A `RefCell` that any thread may hold, but only the thread that created it may use.
 
 use std::cell::RefCell;
 

@@ -1,4 +1,5 @@
-//! Operations under way: what they do when their time comes, and what a kill leaves of them.
+//! In-flight operations in the simulator: their effect when they complete, and the effect that
+//! remains if their process is killed first.
 
 use std::{io, net::IpAddr, ops::Range, path::Path};
 

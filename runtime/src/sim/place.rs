@@ -1,4 +1,5 @@
-//! Where a simulated process runs: what a node's factory is given in place of the system.
+//! The environment (`Place`) of a simulated process. It gives the code that builds a node its
+//! backends, shared memory, disk and random numbers.
 
 use std::sync::{Arc, Weak};
 

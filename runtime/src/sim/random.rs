@@ -1,4 +1,5 @@
-//! Seeded random numbers: a stream per use, so that one more draw in one does not shift the others.
+//! Seeded random numbers for the simulator. Each use has its own stream, so an extra draw from one
+//! stream does not affect the others.
 
 use fastrand::Rng;
 

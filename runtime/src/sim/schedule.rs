@@ -1,4 +1,5 @@
-//! Whose turn it is: rounds of all threads of all processes, in an order drawn anew each time, and jumps of time between.
+//! The simulator's scheduler. It runs the threads of all processes in rounds, each in a new random
+//! order, and skips ahead in time when they are idle.
 
 use std::{collections::BTreeMap, sync::Arc};
 

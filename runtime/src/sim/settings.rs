@@ -1,4 +1,4 @@
-//! What a simulated world is like.
+//! The settings of a simulation, including the behaviour of its links, sockets and disks.
 
 use super::random::Delay;
 

@@ -1,4 +1,5 @@
-//! A simulated world and everything that may be done to it.
+//! The `Simulation` type, with which a test adds hosts and processes, injects faults and advances
+//! virtual time.
 
 use std::{io, net::IpAddr, path::Path, sync::Arc};
 

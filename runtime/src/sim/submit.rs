@@ -1,4 +1,5 @@
-//! What threads ask of the world: everything their agents stage, and the datagrams they receive.
+//! Passes the operations that agents queue to the simulation, and collects the datagrams that they
+//! receive.
 
 use std::collections::BTreeSet;
 

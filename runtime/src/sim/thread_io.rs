@@ -1,4 +1,5 @@
-//! What the world holds for one thread: its agents' sockets, files and mail.
+//! The simulator's I/O state for one thread: the sockets, files and pending completions of its
+//! agents.
 
 use super::{ProcessId, disk::SimFile, network::SocketId};
 use crate::io::{AgentId, Desk, File, FileAccess, Interest, IoWork, Mail, Outcome, Socket, Ticket};

@@ -1,4 +1,4 @@
-//! What happened, line by line and as one number.
+//! The trace of a simulation, which has one line per event and a running hash of all events.
 
 use std::fmt;
 

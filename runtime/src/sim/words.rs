@@ -1,8 +1,10 @@
-//! Watching words of shared memory: counter stores as events.
+//! Watches words of shared memory, so that counter updates become simulation events.
 //!
-//! A hook in the stores themselves would cost every product build an instruction per counter. Instead the words that were
-//! named are compared with what they held before when the turns go on to another host, and at the end of each round. A counter has
-//! one writer, who has one turn in a round: what it leaves is seen here, and what it overwrites in that turn can be seen by nobody.
+//! A hook in the store itself would add an instruction per counter update to production builds.
+//! Instead, the simulator compares each watched word with its previous value when it switches to
+//! another host, and at the end of each round. A counter has one writer, which runs one duty cycle
+//! per round. The comparison sees the last value of that duty cycle, and no other agent can see the
+//! earlier ones.
 
 use crate::mem::{OutOfRegion, Region, Word64};
 

@@ -1,4 +1,5 @@
-//! The world: hosts, processes, time, and what is going to happen.
+//! The central state of a simulation (`World`): its hosts, processes, virtual time and pending
+//! events.
 
 use std::{
     collections::BTreeMap,

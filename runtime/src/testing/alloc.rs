@@ -1,4 +1,4 @@
-//! An allocator that counts, so that a test can say that a path allocates nothing.
+//! A counting allocator, with which a test can assert that a code path does not allocate.
 //!
 //! ```
 //! use taranis_runtime::testing::{CountingAllocator, allocations};

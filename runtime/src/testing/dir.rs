@@ -1,4 +1,4 @@
-//! A fresh directory per test, removed at its end, also when it fails.
+//! A temporary directory for one test, which is removed when the test ends, even if it fails.
 
 use std::{
     env, fs,

@@ -1,4 +1,5 @@
-//! A disk that has failed to sync a file, and takes its pages for clean since.
+//! A test disk that models a failed fsync, after which the file's pages count as clean although
+//! they never reached the device.
 
 use std::{
     io,

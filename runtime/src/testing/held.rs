@@ -1,4 +1,5 @@
-//! A desk whose operations a test carries out by hand: late, in another order, in part, or never.
+//! Test doubles for an I/O backend. They hold queued operations so that a test can complete them
+//! late, out of order, partially or never.
 
 use std::{net::SocketAddr, os::fd::OwnedFd};
 

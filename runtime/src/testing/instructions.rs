@@ -1,4 +1,5 @@
-//! Counting instructions: what a data path costs, the same on every machine, however busy it is.
+//! Counts the CPU instructions that a data path executes, a measure of cost that does not depend on
+//! the machine's speed or load.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

@@ -1,10 +1,11 @@
-//! Directories that an earlier release has written, kept as one small file each: what is opened today is to be opened for ever.
+//! Packs a directory that an earlier release wrote into one small fixture file, so that tests can
+//! check that later releases still open it.
 //!
 //! ```text
-//!   each file: length of its name u16, name; length u64; then runs until it is full
-//!   a run:     0, length u32, its bytes
-//!              1, length u32, the one byte that repeats
-//!              2, length u32: as in the file before of that name, at the same place
+//!   each file: name length u16, name, file length u64, then runs until the file is complete
+//!   a run:     0, length u32, literal bytes
+//!              1, length u32, one byte to repeat
+//!              2, length u32: copy from the same offset of the previous file with that name
 //! ```
 
 use std::{

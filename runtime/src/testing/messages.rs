@@ -1,10 +1,12 @@
-//! One test for all messages: real Aeron's bytes against the table that [`messages!`](crate::sbe::messages) makes.
+//! Generic codec tests, which check Aeron's encoded bytes against the message table that
+//! [`messages!`](crate::sbe::messages) generates.
 //!
-//! A [`Vector`] is a message as Aeron's own codecs encode it, with its fields in the words of Rust's derived `Debug`. The checks
-//! walk all of them: read and written again, cut off at every length, from a newer sender, with each bit flipped.
+//! A [`Vector`] is a message encoded by Aeron's own codecs, together with its fields in Rust's
+//! derived `Debug` format. Each vector is decoded and re-encoded, truncated at every length,
+//! extended as if by a newer sender, and decoded with each bit flipped.
 //!
 //! # Panics
-//! Every function here panics when what it checks does not hold: it is called by tests.
+//! These functions are for tests, and panic if a check fails.
 
 use std::ops::Range;
 use std::time::Duration;

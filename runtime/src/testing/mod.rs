@@ -1,7 +1,8 @@
-//! For tests of all crates: other programs as the other side of a conversation, checks over whole tables, fresh directories,
-//! free ports, waiting, counted allocations, refused system calls, and what to say where a machine lacks something.
+//! Test utilities for all crates: peer processes, codec checks, temporary directories, free ports,
+//! waiting, allocation counting, system call filters and reporting of skipped tests.
 //!
-//! Nothing here runs in production; it is part of the library because tests of every crate need it.
+//! Production code does not use this module. It is part of the library because the tests of every
+//! crate need it.
 
 pub mod alloc;
 pub mod dir;

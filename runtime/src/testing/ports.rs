@@ -1,4 +1,4 @@
-//! Ports for processes that are told theirs.
+//! Reserves free UDP ports for test processes that must be configured with a port in advance.
 
 #![expect(unsafe_code, reason = "a lock on one byte of a file")]
 #![expect(

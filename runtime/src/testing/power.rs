@@ -1,4 +1,5 @@
-//! A power cut for one mounted file system.
+//! Simulates a power failure on one mounted file system, by making it discard everything that it
+//! has not yet written.
 
 use std::{fs::OpenOptions, io, os::fd::AsRawFd, path::Path};
 

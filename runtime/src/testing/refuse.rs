@@ -1,4 +1,5 @@
-//! Threads on which a system call is refused, as a container's runtime or an old kernel refuses it.
+//! Runs a test on a thread where a seccomp filter makes one system call fail, as it would in a
+//! container or on an old kernel.
 
 use std::{io, thread};
 

@@ -1,7 +1,9 @@
-//! A thread that can ask the system for nothing but memory: the proof that what runs on it uses no socket, no file and no clock.
+//! Restricts a thread to memory-related system calls, to prove that the code on it uses no socket,
+//! file or clock.
 //!
-//! The proof is the kernel's: a filter lets through what the allocator and the end of the process need and kills the process at anything else, and the
-//! processor's time stamp counter, from which a clock can be read without a system call, is switched off.
+//! The kernel enforces this. A seccomp filter allows the calls that the allocator and process exit
+//! need, and kills the process on any other. The CPU's time stamp counter is disabled too, because
+//! it allows reading a clock without a system call.
 
 use super::refuse::{EQUAL, LOAD_CALL, install, instruction};
 

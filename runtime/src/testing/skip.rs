@@ -1,4 +1,4 @@
-//! Tests of what not every machine has.
+//! Reports that a test skips something because a program or a feature of the machine is missing.
 #![expect(
     clippy::disallowed_methods,
     reason = "a test is told by its environment what it may leave out"

@@ -1,4 +1,5 @@
-//! Waiting for threads and processes of which no test knows how fast they are.
+//! Helpers that wait for a condition, for tests that cannot know how fast other threads and
+//! processes run.
 
 #![expect(
     clippy::disallowed_methods,

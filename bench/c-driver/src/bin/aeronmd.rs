@@ -1,5 +1,7 @@
-//! Aeron's C media driver as a program: `aeronmd [--dir DIR]`. Everything else comes from the AERON_* variables, with the C
-//! driver's own defaults. Prints `READY` once it runs, and ends on SIGTERM and SIGINT.
+//! Runs Aeron's C media driver: `aeronmd [--dir DIR]`.
+//!
+//! All other settings come from the `AERON_*` variables, with the C driver's own defaults. The
+//! program prints `READY` once the driver is running, and exits on SIGTERM or SIGINT.
 
 use std::{
     env,

@@ -1,4 +1,4 @@
-//! The agent that does chores for the agents of other threads.
+//! The worker agent (`ChoreDesk`) that performs blocking operations for agents on other threads.
 
 use std::sync::{Arc, Weak};
 

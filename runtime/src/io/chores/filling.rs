@@ -1,4 +1,5 @@
-//! Large shared memory that gets its pages piece by piece, so that other chores are done in between.
+//! Populates a large shared-memory file in chunks, so that other blocking operations can run in
+//! between.
 
 use std::{io, path::PathBuf};
 

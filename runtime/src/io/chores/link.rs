@@ -1,4 +1,5 @@
-//! A backend's side of the desks: where chores go, and where their outcomes come from.
+//! A backend's connection to the workers for blocking operations. It sends them requests and
+//! collects the results.
 
 use std::{collections::VecDeque, rc::Rc};
 

@@ -1,9 +1,11 @@
-//! What may block: mapping, opening, allocating, binding, resolving. Done for agents by explicit agents: one for names, one for
-//! the rest.
+//! Blocking operations ("chores"), such as mapping, opening and allocating files, binding sockets
+//! and resolving hostnames.
 //!
-//! An agent asks with [`Chores::ask`]; the [`ChoreDesk`] agent does it where the layout put it (Aeron's native resource
-//! agent, spec 01 §13.5), or the backend does it inline where a layout has no such agent or it has ended; the outcome comes by
-//! mail.
+//! An agent requests an operation with [`Chores::ask`] and receives the result in its completion
+//! queue. A [`ChoreDesk`] worker agent, which corresponds to Aeron's native resource agent (spec
+//! 01 §13.5), performs it on the thread that the layout assigns. Hostname resolution can have a
+//! worker of its own. If the layout has no worker, or the worker has stopped, the backend performs
+//! the operation inline.
 
 mod desk_agent;
 mod filling;

@@ -1,4 +1,4 @@
-//! Chores with the operating system.
+//! Performs blocking operations with system calls on the calling thread.
 
 use std::{
     fs::{self, OpenOptions},

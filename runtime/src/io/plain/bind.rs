@@ -1,4 +1,4 @@
-//! Making UDP sockets (spec 03 §6.2).
+//! Creates, configures and binds UDP sockets (spec 03 §6.2).
 
 use std::{
     io,

@@ -1,4 +1,5 @@
-//! One datagram (or one batch of equal ones) in or out of a socket: the message header, shared by the ring and plain calls.
+//! Sends or receives one datagram, or one batch of equal-sized datagrams. The plain and `io_uring`
+//! backends share the message header (`msghdr`) that is built here.
 
 use std::{
     io,

@@ -1,4 +1,4 @@
-//! An agent's durable files under the plain backend.
+//! An agent's open files and file operations in the plain backend.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! The plain backend: one system call per operation.
+//! The plain I/O backend, which makes one system call per operation.
 //!
-//! The way of last resort where io_uring is refused, and so a production path: containers refuse it by default.
+//! It is the fallback when `io_uring` is unavailable. Containers block `io_uring` by default, so
+//! this backend is used in production.
 
 pub(crate) mod bind;
 pub(crate) mod datagram;

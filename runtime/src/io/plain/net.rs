@@ -1,4 +1,4 @@
-//! An agent's sockets under the plain backend.
+//! An agent's sockets and network operations in the plain backend.
 
 use std::{
     io,

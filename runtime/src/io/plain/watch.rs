@@ -1,4 +1,5 @@
-//! Which sockets have something: asked once for all of them, and waited for while a thread parks.
+//! Socket readiness with epoll. One call checks all of a thread's sockets, or waits for them while
+//! the thread is parked.
 
 use std::{
     os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},

@@ -1,8 +1,10 @@
-//! Durable files on the ring.
+//! File I/O in the `io_uring` backend.
 //!
-//! What would start a kernel worker is done with a plain call instead: buffered writes and `fdatasync` always, and whatever
-//! the file system can't do without waiting (`RWF_NOWAIT`: a write into a hole, a file system without such writes). Calls that
-//! wait for a disk are made where the layout says ([`FlushLink`]).
+//! Operations that would start a kernel worker thread use plain system calls instead. These are all
+//! buffered writes, `fdatasync`, and anything that the file system cannot do without blocking
+//! (`RWF_NOWAIT`), such as a write into a hole or a write on a file system without non-blocking
+//! writes. Calls that wait for a disk go through [`FlushLink`] to the thread that the layout
+//! assigns to them.
 
 use std::{
     collections::VecDeque,

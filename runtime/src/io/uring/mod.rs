@@ -1,11 +1,15 @@
-//! The io_uring backend: one ring per thread, on Linux 6.1 and later.
+//! The `io_uring` backend, for Linux 6.1 and later. Each thread has one ring.
 //!
-//! - `ring`: entries in, completions out. `probe`: whether there is one, and why not.
-//! - `net`, `send`, `receive`: datagrams, done inline by the kernel (`MSG_DONTWAIT`): one `io_uring_enter` for all sends
-//!   of an agent's turn, one for all receives of a loop. Polls are armed only when the thread is about to park.
-//! - `files`: reads and direct writes, which end when they end.
+//! - `ring` submits entries and reaps completions. `probe` checks whether a ring is available, and
+//!   reports the reason if it is not.
+//! - `net`, `send` and `receive` handle datagrams, which the kernel processes inline
+//!   (`MSG_DONTWAIT`). One `io_uring_enter` submits all sends of an agent's duty cycle, and one
+//!   submits all receives of a loop iteration. Polls are armed only when the thread is about to
+//!   park.
+//! - `files` handles reads and direct writes, which complete asynchronously.
 //!
-//! Nothing here starts a thread, the kernel's workers included: what the kernel can't do without one is done with a plain call.
+//! The backend starts no threads, not even kernel workers. An operation that would need a kernel
+//! worker uses a plain system call instead.
 
 mod files;
 mod net;

@@ -1,4 +1,4 @@
-//! An agent's sockets on the ring.
+//! An agent's sockets in the `io_uring` backend.
 
 use std::os::fd::{AsRawFd, OwnedFd};
 

@@ -1,4 +1,4 @@
-//! Whether this process may have a ring, and why not.
+//! Tries to create an `io_uring` instance, and reports the reason if the kernel refuses.
 
 use std::{fs, io};
 

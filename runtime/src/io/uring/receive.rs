@@ -1,4 +1,4 @@
-//! The receives of one loop, for all agents of the thread.
+//! Batches the receives of all agents on a thread, once per loop iteration.
 
 use io_uring::opcode;
 

@@ -1,4 +1,5 @@
-//! The ring itself: entries in, completions out, and what of ours the kernel may be touching meanwhile.
+//! A wrapper around one `io_uring` instance. It submits entries, reaps completions, and tracks the
+//! in-flight operations whose resources the kernel may still be using.
 
 use std::{
     collections::VecDeque,

@@ -1,12 +1,14 @@
-//! The sends of one agent's turn.
+//! Submits the sends that an agent queued in one duty cycle.
 //!
-//! Sends of one socket are linked: the kernel does the next one when the one before it has succeeded, so a full socket
-//! (`EAGAIN`) refuses everything behind it too, and what was sent is a prefix of what was staged. Unlinked, a gap that opens
-//! between two attempts would let the second overtake the first.
+//! Sends on the same socket are linked, so the kernel starts each one only after the previous one
+//! has succeeded. A full socket buffer (`EAGAIN`) therefore fails all later sends too, and the
+//! datagrams sent are a prefix of those queued. Without links, buffer space that became free
+//! between two attempts would let the second send overtake the first.
 //!
-//! The kernel cancels what is linked behind a send that fails for any other reason, too. What is behind the first of these goes
-//! out with plain calls, in order: linked again, it would be cancelled again by the next that fails, and every failure would
-//! cost a round of all that is left.
+//! The kernel also cancels the rest of the chain when a send fails for any other reason. After the
+//! first such failure, the remaining sends use plain system calls, in order. If they were linked
+//! again, the next failure would cancel them again, and each failure would cost a resubmission of
+//! all remaining sends.
 
 use std::{mem, os::fd::AsRawFd};
 

@@ -1,4 +1,5 @@
-//! A broadcast buffer's bytes (spec 01 §4.1, 02 §2.6): `capacity` bytes of records, a power of two, and a trailer.
+//! The memory layout of a broadcast buffer (spec 01 §4.1, 02 §2.6): `capacity` bytes of records,
+//! followed by a trailer. The capacity is a power of two.
 //!
 //! ```text
 //!  0                                            capacity
@@ -10,15 +11,16 @@
 //!                                               ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
 //! ```
 //!
-//! A record's length counts its header, not the fill at its end. Positions count bytes and never wrap;
-//! `position & (capacity - 1)` is the index. A record never wraps: padding fills the end instead.
+//! A record's length includes its header but not its alignment padding. Positions are byte counts
+//! that never wrap, and `position & (capacity - 1)` is the index. A record never wraps around the
+//! end of the buffer; a padding record fills the end instead.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
-//! | tail intent: up to where bytes may have been overwritten | transmitter | release, then a release fence, before any byte | receivers (acquire, after an acquire fence) |
-//! | tail: up to where records are whole | transmitter | release, last | receivers (acquire) |
-//! | latest: where the last record begins | transmitter | release | new receivers (acquire) |
-//! | records | transmitter | relaxed | receivers copy, then look at tail intent |
+//! | tail intent: the limit up to which bytes may have been overwritten | transmitter | release, then a release fence, before any byte | receivers (acquire, after an acquire fence) |
+//! | tail: the end of the complete records | transmitter | release, last | receivers (acquire) |
+//! | latest: the start of the last record | transmitter | release | new receivers (acquire) |
+//! | records | transmitter | relaxed | receivers copy, then check the tail intent |
 
 use crate::mem::region::OutOfRegion;
 

@@ -1,7 +1,9 @@
-//! Broadcast: messages from one transmitter to any number of receivers, without back pressure (spec 01 §4, 02 §2.6).
+//! A broadcast buffer, which carries messages from one transmitter to any number of receivers
+//! without back pressure (spec 01 §4, 02 §2.6).
 //!
-//! A receiver that falls more than the buffer's capacity behind is *lapped*: it has lost messages, and is told so. It
-//! copies a message first and looks afterwards whether the transmitter had begun to overwrite it.
+//! A receiver that falls behind by more than the buffer's capacity is *lapped*: it has lost
+//! messages, and gets an error. A receiver copies each message first, and then checks whether the
+//! transmitter had started to overwrite it.
 //!
 //! ```
 //! use taranis_runtime::mem::{Region, broadcast::{Receiver, TRAILER_LEN, Transmitter}};

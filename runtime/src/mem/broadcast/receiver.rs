@@ -1,4 +1,5 @@
-//! A receiver that copies each message before it looks at it (spec 01 §4.3).
+//! The receiver of a broadcast buffer. It copies each message out before it passes it on (spec
+//! 01 §4.3).
 
 use super::layout::{
     self, BadBroadcast, HEADER_LEN, LATEST_OFFSET, LENGTH_OFFSET, PADDING_TYPE, TAIL_INTENT_OFFSET,

@@ -1,4 +1,4 @@
-//! The one transmitter of a broadcast buffer (spec 01 §4.2).
+//! The single transmitter of a broadcast buffer (spec 01 §4.2).
 
 use super::layout::{
     self, BadBroadcast, HEADER_LEN, LATEST_OFFSET, LENGTH_OFFSET, PADDING_TYPE, TAIL_INTENT_OFFSET,

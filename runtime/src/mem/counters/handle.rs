@@ -1,7 +1,8 @@
-//! Handles on one counter's value (spec 01 §5.4).
+//! Handles for reading and writing the value of one counter (spec 01 §5.4).
 //!
-//! A handle never frees its counter: ids are the manager's. After a free the word belongs to the next counter of that id,
-//! so the half that holds a handle gives it back before the manager frees (two-phase removal).
+//! A handle never frees its counter, because the manager owns the ids. Once an id is freed, its
+//! value slot belongs to the next counter with that id. Removal therefore has two phases: the
+//! holder returns the handle, and then the manager frees the id.
 
 use super::layout::{ALLOCATED, Arrays, REGISTRATION_ID_OFFSET, STATE_OFFSET, Slot, VALUE_OFFSET};
 use crate::mem::{

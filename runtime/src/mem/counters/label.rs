@@ -1,4 +1,4 @@
-//! A counter's label (spec 01 §5.3).
+//! Reads and updates a counter's label (spec 01 §5.3).
 
 use super::layout::{Arrays, LABEL_LENGTH_OFFSET, LABEL_OFFSET, MAX_LABEL_LEN, Slot};
 use crate::mem::region::Region;

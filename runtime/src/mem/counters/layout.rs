@@ -1,4 +1,5 @@
-//! Counters' bytes (spec 01 §5.1, 02 §7.1): two arrays indexed by counter id, one of values, one of metadata.
+//! The memory layout of counters (spec 01 §5.1, 02 §7.1): an array of values and an array of
+//! metadata, both indexed by counter id.
 //!
 //! ```text
 //!  values, 128 bytes each        0       8                 16         24             32 … 128
@@ -8,19 +9,20 @@
 //!                                ├ state ┼ type id ┼ free-for-reuse, ms ┼ key, 112 ┼ label length ┼ label, 380 ┤
 //! ```
 //!
-//! States: 0 unused (no id from here on was ever used), 1 allocated, −1 reclaimed. From reclaimed an id goes straight to
-//! allocated again: whoever looked a counter up compares its registration id before and after use.
+//! The state is 0 for unused (neither this id nor any higher one has been used), 1 for allocated
+//! and −1 for reclaimed. A reclaimed id goes directly back to allocated, so a reader must compare
+//! the counter's registration id before and after using it.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
-//! | value | the counter's owner; several where it is counted with get-and-add | release | anybody (acquire) |
-//! | registration id | manager | release | anybody (acquire) |
-//! | owner id, reference id | manager | relaxed | anybody (relaxed) |
-//! | state | manager | release, last when allocating, first when freeing | anybody (acquire) |
-//! | type id | manager | release, after the registration id's reset | anybody (acquire), before the registration id |
-//! | key, free-for-reuse deadline | manager | relaxed | anybody, after the state |
-//! | label length | manager, then the counter's owner | release, after the label | anybody (acquire) |
-//! | label | as its length | relaxed | anybody, after the length; torn while it is replaced |
+//! | value | the counter's owner; several writers if they use get-and-add | release | any reader (acquire) |
+//! | registration id | manager | release | any reader (acquire) |
+//! | owner id, reference id | manager | relaxed | any reader (relaxed) |
+//! | state | manager | release, last when allocating, first when freeing | any reader (acquire) |
+//! | type id | manager | release, after the registration id's reset | any reader (acquire), before the registration id |
+//! | key, free-for-reuse deadline | manager | relaxed | any reader, after the state |
+//! | label length | manager, then the counter's owner | release, after the label | any reader (acquire) |
+//! | label | as for the label length | relaxed | any reader, after the length; torn while it is replaced |
 
 use crate::mem::region::{OutOfRegion, Region};
 

@@ -1,4 +1,4 @@
-//! Giving counter ids out and taking them back (spec 01 §5.2, §5.3).
+//! The counters manager, which allocates and frees counter ids (spec 01 §5.2, §5.3).
 
 use std::collections::VecDeque;
 

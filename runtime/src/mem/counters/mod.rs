@@ -1,7 +1,9 @@
-//! Counters: numbered 64-bit values with a type, a key and a label, readable by anybody who maps them (spec 01 §5, 02 §7.1).
+//! Counters: 64-bit values in shared memory, each with an id, a type, a key and a label. Any
+//! process that maps them can read them (spec 01 §5, 02 §7.1).
 //!
-//! One [`CountersManager`] gives ids out and takes them back. A counter's value is written through a handle: an
-//! [`OwnedCounter`] by one writer, an [`AtomicCounter`] by several. A [`CountersReader`] finds counters and reads them.
+//! A single [`CountersManager`] allocates and frees ids. A value is written through a handle: an
+//! [`OwnedCounter`] if there is one writer, or an [`AtomicCounter`] if there are several. A
+//! [`CountersReader`] finds and reads counters.
 //!
 //! ```
 //! use taranis_runtime::mem::{Region, counters::{CountersManager, CountersReader}};

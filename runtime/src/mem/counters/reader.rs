@@ -1,4 +1,4 @@
-//! Finding and reading counters (spec 01 §5.3).
+//! The counters reader, which finds and reads counters from any thread or process (spec 01 §5.3).
 
 use super::{
     AtomicCounter, Label, OwnedCounter, ReadableCounter, label,

@@ -1,4 +1,5 @@
-//! A distinct error log's bytes (spec 01 §6.1, 02 §8.2): records from offset 0 on, up to a length of 0 or the end.
+//! The memory layout of a distinct error log (spec 01 §6.1, 02 §8.2). Records start at offset 0 and
+//! continue until a length of 0 or the end of the buffer.
 //!
 //! ```text
 //!  record, at a multiple of 8
@@ -6,14 +7,15 @@
 //!  ├ length ┼ observation count ┼ last observation ms ┼ first observation ms ┼ text ── … ── to a multiple of 8
 //! ```
 //!
-//! A record's length counts its header, not the fill at its end. Times are epoch ms. The text has no terminator.
+//! A record's length includes its header but not its alignment padding. Times are in milliseconds
+//! since the epoch. The text has no terminator.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
-//! | length | the log's owner | release, last | anybody (acquire) |
-//! | observation count | the log's owner | relaxed | anybody (relaxed) |
-//! | last observation | the log's owner | release | anybody (acquire) |
-//! | first observation, text | the log's owner | relaxed, before the length | anybody, after the length |
+//! | length | the log's owner | release, last | any reader (acquire) |
+//! | observation count | the log's owner | relaxed | any reader (relaxed) |
+//! | last observation | the log's owner | release | any reader (acquire) |
+//! | first observation, text | the log's owner | relaxed, before the length | any reader, after the length |
 
 pub(super) const LENGTH_OFFSET: usize = 0;
 pub(super) const COUNT_OFFSET: usize = LENGTH_OFFSET + 4;

@@ -1,4 +1,5 @@
-//! The distinct error log: each error once, with how often and when it was seen (spec 01 §6, 02 §8.2).
+//! The distinct error log, which stores each error once, with its count and the times of its first
+//! and last occurrence (spec 01 §6, 02 §8.2).
 //!
 //! ```
 //! use taranis_runtime::mem::{Region, error_log::{DistinctErrorLog, ErrorLogReader}};

@@ -1,4 +1,5 @@
-//! Reading errors (spec 01 §6.3): of any process, bounded, whatever the bytes are.
+//! The reader for any process's distinct error log (spec 01 §6.3). It stays within bounds even if
+//! the log is corrupt.
 
 use super::layout::{COUNT_OFFSET, FIRST_OFFSET, LAST_OFFSET, LENGTH_OFFSET, TEXT_OFFSET, aligned};
 use crate::mem::region::Region;

@@ -1,4 +1,5 @@
-//! Recording errors (spec 01 §6.2), with the C driver's idea of "the same error".
+//! The writer of a distinct error log (spec 01 §6.2). It decides whether two errors are the same as
+//! Aeron's C driver does.
 
 use super::layout::{COUNT_OFFSET, FIRST_OFFSET, LAST_OFFSET, LENGTH_OFFSET, TEXT_OFFSET, aligned};
 use crate::mem::region::{OutOfRegion, Region};

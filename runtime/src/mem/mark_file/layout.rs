@@ -1,20 +1,22 @@
-//! The header of archive's and cluster's mark files (spec 01 §7.2), all little-endian.
+//! The header layout of archive and cluster mark files (spec 01 §7.2). All fields are
+//! little-endian.
 //!
 //! ```text
-//!  0              8          12                 16                   24                32   40
-//!  ├ SBE header ──┼ version ─┼ (component type) ┼ activity timestamp ┼ start timestamp ─┼ pid ┼ of the kind …
+//!  0            8         12               16                   24                32    40
+//!  ├ SBE header ┼ version ┼ component type ┼ activity timestamp ┼ start timestamp ┼ pid ┼ …
 //!  136                                          8192
-//!  ├ variable data: channels, directories ── … ─┼ error log ── … ── to a multiple of the file page
+//!  ├ variable data: channels, directories ── … ─┼ error log ── … ── to a multiple of the page size
 //! ```
 //!
-//! A file that does not begin with the SBE header of its kind is of the old form: everything before the variable data
-//! stands 8 bytes earlier.
+//! Only cluster mark files have a component type, and the fields from offset 40 depend on the kind
+//! of file. A file that does not begin with the SBE header for its kind has the legacy layout, in
+//! which everything before the variable data is 8 bytes earlier.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
-//! | version: 0 not ready, −1 cluster start failed | owner | release | anybody (acquire) |
-//! | activity timestamp: 0 none yet, −1 terminated, max being activated | owner; whoever activates (compare-and-set) | release | anybody (acquire) |
-//! | all else | owner, before the version | relaxed | anybody, after the version |
+//! | version: 0 not ready, −1 cluster start failed | owner | release | any reader (acquire) |
+//! | activity timestamp: 0 none yet, −1 terminated, max being activated | owner; a process that takes the file over (compare-and-set) | release | any reader (acquire) |
+//! | all other fields | owner, before the version | relaxed | any reader, after the version |
 
 /// Length of the header with its variable data; the error log begins here.
 pub const HEADER_LEN: usize = 8192;

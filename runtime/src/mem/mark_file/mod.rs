@@ -1,10 +1,13 @@
-//! Mark files: who uses a directory, whether it lives, and where its error log is (spec 01 §7).
+//! Mark files, which record the process that uses a directory, its heartbeat and its error log
+//! (spec 01 §7).
 //!
-//! The owner holds a [`MarkFile`], anybody else a [`MarkFileReader`]. What stands in the variable data is the business of
-//! the component; the header's words and rules are here. Times are epoch ms and passed in.
+//! The owner holds a [`MarkFile`], and other processes use a [`MarkFileReader`]. This module
+//! defines the header's fields and their protocol; each component defines its own variable data.
+//! Callers pass in times, in milliseconds since the epoch.
 //!
-//! Where a disk may lack the room that a store into a mapping needs, the owner's region is a copy, and the file is written
-//! ([`NameSource::open_own`](super::NameSource::open_own)): what is new in it is there with the next sign of life.
+//! On some file systems a store to a mapped file can need new disk space. There the owner works on
+//! a copy in memory ([`NameSource::open_own`](super::NameSource::open_own)), and changes are
+//! written to the file with the next heartbeat.
 
 pub mod layout;
 mod owner;

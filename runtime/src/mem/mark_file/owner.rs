@@ -1,4 +1,5 @@
-//! The owner's end of a mark file (spec 01 §7.1, §7.2).
+//! The owner's side of a mark file: creation, takeover, heartbeats and termination (spec 01 §7.1,
+//! §7.2).
 
 use std::io;
 

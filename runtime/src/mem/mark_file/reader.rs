@@ -1,4 +1,4 @@
-//! Looking at another's mark file (spec 01 §7.1).
+//! Reads the mark file of another component (spec 01 §7.1).
 
 use super::{
     Kind, Words,

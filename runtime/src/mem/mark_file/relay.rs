@@ -1,8 +1,9 @@
-//! A mark file's sign of life by way of another thread.
+//! Writes a mark file's heartbeat from another thread.
 //!
-//! The file lies on a disk, and a store to a mapped page waits for one that stands still (a snapshot of the file system, a journal that commits). Its owner is
-//! somebody for whom others wait: it stores into memory, and an agent that may wait for disks copies that into the file. That agent writes a file that is not
-//! mapped, with all that is new in it.
+//! A mark file is on disk, and a store to a mapped page can block while the disk stalls, for
+//! example during a file system snapshot or a journal commit. The file's owner must not block, so
+//! it stores its heartbeat in memory, and an agent that may block (`MarkAgent`) copies it to the
+//! file. If the file is not mapped, that agent also writes out all other changes to it.
 
 use std::io;
 

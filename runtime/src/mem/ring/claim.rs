@@ -1,4 +1,5 @@
-//! A claimed record: written in place, then committed; dropped, it becomes padding.
+//! A claimed record in a ring buffer, which the producer writes in place and then commits. A claim
+//! that is dropped becomes padding.
 
 use super::{
     Ring,

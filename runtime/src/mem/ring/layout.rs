@@ -1,4 +1,5 @@
-//! A ring's bytes (spec 01 §3.1, 02 §2.5): `capacity` bytes of records, a power of two, and a trailer.
+//! The memory layout of a ring buffer (spec 01 §3.1, 02 §2.5): `capacity` bytes of records,
+//! followed by a trailer. The capacity is a power of two.
 //!
 //! ```text
 //!  0                                            capacity
@@ -11,19 +12,20 @@
 //!                                               ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
 //! ```
 //!
-//! A record's length counts its header, not the fill at its end: above 0 committed, below 0 being written, 0 not written.
-//! Positions count bytes and never wrap; `position & (capacity - 1)` is the index. A record never wraps: padding fills the
-//! end instead.
+//! A record's length includes its header but not its alignment padding. It is positive once the
+//! record is committed, negative while it is being written, and 0 before that. Positions are byte
+//! counts that never wrap, and `position & (capacity - 1)` is the index. A record never wraps
+//! around the end of the buffer; a padding record fills the end instead.
 //!
 //! | word | only writer | ordering | readers |
 //! |---|---|---|---|
 //! | tail | many producers | compare-and-set | producers, consumer (acquire) |
 //! | head cache | producers | release | producers (acquire) |
-//! | head | consumer | release, after the zeros | producers (acquire) |
-//! | correlation counter | anybody | get-and-add | the same call |
-//! | consumer heartbeat, epoch ms, −1 closed | consumer | release | anybody (acquire) |
-//! | record length | who claimed it; the consumer when unblocking or clearing | negative: release, then a release fence; positive: release | consumer (acquire) |
-//! | record type, message | who claimed it | relaxed, between the two lengths | consumer, after the length |
+//! | head | consumer | release, after zeroing the consumed records | producers (acquire) |
+//! | correlation counter | any process | get-and-add | the same call |
+//! | consumer heartbeat, epoch ms, −1 closed | consumer | release | any process (acquire) |
+//! | record length | the claiming producer; the consumer when unblocking or clearing | negative: release, then a release fence; positive: release | consumer (acquire) |
+//! | record type, message | the claiming producer | relaxed, between the two stores of the length | consumer, after the length |
 
 use crate::mem::region::OutOfRegion;
 

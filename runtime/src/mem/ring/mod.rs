@@ -1,7 +1,9 @@
-//! Rings: messages from many producers to one consumer ([`mpsc`], spec 01 §3, 02 §2.5).
+//! A ring buffer that carries messages from many producers to one consumer ([`mpsc`], spec 01 §3,
+//! 02 §2.5).
 //!
-//! Whoever may write holds a producer, the reader the consumer; what anybody may look at is a [`Ring`]. The bytes are
-//! described in `layout.rs`. Both ends may sit in different processes, Java's or C's among them.
+//! Each writer holds a producer, and the reader holds the consumer. A [`Ring`] exposes the state
+//! that both sides can inspect, and `layout.rs` describes the format. Producers and the consumer
+//! can be in different processes, including Aeron's Java and C processes.
 //!
 //! ```
 //! use taranis_runtime::mem::{Region, ring::{TRAILER_LEN, mpsc}};

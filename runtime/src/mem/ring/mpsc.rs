@@ -1,4 +1,5 @@
-//! Many producers, one consumer (spec 01 §3.2, §3.3, §3.5): how clients' commands reach their driver.
+//! The producer and consumer of a many-to-one ring buffer, which carries clients' commands to the
+//! driver (spec 01 §3.2, §3.3, §3.5).
 
 use super::{
     BadRing, Claim, Refused, Ring, claim,

@@ -1,4 +1,5 @@
-//! Reading records, and zeroing what was read: a length that is not zero means a claim.
+//! Reads records from a ring buffer. Consumed records are zeroed, because a non-zero length marks a
+//! claimed record.
 
 use super::{
     Ring,

@@ -1,4 +1,4 @@
-//! Bytes of a file: pages, of which only those that were written take room.
+//! The contents of a simulated file, stored as sparse copy-on-write pages.
 
 use std::{collections::BTreeMap, ops::Range, rc::Rc};
 

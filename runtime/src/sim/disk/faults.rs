@@ -1,4 +1,5 @@
-//! What a disk may do with what was written to it, each by itself: chosen by a seed, or by a test.
+//! The fault model of a simulated disk, which decides what happens to unsynced writes before and
+//! during a power failure. A seed or a test chooses each fault.
 
 use fastrand::Rng;
 

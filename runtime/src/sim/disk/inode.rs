@@ -1,4 +1,5 @@
-//! A durable file: what processes see of it, and what a power cut would leave.
+//! A simulated durable file. It tracks both the contents that processes see and the contents that
+//! would survive a power failure.
 
 use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Durable files and the names of a host, with what survives a kill and what survives a power cut.
+//! The file system of a simulated host, which models what survives a process kill and what survives
+//! a power failure.
 
 mod content;
 mod faults;

@@ -1,4 +1,5 @@
-//! The names of one host: directories, durable files and shared memory in one tree, as on a real one.
+//! The directory tree of a simulated host. As on a real host, one tree holds directories, durable
+//! files and shared-memory files.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,5 @@
-//! A datagram's way: onto a link, and into the buffers of the sockets it finds at the end.
+//! Carries a simulated datagram over a link and into the receive buffers of the destination
+//! sockets.
 
 use std::net::SocketAddr;
 

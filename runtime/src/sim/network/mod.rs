@@ -1,4 +1,5 @@
-//! The network: datagrams between sockets of hosts, over links that delay and lose them.
+//! The simulated network, which carries datagrams between hosts over links that can delay and drop
+//! them.
 
 mod deliver;
 mod socket;

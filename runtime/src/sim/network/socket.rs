@@ -1,4 +1,4 @@
-//! A simulated socket.
+//! A simulated UDP socket and its receive buffer.
 
 use std::{
     collections::VecDeque,

@@ -1,8 +1,9 @@
-//! Peers: Java programs that run real Aeron and talk to a test over their standard streams.
+//! Test peers: Java programs that run Aeron and communicate with a test over their standard
+//! streams.
 //!
-//! The conversation is lines of text. A program prints `READY …` once it can be talked to, answers what it is sent, and ends
-//! when its standard input ends: so it also ends when the test dies. Everything it prints on standard error is kept, and
-//! shown when something goes wrong.
+//! The protocol is line-based text. A peer prints `READY …` once it accepts commands, and then
+//! answers each one. It exits when its standard input closes, so it also exits if the test dies.
+//! Its standard error is captured and included in error messages.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -17,10 +18,10 @@
 //! # Ok::<(), taranis_runtime::testing::peer::PeerError>(())
 //! ```
 //!
-//! Java is `$JAVA_HOME/bin/java` or `java`. Aeron is the jar that `TARANIS_AERON_JAR` names, else the
-//! release that `TARANIS_AERON_VERSION` names, else the newest release in the local Maven repository
-//! or in `target/aeron`. If Java or Aeron is missing, a test is skipped and prints the reason; with
-//! `TARANIS_REQUIRE_PEERS=1` it fails instead.
+//! Java is `$JAVA_HOME/bin/java` or `java`. Aeron is the jar that `TARANIS_AERON_JAR` names, else
+//! the release that `TARANIS_AERON_VERSION` names, else the newest release in the local Maven
+//! repository or in `target/aeron`. If Java or Aeron is missing, a test is skipped and prints the
+//! reason; with `TARANIS_REQUIRE_PEERS=1` it fails instead.
 #![expect(
     clippy::disallowed_methods,
     reason = "a test's peers live in real time, in real processes, and are found through the environment"

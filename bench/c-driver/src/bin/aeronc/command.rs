@@ -1,4 +1,4 @@
-//! What is to be measured.
+//! Parses the benchmark commands that `aeronc` accepts.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Throughput: what is taken within a time.
+//! The throughput benchmark, which counts the messages received in a fixed time.
 
 use std::{sync::mpsc, thread, time::Instant};
 

@@ -1,14 +1,17 @@
-//! Aeron's C client as a measuring program: `aeronc DIR [COMMAND]`, with DIR that of a running driver.
+//! A benchmark client built on Aeron's C client. Run it as `aeronc DIR [COMMAND]`, where DIR is the
+//! directory of a running driver.
 //!
-//! Without a command it prints `READY` and takes commands from its standard input, a line each, until that ends:
+//! Without a command argument, it prints `READY` and reads one command per line until its standard
+//! input closes:
 //!
 //! ```text
 //! throughput channel=aeron:ipc size=32 warmup_ms=500 steady_ms=2000
 //! rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 rate=10000
 //! ```
 //!
-//! Each is answered by `STEADY` after the warm-up and by `DONE key=value …` at the end. One thread sends, the other one takes, or
-//! sends back; each has a client of its own, and yields when it has nothing to do.
+//! For each command it prints `STEADY` after the warm-up and `DONE key=value …` at the end. One
+//! thread sends, and the other receives or echoes. Each thread has its own client and yields when
+//! it is idle.
 
 mod command;
 mod flow;

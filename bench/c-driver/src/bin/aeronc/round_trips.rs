@@ -1,4 +1,4 @@
-//! Round trips, each timed from when it was due.
+//! The round-trip latency benchmark. Each message is timed from its scheduled send time.
 
 use std::{sync::mpsc, thread, time::Instant};
 

@@ -1,4 +1,4 @@
-//! The C client: a client for each thread, as two processes would have.
+//! A wrapper around Aeron's C client. Each thread has its own client, as separate processes would.
 
 use std::{
     ffi::CString,

@@ -1,4 +1,4 @@
-//! Times of round trips, to three digits.
+//! A histogram of round-trip times, with three significant digits.
 
 use std::fmt;
 
