@@ -1,7 +1,8 @@
-//! Aeron's counters: type ids, keys and labels (spec 02 §7.2–§7.4).
+//! The type ids, keys and labels of Aeron's counters (spec 02 §7.2–§7.4).
 //!
-//! A counter is found by its type and key, and read by people by its label. Both are laid out here, in one place for the
-//! driver that allocates them and the clients and tools that look for them. Labels are clipped at 380 bytes and keys hold 112.
+//! Programs find a counter by its type id and key, and people identify it by its label. This module
+//! defines both formats, for the driver that allocates counters and for the clients and tools that
+//! look them up. A label is truncated to 380 bytes, and a key holds at most 112 bytes.
 
 use std::fmt::Write as _;
 

@@ -1,13 +1,15 @@
-//! Aeron Transport: channel URIs, frames, log buffers, CnC, client and media driver.
+//! Aeron Transport: channel URIs, frames, log buffers, the command-and-control (CnC) file, the
+//! client and the media driver.
 //!
 //! ```text
 //!   client ──command──► cnc (ring) ──► driver ──frame──► network
 //!          ◄──event──── cnc (broadcast)  │
-//!          ◄────────────── log buffers ──┘   counters: for everybody to read
+//!          ◄────────────── log buffers ──┘   counters: readable by any process
 //! ```
 //!
-//! Formats stand apart from those who use them: [`uri`], [`frame`], [`cnc`], [`command`], [`counters`] and [`log`] know neither
-//! client nor driver. Read [`log`] first (everything flows through it), then [`client`] or [`driver`].
+//! The modules that define formats ([`uri`], [`frame`], [`cnc`], [`command`], [`counters`] and
+//! [`log`]) depend on neither the client nor the driver. Read [`log`] first, because every message
+//! passes through a log buffer, and then [`client`] or [`driver`].
 #![deny(unsafe_code)]
 
 pub mod client;

@@ -1,9 +1,10 @@
-//! `loss-report.dat`: which images of a driver have missed how much, and when (spec 02 §8.1). [`read`] gives its entries.
+//! The loss report, `loss-report.dat`, which records how much data each image of a driver has lost,
+//! and when (spec 02 §8.1). [`read`] returns its entries.
 //!
-//! | word | only writer | ordering | readers |
+//! | field | only writer | ordering | readers |
 //! |---|---|---|---|
-//! | observation count | the driver's conductor | release, after all else of its entry | tools, acquire |
-//! | bytes lost, last observation | the same | release | tools |
+//! | observation count | the driver's conductor | release, after the rest of the entry | tools, acquire |
+//! | bytes lost, time of last observation | the driver's conductor | release | tools |
 
 use std::{io, path::Path};
 

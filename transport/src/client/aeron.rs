@@ -1,4 +1,5 @@
-//! A client of a media driver: connecting, and asking for things (spec 05 §1.4, §2).
+//! The non-blocking client API (spec 05 §1.4, §2). `Connect` connects to a media driver, and
+//! `Aeron` requests publications, subscriptions and counters from it.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! Waking a conductor that sleeps on a thread of its own.
+//! The waker (`Alarm`) for a client conductor that sleeps on its own thread.
 //!
-//! No driver wakes a client. So the application's threads do: when they ask for something, and when they wait for something and see
-//! that the driver has spoken. Whatever else there is, the conductor finds after its sleep.
+//! The driver does not wake the conductor, so the application's threads do. They wake it when they
+//! submit a request, and when they are waiting and see that the driver has broadcast new events.
+//! The conductor finds any other work when its sleep ends.
 
 use taranis_runtime::{bells::Bells, mem::Word64};
 

@@ -1,4 +1,6 @@
-//! A client for applications: with a thread of its own or turned by its owner, and calls that wait for their answers.
+//! The blocking client for applications (`Client`), whose calls wait for the driver's response.
+//!
+//! The client conductor either runs on its own thread or is invoked by the client's owner.
 
 use std::{thread, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Settings of a client (spec 05 §1.1, §1.2).
+//! The settings of a client (spec 05 §1.1, §1.2).
 
 use std::{
     path::{Path, PathBuf},

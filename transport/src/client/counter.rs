@@ -1,4 +1,5 @@
-//! Counters that a client owns or listens to (spec 05 §2.6).
+//! Counters that a client owns, and listeners for counters that become available or unavailable
+//! (spec 05 §2.6).
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! Destinations of publications and subscriptions in manual control mode (spec 05 §2.5).
+//! Methods that add and remove destinations of publications and subscriptions in manual control
+//! mode (spec 05 §2.5).
 //!
-//! The registration id of the [`Pending`] that adds one is the destination's id: it is what an error of that destination
-//! names, and what removes it by id.
+//! A destination's id is the registration id of the [`Pending`] that adds it. Errors for the
+//! destination carry this id, and removal by id takes it.
 
 use super::{
     error::ClientError,

@@ -1,4 +1,5 @@
-//! What can be said and asked of a driver without a client (spec 05 §6.4, 02 §1.5, §1.8).
+//! Functions that check whether a driver is running, or ask it to terminate, without connecting a
+//! client (spec 05 §6.4, 02 §1.5, §1.8).
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What can go wrong for a client (spec 05 §7, §9.7).
+//! The client's error types (spec 05 §7, §9.7).
 
 use std::{fmt, io, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! A publication of one writer (spec 05 §3.4).
+//! The exclusive publication, which has a single writer (spec 05 §3.4).
 
 use std::ops::Deref;
 

@@ -1,4 +1,5 @@
-//! One publication as a subscription sees it (spec 05 §4.2–§4.4).
+//! An image, which is a subscription's view of the messages from one publication
+//! (spec 05 §4.2–§4.4).
 
 use std::{
     fmt,

@@ -1,12 +1,13 @@
-//! How a handle and its conductor learn of each other's end, without ever waiting for each other.
+//! Shared state through which a handle and the client conductor each learn that the other has
+//! closed. Neither side ever blocks on the other.
 //!
-//! | word | writers | ordering | readers |
+//! | field | writers | ordering | readers |
 //! |---|---|---|---|
-//! | latch | the handle's owner, the conductor | release | owner on the data path, conductor: acquire |
-//! | held, removal id | the handle's owner, once | release | conductor: acquire |
-//! | given back | all owners | get-and-add | conductor: acquire |
-//! | outstanding | handles, conductor | get-and-add | anyone: acquire |
-//! | phase | handles (to closing), conductor | get-and-set | handles: acquire |
+//! | closed flag (`latch`) | the handle's owner, the conductor | release | owner on the data path, conductor: acquire |
+//! | ownership state (`held`), removal id | the handle's owner, once | release | conductor: acquire |
+//! | count of released handles (`given_back`) | all owners | get-and-add | conductor: acquire |
+//! | count of unanswered commands (`outstanding`) | handles, conductor | get-and-add | anyone: acquire |
+//! | client state (`phase`) | handles (to closing), conductor | get-and-set | handles: acquire |
 
 use taranis_runtime::mem::{Word32, Word64};
 

@@ -1,4 +1,5 @@
-//! The handles' way to their conductor: a bounded queue of requests, and the driver's counter of ids.
+//! The connection from a client's handles to its conductor (`Link`). It holds a bounded request
+//! queue and the driver's correlation id counter.
 
 use std::{
     fmt,

@@ -1,4 +1,5 @@
-//! A publication whose frames come from a file.
+//! A publication whose frames are read from a file directly into its log buffer (`Loader`). The
+//! archive uses it for replays.
 
 use std::ops::Deref;
 

@@ -1,4 +1,5 @@
-//! The client library: publications, subscriptions and counters of a media driver (spec 05).
+//! The client library, which provides publications, subscriptions and counters through a media
+//! driver (spec 05).
 //!
 //! ```text
 //!   your threads                                   the conductor's thread                     media driver
@@ -9,12 +10,15 @@
 //!   Subscription ◄ messages (log buffer, no lock, no allocation) ─────────────────────────── receiver
 //! ```
 //!
-//! Read [`Aeron`] first, then [`Publication`] and [`Subscription`]. [`Connect`] gives an [`Aeron`] for asking and a
-//! [`ClientConductor`], the agent that must be given a thread, or turns. An agent that needs a client polls its [`Pending`]s;
-//! an application may wait for them, through a [`Client`] or the clones of a [`SharedClient`].
+//! Read [`Aeron`] first, then [`Publication`] and [`Subscription`]. [`Connect`] yields an
+//! [`Aeron`], which submits requests, and a [`ClientConductor`], an agent that must either run on a
+//! thread or be invoked regularly. An agent that uses a client polls each [`Pending`] for its
+//! response. An application can block instead, by using a [`Client`] or clones of a
+//! [`SharedClient`].
 //!
-//! Every handle may be dropped in any order, on any thread, whether the driver lives or not. The memory behind a handle lives
-//! as long as the handle. A closed handle answers that it is closed; it never leads to memory that is gone.
+//! Handles may be dropped in any order and on any thread, whether or not the driver is still
+//! running. The memory that a handle refers to stays mapped for as long as the handle exists. A
+//! closed handle reports that it is closed, and never accesses unmapped memory.
 
 mod aeron;
 mod alarm;

@@ -1,4 +1,5 @@
-//! An answer that is still to come.
+//! The result of an asynchronous request (`Pending`), which the caller polls until the driver's
+//! response arrives.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,4 @@
-//! A publication that may be shared (spec 05 §3).
+//! The concurrent publication, which several threads may share (spec 05 §3).
 
 use std::{ops::Deref, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! What is the same of every publication, whoever may write to it.
+//! The ids, position limit and status that concurrent and exclusive publications have in common
+//! (`PublicationFacts`).
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! A client that threads, archive clients and cluster clients share.
+//! A cloneable client (`SharedClient`) that threads, archive clients and cluster clients can share.
 
 use std::{mem, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! State of a channel's socket, as the driver's counters tell it (spec 05 §2.10).
+//! The status and local socket addresses of a channel, read from the driver's counters
+//! (spec 05 §2.10).
 
 use taranis_runtime::mem::counters::CountersReader;
 

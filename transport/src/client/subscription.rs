@@ -1,4 +1,4 @@
-//! A subscription: the images of one stream (spec 05 §4.1).
+//! A subscription, which polls the images of one stream (spec 05 §4.1).
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Waiting on an application's own thread, without spinning.
+//! Helpers that let an application thread wait for a response, or retry an offer, without
+//! busy-spinning.
 
 use std::{
     ops::{Deref, DerefMut},

@@ -1,7 +1,8 @@
-//! Attaching to a driver's `cnc.dat` (spec 02 §1.5, §2.4; 05 §1.4).
+//! The client's side of `cnc.dat`: attaching to the file of a driver (spec 02 §1.5, §2.4; 05 §1.4).
 //!
-//! Nothing here waits: [`Attach`] is polled once per turn and looks again when its time has come. At every look the file is
-//! opened anew by its name, because a stale one may have been replaced meanwhile.
+//! Attaching never sleeps. The caller polls [`Attach`] once per duty cycle, and it tries again when
+//! the next attempt is due. Each attempt reopens the file by name, because a stale file may have
+//! been replaced in the meantime.
 
 use std::{
     io,

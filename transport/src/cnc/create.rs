@@ -1,4 +1,4 @@
-//! Creating `cnc.dat`: the driver's side (spec 02 §1.4, §1.7, §2.3).
+//! The driver's side of `cnc.dat`: creating the file (spec 02 §1.4, §1.7, §2.3).
 
 use std::{io, path::Path};
 

@@ -1,7 +1,10 @@
-//! The command-and-control file `cnc.dat`: how a driver shows itself and how clients find it (spec 02 §1–§2).
+//! The command-and-control (CnC) file `cnc.dat`, through which clients find a driver and
+//! communicate with it (spec 02 §1–§2).
 //!
-//! [`layout`] is the format; the driver creates the file ([`create`]), everyone else attaches to it ([`attach`]). What both
-//! hold afterwards is a [`Cnc`]: the five sections as regions of their own, each for the algorithm that lives in it.
+//! [`layout`] defines the format. The driver creates the file ([`create`]), and clients and tools
+//! attach to it ([`attach`]). Both get a [`Cnc`], which exposes five sections as separate memory
+//! regions: the to-driver ring buffer, the to-clients broadcast buffer, the counters' metadata, the
+//! counters' values and the error log.
 
 pub mod attach;
 pub mod create;

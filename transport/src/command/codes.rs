@@ -1,4 +1,4 @@
-//! Numbers of the control protocol: commands, events and error codes (spec 02 §6.1, §8.4).
+//! The control protocol's command type ids, event type ids and error codes (spec 02 §6.1, §8.4).
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Commands: what clients ask of the driver, through the to-driver ring (spec 02 §6.2).
+//! The commands that clients send to the driver through the to-driver ring buffer (spec 02 §6.2).
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,4 +1,5 @@
-//! Events: what the driver tells its clients, through the to-clients broadcast (spec 02 §6.3).
+//! The events that the driver sends to its clients through the to-clients broadcast buffer
+//! (spec 02 §6.3).
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,8 +1,9 @@
-//! The control protocol (spec 02 §6): commands go from clients to the driver through a ring, events go from the driver to
-//! every client through a broadcast.
+//! The control protocol between clients and the driver (spec 02 §6). Commands go to the driver
+//! through a ring buffer, and events go to all clients through a broadcast buffer.
 //!
-//! Read [`commands`] first: a command is a value, decoded and encoded in one place each. The type id travels in the record's
-//! header, not in the message. Whatever another process wrote is checked here once; no inner length is believed.
+//! Read [`commands`] first. Each command is a value with one encoder and one decoder. Its type id
+//! is in the record header, not in the message. Messages come from other processes, so this module
+//! validates each one when it is decoded and trusts no embedded length.
 
 pub mod codes;
 pub mod commands;

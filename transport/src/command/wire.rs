@@ -1,4 +1,5 @@
-//! Reading and writing the fields of a message: little-endian, packed, strings as an i32 length and their bytes.
+//! The encoding of control message fields. Fields are little-endian and packed, and a string is an
+//! `i32` length followed by its bytes.
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,4 +1,5 @@
-//! The driver's settings (spec 04 §4.2): defaults, `AERON_*` names, ranges.
+//! The driver's settings, with their defaults, `AERON_*` variable names and allowed ranges
+//! (spec 04 §4.2).
 
 use std::path::PathBuf;
 

@@ -1,8 +1,10 @@
-//! Commands between the driver's agents: enums by value through bounded channels, one per direction.
+//! The messages between the conductor and the sender and receiver. They are enums, passed by value
+//! through one bounded channel per direction.
 //!
-//! A full queue is never waited for. The conductor takes a client command only when each queue has room for
-//! [`FAN_OUT_MAX`] more commands, the worst that one client command or one event can cause; sender and receiver keep what they
-//! can't hand over and try again in their next turn.
+//! No agent blocks on a full queue. The conductor takes a client command only when each queue has
+//! room for [`FAN_OUT_MAX`] more messages, the most that one client command or one event can
+//! produce. The sender and the receiver keep the messages that they cannot enqueue, and retry in
+//! their next duty cycle.
 
 use std::{collections::VecDeque, net::SocketAddr};
 

@@ -1,6 +1,8 @@
-//! A driver's directory before it starts and after it has stopped (spec 02 §1.4–§1.7, 04 §3.2).
+//! The preparation of a driver's directory before startup, and its cleanup after shutdown
+//! (spec 02 §1.4–§1.7, 04 §3.2).
 //!
-//! Only what a driver makes is ever removed: Aeron removes the whole directory with whatever is in it.
+//! Only files that a driver creates are ever removed. Aeron, by contrast, removes the whole
+//! directory with all of its contents.
 
 use std::{
     fs, io,

@@ -1,4 +1,4 @@
-//! Keeping the errors of a dead driver, beside its directory (spec 02 §1.6, 01 §12.4).
+//! Saves the error log of a dead driver to a file next to its directory (spec 02 §1.6, 01 §12.4).
 
 use std::{
     io,

@@ -1,18 +1,20 @@
-//! What conductor and receiver tell each other about one image, all the time: words in memory of the driver's own.
+//! The state that the conductor and the receiver continuously share for one image. It is held in
+//! atomic words in the driver's private memory.
 //!
 //! ```text
-//!   offset  words                              only writer   reader
-//!   0       promise: position, window          conductor     receiver    seqlock (03 §4.7)
-//!   32      gap: term id and offset, length    conductor     receiver    seqlock (03 §4.8)
-//!   64      time of the last packet, ns        receiver      conductor   release/acquire
-//!   72      end of stream                      receiver      conductor   release/acquire
-//!   80      high-water mark                    receiver      conductor   release/acquire
-//!   88      complete to                        receiver      conductor   release/acquire
-//!   96      last round trip, ns; 0: none       receiver      conductor   release/acquire
-//!   128     say the end in status messages     conductor     receiver    release/acquire
+//!   offset  field                              only writer  reader     ordering
+//!   0       position and window to advertise   conductor    receiver   seqlock (03 §4.7)
+//!   32      gap: term id and offset, length    conductor    receiver   seqlock (03 §4.8)
+//!   64      time of the last packet, ns        receiver     conductor  release/acquire
+//!   72      end of stream                      receiver     conductor  release/acquire
+//!   80      high-water mark                    receiver     conductor  release/acquire
+//!   88      end of contiguous data             receiver     conductor  release/acquire
+//!   96      last round-trip time, ns; 0: none  receiver     conductor  release/acquire
+//!   128     flag end of stream in status msgs  conductor    receiver   release/acquire
 //! ```
 //!
-//! `rcv-hwm` and `rcv-pos` are counters, for tools: every client can write to them, so nobody here goes by them.
+//! The counters `rcv-hwm` and `rcv-pos` are only for tools. Any client can write to them, so the
+//! driver does not rely on their values.
 
 use taranis_runtime::mem::{
     OutOfRegion, Region, Word64,

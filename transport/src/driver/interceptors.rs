@@ -1,4 +1,5 @@
-//! Losing datagrams on purpose, to see what an application makes of it (spec 04 §4.5).
+//! Loss injection. Interceptors drop incoming datagrams deliberately, to test how an application
+//! copes with loss (spec 04 §4.5).
 
 use std::str::FromStr;
 

@@ -1,8 +1,9 @@
-//! The media driver: conductor, sender and receiver, each an agent of its own.
+//! The media driver, which consists of three agents: the conductor, the sender and the receiver.
 //!
-//! What Aeron keeps in one object touched by three threads is here one *half* per agent. Halves meet only in shared memory
-//! (the log buffer, counters, and the few words of `stream_state` and `image_state`) and through the bounded channels of
-//! `delegates`:
+//! Where Aeron has one object that three threads access, this driver splits the state into one
+//! *half* per agent. The halves communicate only through shared memory (the log buffer, the
+//! counters, and the atomic words of `stream_state` and `image_state`) and through the bounded
+//! channels of `delegates`:
 //!
 //! ```text
 //!   clients ──to-driver ring──► conductor ──ToSender────► sender   ──► network
@@ -11,8 +12,9 @@
 //!                                   └──────FromReceiver──
 //! ```
 //!
-//! The conductor makes a stream (log, counters, socket) and hands the sender or receiver its half; to remove it, it asks the
-//! half first, and frees only when the half has acknowledged. Read [`MediaDriver`] first.
+//! The conductor creates a stream's log buffer, counters and socket, and passes the other half to
+//! the sender or the receiver. To remove a stream, it asks that agent to release its half, and
+//! frees the resources only after the agent has acknowledged. Read [`MediaDriver`] first.
 
 mod conductor;
 mod context;

@@ -1,4 +1,5 @@
-//! Who knows where names lead: what the settings say of it, held together (spec 03 §8.1, §8.2, §8.4).
+//! The name resolution settings, which select and configure the resolver and are validated together
+//! (spec 03 §8.1, §8.2, §8.4).
 
 use std::net::SocketAddr;
 

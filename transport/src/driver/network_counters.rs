@@ -1,4 +1,5 @@
-//! The driver's own counters that sender and receiver write (spec 02 §7.3). Some have both as writers, so all count atomically.
+//! The system counters that the sender and the receiver update (spec 02 §7.3). Both agents write to
+//! some of them, so all increments are atomic.
 
 use taranis_runtime::mem::counters::AtomicCounter;
 

@@ -1,4 +1,5 @@
-//! Sends that the system refused: which of them are worth a line in the error log. Pure; time is an argument.
+//! The filter that decides which failed sends are recorded in the error log. It does no I/O, and
+//! the caller passes in the time.
 
 use std::io::ErrorKind;
 

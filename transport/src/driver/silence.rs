@@ -1,4 +1,5 @@
-//! Who has not been heard of for so long that its name is looked up anew (spec 03 §2.11, §4.1). Pure.
+//! The periodic check for peers that have been silent for so long that their hostnames should be
+//! resolved again (spec 03 §2.11, §4.1). It does no I/O.
 
 use crate::frame::limits::DESTINATION_TIMEOUT_NS;
 

@@ -1,4 +1,5 @@
-//! Watching duty cycles: the longest, and how many were longer than a threshold (spec 01 §13.3).
+//! The duty cycle stall tracker, which records an agent's longest cycle and counts the cycles that
+//! exceed a threshold (spec 01 §13.3).
 
 use taranis_runtime::mem::Word64;
 

@@ -1,4 +1,5 @@
-//! Starting a driver: directory, CnC file, counters, and the agents to be placed (spec 04 §3.2).
+//! Driver startup. It sets up the directory, the CnC file and the counters, and creates the agents
+//! for the caller to assign to threads (spec 04 §3.2).
 
 use std::{
     io,

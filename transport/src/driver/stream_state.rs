@@ -1,4 +1,5 @@
-//! What conductor and sender tell each other about one network publication, all the time: words in memory of the driver's own.
+//! The state that the conductor and the sender continuously share for one network publication. It
+//! is held in atomic words in the driver's private memory.
 //!
 //! ```text
 //!   offset  word                     only writer   ordering          reader
@@ -11,7 +12,8 @@
 //!   80      end of stream            conductor     release/acquire   sender
 //! ```
 //!
-//! `snd-pos` and `snd-lmt` are counters, for tools: every client can write to them, so nobody here goes by them.
+//! The counters `snd-pos` and `snd-lmt` are only for tools. Any client can write to them, so the
+//! driver does not rely on their values.
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 

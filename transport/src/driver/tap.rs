@@ -1,4 +1,5 @@
-//! What stands between a network agent and its sockets while somebody looks for a fault: loss on purpose, and the event log.
+//! The debugging hook (`Tap`) between the sender or receiver and its sockets. It injects loss and
+//! writes frames to the event log. By default it does nothing.
 
 use taranis_runtime::{config::ConfigError, cycle::Cycle, io::Run};
 

@@ -1,6 +1,7 @@
-//! Time stamps in messages: when they were sent, and when they came in (spec 03 §4.13).
+//! Send and receive timestamps, which the driver writes into messages (spec 03 §4.13).
 //!
-//! They go into copies on the way out or in. A frame in a log is never written again: spies and recorders may be reading it.
+//! Timestamps are written to a copy of the data as it is sent or received. A frame in a log buffer
+//! is never modified, because spies and recorders may be reading it.
 
 use taranis_runtime::{
     io::{Full, Run},

@@ -1,4 +1,5 @@
-//! DATA, PAD and heartbeat (03 §1.3), and the walk over the frames of a datagram (03 §1.11.2 rule 2).
+//! DATA, PAD and heartbeat frames (03 §1.3), and the traversal of the frames in a datagram
+//! (03 §1.11.2 rule 2).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+
@@ -18,9 +19,10 @@
 //!  |                            payload                           ... 32
 //! ```
 //!
-//! A datagram holds one or more frames, each at a multiple of 32, as they lie in the term; the gap after a frame up to the next
-//! multiple of 32 travels too. A padding travels as its header alone, so it is last, and stands for more bytes than it brings.
-//! A heartbeat is 32 bytes with frame length 0.
+//! A datagram holds one or more frames, each aligned to 32 bytes as in the term. The alignment
+//! bytes after a frame are transmitted too. Only the header of a padding frame is transmitted, so
+//! it is the last frame in its datagram and covers more of the stream than it carries. A heartbeat
+//! is 32 bytes long and has a frame length of 0.
 
 use super::fields::{i32_at, i64_at, put_i32, put_i64};
 use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};

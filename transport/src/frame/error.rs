@@ -1,4 +1,4 @@
-//! ERR: a receiver tells a sender that it rejected the image (03 §1.7).
+//! The ERR frame, with which a receiver tells a sender that it has rejected the image (03 §1.7).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

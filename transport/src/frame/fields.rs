@@ -1,7 +1,7 @@
-//! Little-endian fields at fixed offsets of fixed-size frames.
+//! Accessors for little-endian fields at fixed offsets in fixed-size frames.
 //!
-//! The offset is a constant of the frame's layout and the frame's length is part of its type, so whether a field lies inside
-//! its frame is decided when the program is compiled: reading and writing can neither fail nor panic.
+//! The offset is a constant and the frame's length is part of its type, so bounds are checked at
+//! compile time. Reads and writes can neither fail nor panic.
 
 macro_rules! field {
     ($read:ident, $write:ident, $type:ty) => {

@@ -1,4 +1,5 @@
-//! The eight bytes every frame starts with (03 §1.1, §1.2), and why a datagram is refused.
+//! The eight-byte header that starts every frame (03 §1.1, §1.2), and the reasons for rejecting a
+//! datagram.
 //!
 //! ```text
 //!   0               1               2               3

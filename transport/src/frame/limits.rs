@@ -1,4 +1,4 @@
-//! The numbers of the UDP protocol (03 §0, §1.12). Lengths in bytes, times in nanoseconds.
+//! The constants of the UDP protocol (03 §0, §1.12). Lengths are in bytes and times in nanoseconds.
 
 /// The only version of the frame header there is.
 pub const FRAME_VERSION: i8 = 0;

@@ -1,8 +1,9 @@
-//! What is on the wire: every frame of Aeron's UDP protocol as a checked value (03 §1).
+//! The wire format of Aeron's UDP protocol, with a validated type for each kind of frame (03 §1).
 //!
-//! [`Frame::decode`] takes a datagram as it came and gives one value per type, or the [`Invalid`] rule it breaks; every frame
-//! has an `encode` that writes it to the byte and refuses to write what a peer would refuse to read. Nothing here allocates,
-//! panics or knows a socket.
+//! [`Frame::decode`] takes a received datagram and returns either a typed frame or the rule that
+//! the datagram breaks ([`Invalid`]). Every frame type has an `encode` method, which writes the
+//! exact wire format and rejects values that a peer would reject. This module does not allocate,
+//! panic or use sockets.
 //!
 //! ```text
 //!    datagram ──► BaseHeader ──┬─► DataDatagram ──► walk(term_length) ──► TermSpan      data, padding, heartbeat
@@ -13,11 +14,12 @@
 //!                              └─► Resolution ──► entries()                             driver ↔ driver
 //! ```
 //!
-//! Rules that need no knowledge of the stream are checked by `decode`; those that need the term length by the two calls in the
-//! drawing, because a frame of an unknown stream is dropped uncounted and not judged (03 §1.11.2).
+//! `decode` checks the rules that need no knowledge of the stream. The rules that depend on the
+//! term length are checked separately, by `walk` and `check`, because a frame for an unknown stream
+//! is dropped without being validated or counted (03 §1.11.2).
 //!
-//! The frames are the same from 1.51.0 to 1.54.0. The checks are those released with 1.53.0: they accept everything a correct
-//! peer of any version sends.
+//! The frame formats are identical in Aeron 1.51.0 to 1.54.0. The checks are those of
+//! release 1.53.0, and they accept everything that a correct peer of any version sends.
 
 #![deny(
     clippy::indexing_slicing,

@@ -1,4 +1,5 @@
-//! NAK: one range of one term that a receiver misses (03 §1.6).
+//! The NAK frame, with which a receiver requests the retransmission of one range of one term
+//! (03 §1.6).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

@@ -1,4 +1,4 @@
-//! RES: name-resolution gossip between drivers (03 §1.10, §8.3).
+//! The RES frame, which carries name resolution gossip between drivers (03 §1.10, §8.3).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+
@@ -16,7 +16,7 @@
 //!  |        name_length i16        |       name (no NUL)          ... 12, 14   (IPv6: 24, 26)
 //! ```
 //!
-//! The port is little-endian like every other field; the address alone is in network order.
+//! The port is little-endian, like every other field. Only the address is in network byte order.
 
 use super::fields::{i8_at, i16_at, i32_at, put_i16, put_i32, put_u8, put_u16, u8_at, u16_at};
 use super::header::{BaseHeader, FrameType, Invalid, TOO_SMALL_TO_ENCODE};

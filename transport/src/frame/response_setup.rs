@@ -1,4 +1,5 @@
-//! RSP_SETUP: a receiver tells the session of the response publication it made for a stream (03 §1.9).
+//! The `RSP_SETUP` frame, with which a receiver tells a sender the session id of the response
+//! publication for the sender's stream (03 §1.9).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

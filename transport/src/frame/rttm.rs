@@ -1,4 +1,4 @@
-//! RTTM: round-trip measurement, question and answer (03 §1.8).
+//! The RTTM frame, which is the request or the reply of a round-trip time measurement (03 §1.8).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

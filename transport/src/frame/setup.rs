@@ -1,4 +1,4 @@
-//! SETUP: a sender announces its stream (03 §1.4).
+//! The SETUP frame, with which a sender announces its stream (03 §1.4).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

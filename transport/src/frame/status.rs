@@ -1,4 +1,4 @@
-//! SM: a receiver's status message (03 §1.5).
+//! The status message (SM), with which a receiver reports its position and its window (03 §1.5).
 //!
 //! ```text
 //!  +---------------------------------------------------------------+

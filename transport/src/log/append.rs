@@ -1,4 +1,5 @@
-//! Writing frames into claimed room: what concurrent and exclusive publications share (02 §4.3–§4.5).
+//! The code that writes frames into claimed space, shared by concurrent and exclusive publications
+//! (02 §4.3–§4.5).
 
 use super::{
     claim::{Claim, Refused},

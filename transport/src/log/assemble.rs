@@ -1,8 +1,9 @@
-//! Putting fragments together again (02 §5.3, 05 §4.5).
+//! The reassembly of fragmented messages (02 §5.3, 05 §4.5).
 //!
-//! Whole messages pass through untouched. Fragments are copied into a buffer that grows with the longest message and is kept,
-//! so that in steady state nothing is allocated. A fragment joins only if it begins at the very position where the one before
-//! ended, in the same term: halves of two messages never meet, whatever was lost in between.
+//! Unfragmented messages pass through without a copy. Fragments are copied into a buffer that grows
+//! to fit the longest message and is reused, so the steady state does not allocate. A fragment is
+//! appended only if it starts exactly where the previous one ended, in the same term. Parts of two
+//! different messages are therefore never joined, whatever was lost between them.
 
 use std::collections::BTreeMap;
 

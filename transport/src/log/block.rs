@@ -1,4 +1,4 @@
-//! Contiguous runs of whole frames (02 §5.4, the block scanner).
+//! The block scanner, which finds contiguous runs of whole frames (02 §5.4).
 
 use taranis_runtime::mem::Span;
 

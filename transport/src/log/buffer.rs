@@ -1,4 +1,5 @@
-//! A log buffer, made or attached to, and the handles on it.
+//! The log buffer type (`LogBuffer`), which creates or attaches to a log and provides the handles
+//! that read and write it.
 
 use std::collections::BTreeSet;
 

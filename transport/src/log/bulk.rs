@@ -1,7 +1,10 @@
-//! Many bytes of a term at a time: what arrives is copied in, what all have left is zeroed (see `term` for the rules).
+//! Bulk operations on a term: copying received data in, and zeroing consumed data. See `term` for
+//! the access rules.
 //!
-//! Both go over frame words that others may be looking at. Where the machine can, they are done as if word by word, by atomics;
-//! elsewhere, and under Miri, in stripes: an atomic for the frame word, and plain bytes up to the next one.
+//! Both operations overwrite frame words (the 32 bits at every multiple of 32 bytes, where a frame
+//! length can be) that other threads may be reading. Where the processor allows it, they behave
+//! like a sequence of atomic word stores. Elsewhere, and under Miri, they work in stripes: an
+//! atomic store for the frame word, then plain writes up to the next one.
 
 #![expect(
     clippy::disallowed_types,

@@ -1,4 +1,5 @@
-//! A claimed frame, and why one may be refused (02 §4.2, §4.7).
+//! A claimed frame that is written in place (`Claim`), and the reasons why an offer or a claim can
+//! fail (`Refused`) (02 §4.2, §4.7).
 
 use super::{
     frame::{self, HEADER_LENGTH, TYPE_PAD},

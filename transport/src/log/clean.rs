@@ -1,7 +1,10 @@
-//! Zeroing used room (02 §3.6, 03 §2.9): by the driver behind the consumers, or by a log's one publisher just ahead of itself.
+//! Term cleaning, which zeroes consumed space for reuse (02 §3.6, 03 §2.9).
 //!
-//! The driver's way takes each line through memory twice, and through one more core. So a driver of ours offers the work to the publisher
-//! of an exclusive publication, in a word of the metadata. Aeron's clients don't look there, and Aeron's drivers offer nothing.
+//! Either the driver cleans behind the consumers, or the log's only publisher cleans just ahead of
+//! its own position. Cleaning in the driver moves each cache line through memory twice and through
+//! one more core. A Taranis driver therefore offers the work to the publisher of an exclusive
+//! publication, through a field in the log's metadata. Aeron's clients ignore that field, and
+//! Aeron's drivers never set it.
 
 use std::hint::black_box;
 

@@ -1,4 +1,5 @@
-//! Appending to a concurrent publication: any number of producers, in any number of processes (02 §4.3, §4.5).
+//! The appender of a concurrent publication, which supports any number of producers in any number
+//! of processes (02 §4.3, §4.5).
 
 use super::{
     append::{Producer, ReservedValueSupplier, Room, frame_room, total_length},

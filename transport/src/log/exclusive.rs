@@ -1,4 +1,5 @@
-//! Appending to an exclusive publication: one producer, which knows its own tail (02 §4.8).
+//! The appender of an exclusive publication, whose single producer tracks the tail locally
+//! (02 §4.8).
 
 use taranis_runtime::mem::{Word32, Word64};
 

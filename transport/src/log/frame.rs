@@ -1,4 +1,5 @@
-//! The data frame: its 32-byte header, its flags and the room it takes (02 §4.1).
+//! The data frame as it is stored in a term: its 32-byte header, its flags and its aligned length
+//! (02 §4.1).
 
 pub use crate::frame::limits::FRAME_ALIGNMENT;
 

@@ -1,4 +1,5 @@
-//! Finding what is missing in an image (02 §5.4, 03 §4.7, §4.8).
+//! The gap scanner, which finds the first range of missing data in an image (02 §5.4, 03 §4.7,
+//! §4.8).
 
 use super::{
     frame::{FRAME_ALIGNMENT, aligned},

@@ -1,4 +1,5 @@
-//! Inserting received frames into an image, and filling what will never come (02 §5.4, 03 §4.6, §4.8).
+//! The inserter, which copies received frames into an image's log buffer and pads gaps that will
+//! not be retransmitted (02 §5.4, 03 §4.6, §4.8).
 
 use super::{
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH, HeaderWords, Source, TYPE_PAD, frame_length},

@@ -1,4 +1,4 @@
-//! A flag that closes once.
+//! A one-way flag (`Latch`) that marks a publication or an image as closed.
 
 use taranis_runtime::mem::Word32;
 

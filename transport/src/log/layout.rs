@@ -1,9 +1,9 @@
-//! Where the words of a log file lie (02 §3.1, §3.2).
+//! The layout of a log buffer file (02 §3.1, §3.2). In the diagram, T is the term length.
 //!
 //! ```text
 //!   0          T          2T         3T                        file length - 4096
 //!   +----------+----------+----------+- - - - - - - - - - - - -+------------------+
-//!   | term 0   | term 1   | term 2   | gap, if the page asks   | metadata, 4096   |
+//!   | term 0   | term 1   | term 2   | padding to page size    | metadata, 4096   |
 //!   +----------+----------+----------+- - - - - - - - - - - - -+------------------+
 //!
 //!   metadata:
@@ -15,12 +15,13 @@
 //!   448  entity tag (i64)   456  response correlation id (i64)   464  linger   472  window limit   480  resting (ns)
 //!   488  group  response  rejoin  reliable  sparse  signal EOS  spies simulate connection  tether  (u8 each)
 //!   496  revoked (u8)   497  log kind (u8)   500  untethered linger (i64, at a multiple of 4 only)
-//!   2048 who cleans (i32): ours alone, and 0 in Aeron's logs
+//!   2048 cleaning mode (i32): a Taranis extension, 0 in Aeron's logs
 //! ```
 //!
-//! Words that change, who writes them and who reads them:
+//! The table lists the writers and readers of each metadata field. `SYNC` labels mark the paired
+//! memory orderings in the code.
 //!
-//! | word | only writer | ordering | readers |
+//! | field | only writer | ordering | readers |
 //! |---|---|---|---|
 //! | raw tails | publishers: add (concurrent), Release (exclusive); rotation and unblocker: compare-and-set | SYNC tail | publishers and driver, Acquire |
 //! | active term count | publishers and unblocker: compare-and-set (concurrent), Release (exclusive) | SYNC rotation | publishers and driver, Acquire |
@@ -28,8 +29,8 @@
 //! | is connected | driver | Release | publishers, Acquire |
 //! | active transport count | driver, images only | Release | clients, Acquire |
 //! | revoked (low byte of the word at 496) | driver | Release | clients and sender, Acquire |
-//! | who cleans | driver, before the log is announced; then its one publisher, once | Relaxed | both |
-//! | all others | driver, before the log is announced | the announcement's | everybody |
+//! | cleaning mode | driver, before the log is announced; then its only publisher, once | Relaxed | both |
+//! | all others | driver, before the log is announced | ordered by the announcement | all |
 
 use super::shape::PARTITIONS;
 use crate::frame::limits::TERM_MIN_LENGTH;

@@ -1,6 +1,8 @@
-//! Frames that come from a file straight into a term: whoever reads them puts them where they belong, so nothing copies them again.
+//! Zero-copy loading of frames from a file. The caller reads them directly into their place in a
+//! term and then publishes them.
 //!
-//! Until they are published nobody sees them, as their first header is kept back: where a reader looks next, nothing is committed.
+//! The first frame's header is withheld until then. Readers find no committed frame at their next
+//! position, so they cannot see the frames early.
 
 use taranis_runtime::mem::Span;
 

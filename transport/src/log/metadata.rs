@@ -1,4 +1,5 @@
-//! The constant part of a log's metadata, by value, checked at the border.
+//! The constant fields of a log buffer's metadata, held by value and validated when a log is
+//! created or attached to.
 
 use taranis_runtime::mem::{OutOfRegion, Region};
 

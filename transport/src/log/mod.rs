@@ -1,61 +1,81 @@
-//! One log buffer, both sides of it: three terms that a stream's frames go round in (02 §3–§5).
+//! The log buffer, whose three terms hold a stream's frames in rotation, with both its producer and
+//! its consumer side (02 §3–§5).
 //!
-//! Read [`shape`] first (positions, terms, offsets), then [`buffer`]: a [`LogBuffer`] is made or attached to, and gives out
-//! handles, each the capability to do one thing:
+//! Read [`shape`] first (positions, terms and offsets), then [`buffer`]. A [`LogBuffer`] is created
+//! or attached to, and provides handles that each permit one kind of access:
 //!
 //! ```text
-//!   ConcurrentAppender, Appender ──► term n ──► Reader (subscriber, spy, recorder)      Unblocker: past a dead claim
-//!                                       └─────► Scanner (sender) ──► network            Cleaner: zeros behind them all
+//!   appenders ──► term n ──► Reader (subscriber, spy, recorder)
+//!                    └─────► Scanner (sender) ──► network
 //!
-//!   network ──► Inserter ──► term n ──► Reader         GapScanner: what is missing      Inserter: fills what never comes
+//!   network ──► Inserter ──► term n ──► Reader
 //! ```
 //!
-//! | file | what |
+//! The appenders are `ConcurrentAppender` and `Appender`. The `Unblocker` pads over a dead
+//! publisher's claim, and the `Cleaner` zeroes consumed space. In an image, the `GapScanner` finds
+//! missing data, and the `Inserter` also pads gaps that will not be retransmitted.
+//!
+//! | file | contents |
 //! |---|---|
-//! | `layout`, `metadata`, `status` | where the words lie, who writes them; the constants, checked; the words that change |
-//! | `frame`, `term`, `bulk` | a frame's header; every raw access to the terms' bytes |
-//! | `tail` | the tails of a publication, and rotation |
+//! | `layout`, `metadata`, `status` | field offsets and writers; the validated constant fields; the fields that change |
+//! | `frame`, `term`, `bulk` | the frame header; all raw access to the terms' bytes |
+//! | `tail` | a publication's tail counters, and term rotation |
 //! | `claim`, `append`, `concurrent`, `exclusive` | producing |
-//! | `load` | frames that are read from a file into a term |
+//! | `load` | reading frames from a file into a term |
 //! | `read`, `block`, `assemble` | consuming |
-//! | `scan`, `gap`, `insert`, `unblock`, `clean` | the driver's halves |
+//! | `scan`, `gap`, `insert`, `unblock`, `clean` | the driver's operations |
 //!
 //! # Soundness
 //!
-//! This folder hands out ordinary slices of memory that other threads and processes write. What makes that sound, and where
-//! it ends:
+//! This module returns ordinary slices of memory that other threads and processes write to. The
+//! following rules make that sound. `SYNC` labels mark the paired memory orderings in the code.
 //!
-//! - *Bounds never depend on anybody.* A frame's length is loaded once, clamped to its term, and only the local copy is used;
-//!   offsets are masked into the term. Whatever another process writes into tails, headers or counters, every access stays
-//!   inside the mapping, and nothing panics.
-//! - *Frame words are atomics, always*: 32 bits at every multiple of 32 of a term, also where a copy or the cleaning passes
-//!   over them. So scans may look at any of them at any time. The other header words are atomics too, of fixed widths.
-//! - *A claimed frame belongs to the claimant.* The get-and-add (or the one exclusive tail) gives each byte range to one claim;
-//!   until the Release of the positive length nobody else touches its payload, afterwards nobody writes it (SYNC
-//!   frame-committed in the code).
-//! - *A committed frame stays until its readers have passed it.* A reader's slices borrow the [`Reader`]; only the exclusive
-//!   borrow of [`Reader::commit`], or the end of a poll, moves its position, with Release. The driver loads all positions with
-//!   Acquire before it says how far to clean (SYNC position-consumed), and lets nobody write to the cleaned room before its own
-//!   Release of the limit (SYNC term-cleaned). So cleaning happens after the last look of every reader that keeps to its
-//!   window, and before the first write of the next claim.
-//!   An image's inserter cleans for itself, just ahead of what it writes, after the same positions came back to it as the window; and so does
-//!   the one publisher of a log whose driver has left that to it, to which they come back as its limit.
+//! - *Bounds never depend on another party.* A frame's length is loaded once and clamped to its
+//!   term, and only that local copy is used. Offsets are masked to lie within the term. Whatever
+//!   another process writes to tails, headers or counters, every access stays inside the mapping
+//!   and nothing panics.
+//! - *Frame words are always accessed atomically.* A frame word is the 32 bits at every multiple of
+//!   32 bytes in a term, where a frame length can be. The rule also holds during bulk copying and
+//!   cleaning, so a scan may read any frame word at any time. The other header fields are atomics
+//!   too, each of a fixed width.
+//! - *A claimed frame belongs to the claimant.* The get-and-add on the tail (or the single producer
+//!   of an exclusive publication) assigns each byte range to one claim. No other thread accesses
+//!   the payload before the Release store of the positive length, and no thread writes to it
+//!   afterwards (SYNC frame-committed).
+//! - *A committed frame is unchanged until its readers have passed it.* A reader's slices borrow
+//!   the [`Reader`]. Its position advances, with a Release store, only through the exclusive borrow
+//!   of [`Reader::commit`] or at the end of a poll. The driver loads all positions with Acquire
+//!   before it decides how far to clean (SYNC position-consumed), and allows no write to the
+//!   cleaned space before its own Release store of the limit (SYNC term-cleaned). Cleaning
+//!   therefore happens after the last read by every reader that stays within its window, and before
+//!   the first write of the next claim. An image's inserter does its own cleaning, just ahead of
+//!   its writes, after the same positions have reached it as the receiver window. So does the only
+//!   publisher of a log whose driver has delegated cleaning to it. In that case the positions reach
+//!   it as the publisher limit.
 //!
-//! These rules are kept by the agents of this process and by every correct peer, but the type system can't see other
-//! processes. Rust has no word for memory that a stranger scribbles on; as in every program that reads a shared mapping, the
-//! honest statement is: when one of the following happens, a payload slice may change while it is looked at. It is then garbage
-//! within its bounds, as if the publisher had sent garbage, and two looks at a byte may differ.
+//! The agents of this process and every correct peer follow these rules, but the type system cannot
+//! enforce them across processes, and Rust's memory model does not cover memory that another
+//! process modifies arbitrarily. As in any program that reads a shared mapping, a payload slice may
+//! therefore change while it is being read, in the cases below. The slice stays within its bounds
+//! but holds garbage, as if the publisher had sent garbage, and two reads of the same byte may
+//! differ.
 //!
-//! - Another process writes where it must not (committed frames, tails set back, terms cleaned too early).
-//! - A publisher sleeps longer than the unblock timeout *inside* a claim, and goes on: its frame has become padding.
-//! - An untethered subscriber falls so far behind that the driver no longer waits for it. Handlers of such streams copy first
-//!   and check afterwards.
-//! - The driver stops waiting for a subscriber whose handler is still looking: another thread closes the client, or drops the
-//!   subscription that the image was taken out of; or the process stood still for longer than the client liveness timeout.
-//! - A sender's frames overlap each other (a broken or hostile peer): the second write goes into a frame that may be being read.
-//! - Whoever was given a room to load frames into ([`load`]) goes on writing there once they are published.
-//! - The caller of [`Cleaner::clean`] or [`Inserter::insert`] gives a position it has no right to, or a log is attached to
-//!   twice for the same role. Only client and driver could: nobody else comes by a [`LogBuffer`] ([`testing`] apart).
+//! - Another process writes where it must not: it modifies committed frames, moves a tail back, or
+//!   cleans a term too early.
+//! - A publisher stalls *inside* a claim for longer than the unblock timeout and then continues,
+//!   after its frame has been turned into padding.
+//! - An untethered subscriber falls so far behind that the driver no longer waits for it. Handlers
+//!   of such streams must copy the data first and validate it afterwards.
+//! - The driver stops waiting for a subscriber whose handler is still reading. This happens if
+//!   another thread closes the client or drops the subscription that the image was taken from, or
+//!   if the process was paused for longer than the client liveness timeout.
+//! - A faulty or hostile sender sends overlapping frames, so that the second write lands in a frame
+//!   that may be being read.
+//! - A caller that was given space to load frames into ([`load`]) keeps writing to it after the
+//!   frames are published.
+//! - The caller of [`Cleaner::clean`] or [`Inserter::insert`] passes a position that it is not
+//!   entitled to, or a log is attached to twice for the same role. Only the client and the driver
+//!   could do this, because no other code can obtain a [`LogBuffer`] except through [`testing`].
 
 #![expect(
     unsafe_code,

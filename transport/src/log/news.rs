@@ -1,4 +1,7 @@
-//! Who is to hear of what was appended.
+//! The wake-up (`News`) that follows an append.
+//!
+//! For a network publication it wakes a parked driver to send the data. For an IPC publication the
+//! driver has nothing to send, so it wakes the readers that share the driver's threads.
 
 use taranis_runtime::bells::Knocker;
 

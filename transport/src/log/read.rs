@@ -1,4 +1,5 @@
-//! Reading a log: polling fragments, and looking at blocks ahead of committing them (02 §5.1, §5.2; 05 §4.3).
+//! The log reader, which polls fragments, or inspects blocks before it advances its position past
+//! them (02 §5.1, §5.2; 05 §4.3).
 
 use std::sync::Arc;
 

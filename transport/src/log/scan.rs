@@ -1,4 +1,5 @@
-//! What a sender may put into the next datagram (02 §5.4, 03 §2.5).
+//! The term scanner, which finds the committed frames that the sender can put into its next
+//! datagram (02 §5.4, 03 §2.5).
 
 use taranis_runtime::mem::Span;
 

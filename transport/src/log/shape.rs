@@ -1,4 +1,5 @@
-//! The geometry of a log: the only place where positions are shifted and masked (02 §3.4).
+//! The geometry of a log buffer (`Shape`). All shifting and masking that converts between
+//! positions, term ids and term offsets happens here (02 §3.4).
 
 use std::fmt;
 

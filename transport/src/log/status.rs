@@ -1,4 +1,5 @@
-//! What the driver tells about a stream through its log's metadata (02 §5.5).
+//! The stream status that the driver publishes in a log buffer's metadata, such as the connected
+//! flag and the end-of-stream position (02 §5.5).
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word32, Word64};
 

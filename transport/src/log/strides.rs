@@ -1,4 +1,5 @@
-//! A reader's progress, as far as a driver that waits wants to hear of it.
+//! Wake-ups from a reader to a parked driver. The reader wakes the driver once per fixed number of
+//! consumed bytes (a stride), so that limits are raised before the window is used up.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The tails of a publication: where the next claim begins, and how one term follows another (02 §3.4, §3.5).
+//! The tail counters of a publication, which give the start of the next claim, and the rotation
+//! from one term to the next (02 §3.4, §3.5).
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word32, Word64};
 

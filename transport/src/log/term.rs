@@ -1,8 +1,12 @@
-//! The bytes of the terms: every raw access to a frame is in this file and in `bulk`.
+//! Raw access to the bytes of the terms. Every such access is in this file or in `bulk`.
 //!
-//! Four kinds of access, and no two of different size ever meet (see the module's page on soundness):
-//! the *frame word* (32 bits at every multiple of 32, only ever an atomic), the other header words (atomics of fixed
-//! widths), payload as a slice, and the striped copies of inserting and cleaning, which leave out no frame word's atomicity.
+//! There are four kinds of access, and accesses of different sizes never race (see the section on
+//! soundness in the parent module):
+//!
+//! - The *frame word*, the 32 bits at every multiple of 32 bytes, is only accessed atomically.
+//! - The other header fields are atomics of fixed widths.
+//! - The payload is accessed as a slice.
+//! - Inserting and cleaning write in stripes, which keeps the access to every frame word atomic.
 
 #![expect(
     clippy::disallowed_types,

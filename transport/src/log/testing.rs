@@ -1,8 +1,10 @@
-//! The one door to a [`LogBuffer`] for those who are no client and no driver: tests, of this crate and of those above it.
+//! Constructors of a [`LogBuffer`] for the tests of this crate and of dependent crates. They are
+//! the only way to obtain one outside the client and the driver.
 //!
-//! Whoever holds a log has both sides of it in hand, and can break what slices of its frames rest on (the rules on the
-//! folder's page) without a word of `unsafe`. Tests keep those rules themselves; nothing that runs in production comes in here,
-//! which a test of the house's rules sees to.
+//! The holder of a log buffer controls both its producer and its consumer side, and can break the
+//! soundness rules of the parent module without writing `unsafe`. Tests must follow those rules
+//! themselves. Production code must not use this module, which `runtime/tests/house_rules.rs`
+//! checks.
 
 use taranis_runtime::mem::Region;
 

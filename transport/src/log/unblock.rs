@@ -1,4 +1,5 @@
-//! Going past what a dead publisher left behind (02 §5.4, 03 §2.9).
+//! The unblocker, which lets consumers move past a claim or a term rotation that a dead publisher
+//! left unfinished (02 §5.4, 03 §2.9).
 
 use super::{
     frame::{FRAME_ALIGNMENT, HeaderWords, Source, TYPE_PAD},

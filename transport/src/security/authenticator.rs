@@ -1,4 +1,5 @@
-//! Who a client is.
+//! The `Authenticator` trait, which establishes a client's identity and decides whether it gets a
+//! session.
 
 use std::fmt;
 

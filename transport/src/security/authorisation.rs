@@ -1,4 +1,4 @@
-//! What a client may do.
+//! The `AuthorisationService` trait, which decides which requests an authenticated client may make.
 
 use std::fmt;
 

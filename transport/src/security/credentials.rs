@@ -1,4 +1,5 @@
-//! What a client shows.
+//! The `CredentialsSupplier` trait, which provides a client's credentials and its responses to
+//! challenges.
 
 use std::fmt;
 

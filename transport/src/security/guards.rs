@@ -1,4 +1,5 @@
-//! Both who look at clients.
+//! The security configuration (`Guards`) of an archive or a consensus module: an authenticator
+//! together with an authorisation service.
 
 use super::{Authenticator, AuthorisationService};
 

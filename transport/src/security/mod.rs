@@ -1,4 +1,4 @@
-//! Who may have a session with an archive or a cluster, and what it may do there (06 §5.6, 08 §7.4).
+//! Authentication and authorisation of archive and cluster sessions (06 §5.6, 08 §7.4).
 //!
 //! ```text
 //!   client: CredentialsSupplier ── credentials ──► server: Authenticator ── principal ──► AuthorisationService
@@ -6,8 +6,10 @@
 //!                               ── answer ───────►
 //! ```
 //!
-//! The names are Aeron's. Nothing here waits: an [`Authenticator`] is asked once per turn until it knows. [`UserAuthenticator`] is the one of
-//! a node's settings: it has passwords checked by a [`PasswordDesk`] against a file of [`Users`].
+//! The traits have Aeron's names. None of them may block: an [`Authenticator`] is polled once per
+//! duty cycle until it reaches a decision. [`UserAuthenticator`] is the implementation that a
+//! node's settings configure. It has a worker agent ([`PasswordDesk`]) verify passwords against a
+//! file of [`Users`].
 
 mod authenticator;
 mod authorisation;

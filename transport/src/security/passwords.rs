@@ -1,4 +1,5 @@
-//! Checking passwords, which takes long by intent: done by an agent of its own, so that nobody is held up by it.
+//! Password authentication. Verifying a bcrypt hash is deliberately slow, so a separate worker
+//! agent (`PasswordDesk`) does it, and the agent that accepts sessions does not block.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,4 @@
-//! A setting that nobody should read by chance.
+//! A wrapper for sensitive settings (`Secret`), which hides the value when settings are printed.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! A file of users and what their passwords hash to, as `htpasswd -B` writes it.
+//! The users file, which lists user names and bcrypt password hashes in the format that
+//! `htpasswd -B` writes.
 
 use std::{collections::BTreeMap, str::FromStr};
 

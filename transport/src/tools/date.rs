@@ -1,4 +1,4 @@
-//! Dates as Aeron's tools write them, in UTC.
+//! Date formatting in the style of Aeron's tools, in UTC.
 
 use time::OffsetDateTime;
 

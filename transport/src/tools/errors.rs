@@ -1,4 +1,4 @@
-//! The distinct errors of a driver as ErrorStat prints them (spec 04 §5.1).
+//! A report of a driver's distinct errors, in the format of Aeron's `ErrorStat` (spec 04 §5.1).
 
 use std::{fmt::Write as _, path::Path};
 

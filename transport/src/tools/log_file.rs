@@ -1,4 +1,5 @@
-//! What is in a log buffer's file (spec 02 §3, §4.1), be its stream alive or not.
+//! Read-only inspection of a log buffer file, whether or not its stream is still active
+//! (spec 02 §3, §4.1).
 
 #![expect(
     clippy::disallowed_types,

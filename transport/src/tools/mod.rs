@@ -1,7 +1,8 @@
-//! What Aeron's tools show of a driver, read from its files without asking it (spec 04 §5).
+//! Equivalents of Aeron's monitoring tools. They read a driver's files and send it no commands
+//! (spec 04 §5).
 //!
 //! ```text
-//!   cnc.dat ──► Stat ──► Sample (all counters at one moment) ──┬─► Stream (who is behind, and how far)
+//!   cnc.dat ──► Stat ──► Sample (all counters at one moment) ──┬─► Stream (backlog per consumer)
 //!          └──► errors                                         └─► prometheus
 //! ```
 

@@ -1,4 +1,4 @@
-//! Counters in Prometheus' text format, version 0.0.4.
+//! The export of counters in the Prometheus text format, version 0.0.4.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 

@@ -1,4 +1,5 @@
-//! The counters of a driver at one moment, copied out of its memory.
+//! A point-in-time copy of a driver's counters (`Sample`). The counters are read one after another,
+//! so the copy is not atomic.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! The counters of a driver as AeronStat prints them (spec 04 §5.1).
+//! A read-only view of a driver's counters, printed in the format of Aeron's `AeronStat`
+//! (spec 04 §5.1).
 
 use std::{
     fmt::Write as _,

@@ -1,4 +1,5 @@
-//! The streams of a driver, put together from its counters (spec 02 §7.4): how far each is, and who is behind.
+//! A per-stream view that is derived from a driver's counters (spec 02 §7.4). It shows each
+//! stream's position and the consumers that lag behind it.
 
 use std::{collections::BTreeMap, fmt};
 

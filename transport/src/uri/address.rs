@@ -1,4 +1,4 @@
-//! Addresses as channels write them: `host:port`, `[IPv6%scope]:port` (04 §1.6).
+//! The address syntax of channel URIs: `host:port` and `[IPv6%scope]:port` (04 §1.6).
 
 use super::error::UriError;
 use super::quantity::parse_integer;

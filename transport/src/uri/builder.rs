@@ -1,4 +1,4 @@
-//! Making channels (05 §5.4).
+//! A builder for channel URIs (05 §5.4).
 
 use super::error::UriError;
 use super::grammar::{ChannelUri, Media};

@@ -1,4 +1,5 @@
-//! What a UDP endpoint is made of (03 §6.1), and the canonical form that says which channels share one (04 §1.7).
+//! The addresses of a UDP channel (03 §6.1), and the canonical form that determines which channels
+//! share an endpoint (04 §1.7).
 //!
 //! | kind (first match) | remote data | remote control | local data and control | canonical form |
 //! |---|---|---|---|---|
@@ -6,7 +7,8 @@
 //! | `control` given | endpoint | endpoint | control | `UDP-<control text>-<endpoint text>` + suffix |
 //! | otherwise | endpoint | endpoint | interface | `UDP-<interface>-<endpoint text>` + suffix |
 //!
-//! Without an endpoint its place is taken by the wildcard address of the control address's family, port 0.
+//! If a channel has no endpoint, the wildcard address of the control address's family is used
+//! instead, with port 0.
 
 use super::address::{HostPort, format_address, multicast_control_address, wildcard};
 use super::error::UriError;

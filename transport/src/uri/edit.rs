@@ -1,4 +1,5 @@
-//! Changes applications make to channels (05 §5.2).
+//! Helpers with which applications modify a channel URI, for example to set its initial position or
+//! session id (05 §5.2).
 
 use super::error::UriError;
 use super::grammar::ChannelUri;

@@ -1,4 +1,4 @@
-//! Why a channel is refused.
+//! The error type for invalid channel URIs and parameters (`UriError`).
 
 use super::quantity::NumberFault;
 

@@ -1,4 +1,4 @@
-//! The `fc` parameter (04 §1.4.2, 03 §3.4).
+//! The `fc` channel parameter, which selects the flow control strategy (04 §1.4.2, 03 §3.4).
 //!
 //! ```text
 //! fc = max    [ ,rrwm:<n> ]

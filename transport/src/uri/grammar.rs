@@ -1,4 +1,4 @@
-//! The text of a channel (04 §1.1, 05 §5.1).
+//! The parsing and formatting of channel URIs (04 §1.1, 05 §5.1).
 
 use super::error::UriError;
 use super::keys;

@@ -1,4 +1,5 @@
-//! The local interface of a channel: `addr[:port][/prefix]` or `{name}[:port]`, and its choice (04 §1.6, 03 §6.3).
+//! The `interface` parameter, written `addr[:port][/prefix]` or `{name}[:port]`, and the selection
+//! of the local interface that matches it (04 §1.6, 03 §6.3).
 
 use super::address::{Host, parse_port, split, wildcard};
 use super::error::UriError;

@@ -1,15 +1,18 @@
-//! Channel URIs: where a stream goes and how it behaves (04 §1, 05 §5, 03 §6.1).
+//! Channel URIs, which specify a stream's transport, addresses and options (04 §1, 05 §5, 03 §6.1).
 //!
 //! ```text
-//!   text ──► ChannelUri ──┬─► PublicationParams, SubscriptionParams       what a command asks for, with defaults filled in
-//!            (grammar)    ├─► UdpNames ──► names resolved elsewhere ──► UdpChannel      what an endpoint is made of
-//!                         └─► typed parameters one by one (params)
+//!   text ──► ChannelUri ──┬─► PublicationParams, SubscriptionParams (defaults applied)
+//!            (grammar)    ├─► UdpNames ──► caller resolves hostnames ──► UdpChannel
+//!                         └─► individual typed parameters (params)
 //!   ChannelUriBuilder ──► ChannelUri ──► text
 //! ```
 //!
-//! Read [`ChannelUri`] first. Everything here is pure: no name is looked up, no interface listed, no socket opened; addresses
-//! and interfaces come in as values. What Aeron's drivers take is taken; what they take by accident (another key with the same
-//! beginning, text after a number, an empty last value) is refused with the rule, the value and the place.
+//! Read [`ChannelUri`] first. This module does no I/O. It does not resolve hostnames, list
+//! interfaces or open sockets, so the caller passes in addresses and interfaces as values.
+//!
+//! It accepts the URIs that Aeron's drivers accept, except for those that they accept by accident:
+//! a different key with the same prefix, trailing text after a number, or an empty last value.
+//! These are rejected with an error that gives the rule, the value and its location.
 
 #![deny(
     clippy::indexing_slicing,

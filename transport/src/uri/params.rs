@@ -1,4 +1,4 @@
-//! Parameters one by one, with their types (04 §1.2, §1.3, §1.5; 05 §5.2).
+//! Typed accessors for individual channel parameters (04 §1.2, §1.3, §1.5; 05 §5.2).
 
 use super::error::UriError;
 use super::flow_control::FlowControl;

@@ -1,7 +1,8 @@
-//! Sizes, durations and numbers as channels write them (04 §1.2, 05 §5.5).
+//! The syntax of sizes, durations and numbers in channel URIs (04 §1.2, 05 §5.5).
 //!
-//! Sizes and durations are those of settings, which `runtime` reads. Bare durations are nanoseconds and size suffixes are
-//! binary, which surprises everybody once.
+//! Sizes and durations have the same syntax as in settings, and the `runtime` crate parses them.
+//! Note that a duration without a unit is in nanoseconds, and that size suffixes are binary (`1k`
+//! is 1024).
 
 use taranis_runtime::config::{Bytes, Nanos, parse_bytes};
 

@@ -1,4 +1,4 @@
-//! Which channels make sense for which command (04 §1.8).
+//! The checks that a channel is valid for a publication, a subscription or a destination (04 §1.8).
 
 use super::canonical::UdpChannel;
 use super::error::UriError;

@@ -1,4 +1,5 @@
-//! What an ADD_SUBSCRIPTION asks for (04 §1.4): the channel's parameters, with the driver's settings where it has none.
+//! The parameters of an `ADD_SUBSCRIPTION` command (04 §1.4). They come from the channel URI, with
+//! the driver's settings as defaults.
 
 use super::error::UriError;
 use super::grammar::ChannelUri;

@@ -1,4 +1,4 @@
-//! Clients that stop without a word, and clients that only seem to (04 §2.4, §2.8; C008).
+//! Clients that die without closing, and clients that are only suspended (04 §2.4, §2.8).
 
 use std::{
     mem,
@@ -109,7 +109,7 @@ fn a_step_of_the_clock_ends_no_client() {
     assert_eq!(line.sent(SystemCounter::ClientTimeouts), 0);
 }
 
-/// C008: who slept through its time-out learns it when it wakes, once.
+/// A client that was suspended past its timeout is told so once, when it resumes.
 #[test]
 fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     let mut world = World::new(Settings::seeded(4), 1, |_| {});

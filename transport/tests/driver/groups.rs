@@ -1,4 +1,5 @@
-//! One stream to several receivers, and over several ways to one (03 §2.11, §3.5, §4.12; C019).
+//! One stream sent to several receivers, or over several paths to one receiver (03 §2.11, §3.5,
+//! §4.12).
 
 use taranis_runtime::sim::{Act, Fate, OnWire, Settings};
 use taranis_transport::{

@@ -1,4 +1,4 @@
-//! Datagrams that no correct peer sends, into a live stream (03 §1.11, §2.7, §2.8; C016).
+//! Datagrams that no correct peer sends, injected into a live stream (03 §1.11, §2.7, §2.8).
 
 use std::{cell::Cell, net::SocketAddr, rc::Rc};
 

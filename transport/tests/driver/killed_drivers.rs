@@ -1,4 +1,4 @@
-//! A driver's process is killed under a running client, again and again (05 §1.11; C020).
+//! A driver's process is killed repeatedly while a client is running (05 §1.11).
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,5 @@
-//! Whoever has offered its last message may end at once: the driver repairs the tail and tells the end (C026; 03 §2.10, 04 §2.8).
+//! A publisher may close right after its last offer. The driver still retransmits a lost tail and
+//! signals the end of the stream (03 §2.10, 04 §2.8).
 
 use taranis_runtime::sim::{Act, Settings};
 use taranis_transport::{

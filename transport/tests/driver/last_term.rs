@@ -1,4 +1,4 @@
-//! Streams that begin in the last term there is, or where it ends (C024; 02 §3.4, §4.5).
+//! Streams that begin in the last possible term, or at its end (02 §3.4, §4.5).
 
 use taranis_runtime::sim::Settings;
 use taranis_transport::client::{ImageHandlers, Refused};

@@ -260,7 +260,8 @@ fn is_first_of_next(frame: &DataHeader, term: i32) -> bool {
     term == 1 && frame.term_offset == 0
 }
 
-/// C014: the frames around a term's end are lost, once each; the stream goes on at once, with few NAKs.
+/// The frames around the end of a term are each lost once. The stream recovers promptly, with few
+/// NAKs.
 #[test]
 fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
     let cases: [(&str, Drops, usize); 4] = [
@@ -297,7 +298,8 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
     }
 }
 
-/// C015: nothing is asked for again on an unreliable stream, gaps are filled when seen, and only what was lost is missing.
+/// An unreliable stream sends no NAKs. Gaps are filled when they are detected, and only the lost
+/// data is missing.
 #[test]
 fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
     let unreliable = format!("{CHANNEL}|reliable=false|tether=false");

@@ -89,7 +89,8 @@ fn a_long_refusal_ends_with_a_whole_character() {
     }
 }
 
-/// C001: a slip is refused with its place, once, and nothing is left of it.
+/// A malformed channel is rejected once, with the location of the mistake, and leaves nothing
+/// behind.
 #[test]
 fn malformed_channels_are_refused_and_leave_nothing() {
     let mut world = World::new(Settings::seeded(4), 1, |_| {});
@@ -120,7 +121,7 @@ fn malformed_channels_are_refused_and_leave_nothing() {
     assert_eq!(world.drivers[0].aeron.counters().iter().count(), counters);
 }
 
-/// C001: what means nothing is passed over, and said once where people look.
+/// A channel parameter that has no meaning is ignored, and reported once in the error log.
 #[test]
 fn an_unknown_key_is_no_other_key_and_leaves_a_warning() {
     let mut world = World::new(Settings::seeded(5), 1, |_| {});

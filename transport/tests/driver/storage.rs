@@ -1,4 +1,4 @@
-//! A driver whose file system has little room, as containers give it (01 §12.3, 04 §2.3; C006).
+//! A driver whose file system has little space, as is common in containers (01 §12.3, 04 §2.3).
 #![expect(
     clippy::disallowed_types,
     reason = "another process fills the file system, and a program makes it"
@@ -189,7 +189,7 @@ fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
     small.stop();
 }
 
-/// C006.
+/// When shared memory is too small, the log buffers that were already created keep their space.
 #[test]
 fn whatever_was_given_room_keeps_it() {
     for is_sparse in [true, false] {

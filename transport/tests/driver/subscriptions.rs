@@ -1,4 +1,5 @@
-//! Subscriptions that come and go, or whose clients write nonsense, beside others that go on (04 §2.9, 03 §4.7; C013).
+//! Subscriptions that are closed and reopened, or whose clients write invalid data, while other
+//! subscriptions continue (04 §2.9, 03 §4.7).
 #![expect(
     clippy::disallowed_types,
     reason = "somebody else's socket holds a port"
@@ -32,7 +33,7 @@ fn subscribe(world: &mut World, node: usize, channel: &str, stream_id: i32) -> S
     world.answer(pending.unwrap())
 }
 
-/// C013: the stream's old image is forgotten with its last reader; whoever comes after has a new one, and only that.
+/// A stream's image is removed with its last subscriber. A later subscriber gets only a new image.
 #[test]
 fn a_subscription_that_is_closed_and_opened_again_has_one_living_image() {
     let mut line = Line::new(Settings::seeded(1), CHANNEL, CHANNEL);
@@ -54,7 +55,8 @@ fn a_subscription_that_is_closed_and_opened_again_has_one_living_image() {
     assert_eq!(line.got(SystemCounter::BytesCurrentlyMapped), mapped);
 }
 
-/// C013, on the system's sockets: while another stream keeps the port, the driver's process takes nothing more and gives nothing back.
+/// Closing and reopening on real sockets: while another stream keeps the port open, the driver's
+/// process leaks no file descriptors and the other stream is not disturbed.
 #[test]
 fn a_thousand_subscriptions_on_one_port_leave_no_descriptor_and_the_other_stream_alone() {
     let fresh = FreshDir::in_shm("reopened");
@@ -125,7 +127,7 @@ fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     line.exchange(10);
 }
 
-/// C013: whoever holds the port is reported by the add itself; once it is free, the add works.
+/// Adding a subscription fails if its port is in use, and succeeds once the port is free.
 #[test]
 fn a_port_that_somebody_else_holds_is_refused_with_the_whole_channel() {
     let driver = OurDriver::start("foreign-port");

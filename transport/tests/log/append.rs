@@ -207,7 +207,7 @@ fn terms_rotate_over_the_wrap_of_their_ids() {
     }
 }
 
-/// 02 §4.2, §4.6; C024: each reason has its own result, in this order
+/// 02 §4.2, §4.6: each reason for a failed offer has its own result, in this order.
 #[test]
 fn refusals_are_told_apart() {
     for kind in PUBLICATIONS {

@@ -1,4 +1,4 @@
-//! Reassembly (C023): aborts, losses, term ends.
+//! Reassembly of messages across aborts, losses and term ends.
 
 use proptest::prelude::*;
 use taranis_transport::log::{
@@ -93,7 +93,7 @@ fn fragments_that_do_not_follow_are_dropped() {
     assert_eq!(deliver(&mut assembler, &[middle, last]), []);
 }
 
-/// C023: a fragment at the same offset of a later term is not the next one
+/// A fragment at the same offset of a later term is not the next fragment.
 #[test]
 fn the_same_offset_a_term_later_does_not_follow() {
     let mut assembler = Assembler::default();
@@ -102,7 +102,8 @@ fn the_same_offset_a_term_later_does_not_follow() {
     assert_eq!(deliver(&mut assembler, &[first, stranger]), []);
 }
 
-/// C023: publishers never let a message span terms; who does would have its reader keep whatever it sends
+/// Publishers never let a message span terms. One that did could make its reader buffer everything
+/// it sends.
 #[test]
 fn a_message_does_not_go_on_in_the_next_term() {
     let mut assembler = Assembler::default();
@@ -140,7 +141,7 @@ fn a_message_longer_than_any_is_dropped() {
     }
 }
 
-/// 05 §4.5, C023 (fix of 1.51.0)
+/// 05 §4.5: a reassembly case that Aeron fixed in 1.51.0.
 #[test]
 fn an_aborted_message_comes_again_whole() {
     let mut assembler = ImageAssembler::with_capacity(16);
@@ -171,7 +172,8 @@ fn numbered(number: u32, length: usize) -> Vec<u8> {
 proptest! {
     #![proptest_config(cases(60, 0))]
 
-    /// C023: over term ends, with aborts, breaks and commits at random, every message once, whole and in order
+    /// Across term ends, with random aborts, breaks and commits, every message arrives once, whole
+    /// and in order.
     #[test]
     #[cfg_attr(miri, ignore = "slow, and there is no unsafe code in an assembler")]
     fn every_message_arrives_once_whatever_the_handler_answers(
@@ -215,7 +217,8 @@ proptest! {
         prop_assert_eq!(received as usize, lengths.len());
     }
 
-    /// C023, 03 §4.8: with gaps filled instead of repaired, only whole messages come, each as it was sent
+    /// 03 §4.8: when gaps are filled instead of repaired, only whole messages arrive, each as it
+    /// was sent.
     #[test]
     #[cfg_attr(miri, ignore = "slow, and there is no unsafe code in an assembler")]
     fn an_unreliable_stream_delivers_whole_messages_only(

@@ -140,7 +140,8 @@ fn an_over_long_frame_length_ends_with_the_term() {
     );
 }
 
-/// C014: the last data frame, the term's padding, the next term's first frame, and all three
+/// Loss at the end of a term: the last data frame, the term's padding, the next term's first frame,
+/// and all three.
 #[test]
 #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
 fn losses_around_a_terms_end_are_found_and_repaired() {

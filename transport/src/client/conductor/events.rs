@@ -1,4 +1,5 @@
-//! What the driver's events do to the client (spec 05 §1.6, the table of dispatch rules).
+//! The client conductor's handling of events from the driver (spec 05 §1.6, the table of dispatch
+//! rules).
 
 use std::{collections::BTreeMap, sync::Arc};
 

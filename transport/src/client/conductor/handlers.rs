@@ -1,8 +1,9 @@
-//! What an application is told, on the conductor's thread (spec 05 §1.8, §1.9).
+//! Application callbacks, which run on the client conductor's thread (spec 05 §1.8, §1.9).
 //!
-//! No lock is held meanwhile, so a handler may ask for things and close things. It can't wait for answers there, and it must
-//! not block: the client's heartbeat waits for it. A panic of a handler closes everything the
-//! client gave out, and goes on to the top of the conductor's thread.
+//! No lock is held during a callback, so a handler may submit requests and close resources. It
+//! cannot wait for a response, and it must not block, because that delays the client's heartbeat.
+//! If a handler panics, every handle of the client is closed and the panic continues to unwind the
+//! conductor's thread.
 
 use std::{fmt, net::SocketAddr};
 

@@ -1,4 +1,5 @@
-//! The client's sign of life: a counter that the driver allocates with the client's first command (spec 05 §1.5).
+//! The client's heartbeat, a counter that the driver allocates on the client's first command
+//! (spec 05 §1.5).
 
 use taranis_runtime::mem::counters::{AtomicCounter, CountersReader};
 

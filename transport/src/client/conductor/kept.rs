@@ -1,4 +1,5 @@
-//! The client's sign of life while its thread is held up: given by somebody else, in its conductor's place.
+//! A stand-in heartbeat for the client. While the client conductor's thread is stalled, another
+//! thread updates the heartbeat counter so that the driver does not time the client out.
 
 use std::sync::{Arc, Weak};
 

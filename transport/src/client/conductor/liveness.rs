@@ -1,4 +1,5 @@
-//! Whether driver and client still live: a decision from numbers (spec 05 §1.5, §1.6, §1.11).
+//! Liveness checks, which decide from timestamps whether the driver or the client itself has timed
+//! out (spec 05 §1.5, §1.6, §1.11).
 
 use crate::cnc::layout::HEARTBEAT_CLOSED;
 

@@ -1,4 +1,6 @@
-//! Mapped log buffers, shared inside a client: an IPC image and its publication are one mapping (spec 05 §2.4).
+//! The client's table of mapped log buffers (spec 05 §2.4).
+//!
+//! Mappings are shared within a client, so an IPC image and its publication use the same one.
 
 use std::{
     collections::{BTreeMap, VecDeque},

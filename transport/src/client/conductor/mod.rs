@@ -1,17 +1,19 @@
-//! The client's conductor: the one reader of the driver's events and writer of its commands (spec 05 §1.6).
+//! The client conductor, the only part of a client that reads the driver's events and writes
+//! commands to it (spec 05 §1.6).
 //!
-//! | file | what it knows |
+//! | file | responsibility |
 //! |---|---|
-//! | `events.rs` | what an event of the driver does |
-//! | `outbox.rs` | commands to be written, and their order |
-//! | `pending.rs`, `refusals.rs` | commands without an answer yet; answers that invite to ask again |
-//! | `resources.rs` | what the driver keeps for this client |
+//! | `events.rs` | handling the driver's events |
+//! | `outbox.rs` | commands that wait to be written, and their order |
+//! | `pending.rs`, `refusals.rs` | commands that await a response; backoff for retryable errors |
+//! | `resources.rs` | the publications, subscriptions and counters that this client has registered |
 //! | `logs.rs` | mapped log buffers |
-//! | `liveness.rs`, `heartbeat.rs`, `kept.rs` | whether driver and client still live, also while their thread is held up |
-//! | `handlers.rs` | what the application is told |
+//! | `liveness.rs`, `heartbeat.rs`, `kept.rs` | driver and client liveness, including while the conductor's thread is stalled |
+//! | `handlers.rs` | application callbacks |
 //!
-//! Requests of handles come through a bounded queue, which is read only while the driver's ring takes commands; so nothing
-//! here waits, and nothing grows without bound but with what the driver itself announces.
+//! Handles submit requests through a bounded queue, which the conductor reads only while the
+//! to-driver ring buffer accepts commands. The conductor therefore never blocks, and its memory use
+//! is bounded except for what the driver itself announces.
 
 mod events;
 mod handlers;

@@ -1,4 +1,4 @@
-//! Commands on their way to the driver, in the order in which they were asked for.
+//! Commands that wait to be written to the driver, in the order in which they were requested.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Commands that the driver has not answered yet.
+//! The table of commands that await the driver's response, indexed by correlation id.
 
 use std::collections::BTreeMap;
 

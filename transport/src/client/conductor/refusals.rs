@@ -1,7 +1,9 @@
-//! What the driver can't do just now.
+//! Backoff for requests that the driver rejects with a temporary error.
 //!
-//! Whoever is told that may ask again at once, in the turn that follows, and would do so a thousand times a second for as long as it lasts. So the word waits, the
-//! longer the more often it comes: that paces everybody who asks, also an application that has no pace of its own.
+//! A caller may retry such a request in its next duty cycle, and could do so a thousand times a
+//! second for as long as the condition lasts. The conductor therefore delays delivery of the error,
+//! and the delay grows as errors repeat. This limits the retry rate of every caller, including an
+//! application that has no backoff of its own.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! What the driver keeps for this client, as the conductor knows it.
+//! The client conductor's record of the publications, subscriptions and counters that this client
+//! has registered with the driver.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,4 +1,5 @@
-//! Making images: a SETUP is checked, its log laid out, its counters allocated (spec 03 §4.4, 04 §2.11).
+//! Image creation. The conductor validates a SETUP frame, initialises the image's log buffer and
+//! allocates its counters (spec 03 §4.4, 04 §2.11).
 
 use taranis_runtime::mem::Region;
 

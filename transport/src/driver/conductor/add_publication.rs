@@ -1,4 +1,8 @@
-//! Adding publications: reuse, or checks, socket, log, counters, announcement (spec 04 §2.6).
+//! The handling of commands that add a publication (spec 04 §2.6).
+//!
+//! The conductor reuses an existing publication where it can. Otherwise it validates the request,
+//! binds a socket if one is needed, creates the log buffer and the counters, and announces the
+//! publication to the client.
 
 use taranis_runtime::{io::Outcome, mem::Region};
 

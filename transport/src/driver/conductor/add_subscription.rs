@@ -1,4 +1,7 @@
-//! Adding subscriptions: IPC at once, spies after their names, network ones after their socket (spec 04 §2.9).
+//! The handling of commands that add a subscription (spec 04 §2.9).
+//!
+//! An IPC subscription is added immediately, a spy once its hostnames are resolved, and a network
+//! subscription once its socket is bound.
 
 use taranis_runtime::io::{Outcome, SocketToken};
 

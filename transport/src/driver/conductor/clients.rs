@@ -1,4 +1,5 @@
-//! Clients: their heartbeats, what they hold, and their end (spec 04 §2.4).
+//! The driver's record of its clients: their heartbeats, the resources they hold, and the cleanup
+//! when they close or time out (spec 04 §2.4).
 
 use super::{
     core::Core,

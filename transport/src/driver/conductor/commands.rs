@@ -1,4 +1,5 @@
-//! One client command per cycle (spec 04 §2.1).
+//! The dispatch of client commands. The conductor starts at most one command per duty cycle
+//! (spec 04 §2.1).
 
 use std::net::SocketAddr;
 

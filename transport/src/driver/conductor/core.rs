@@ -1,4 +1,5 @@
-//! What the conductor owns: its tables, and the few things that every verb needs.
+//! The driver conductor's state (`Core`): its tables of resources, and the helpers that all of its
+//! operations share.
 
 use std::{
     collections::VecDeque,

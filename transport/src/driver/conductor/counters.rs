@@ -1,4 +1,5 @@
-//! The driver's counters: its own, those of streams and channels, and those of clients (spec 02 §7).
+//! The allocation of the driver's counters: system counters, stream and channel counters, and
+//! counters that clients add (spec 02 §7).
 
 use taranis_runtime::mem::{
     Word64,

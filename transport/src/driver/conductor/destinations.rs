@@ -1,4 +1,5 @@
-//! Destinations of publications and subscriptions (spec 04 §2.12, 03 §2.11, §4.12).
+//! The handling of commands that add and remove destinations of publications and subscriptions
+//! (spec 04 §2.12, 03 §2.11, §4.12).
 
 use std::net::SocketAddr;
 

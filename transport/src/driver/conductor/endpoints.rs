@@ -1,4 +1,5 @@
-//! Channel endpoints: who uses a socket, and when it goes (spec 03 §6.5, 04 §2.8).
+//! The conductor's state for send and receive channel endpoints. It tracks which streams share a
+//! socket, and closes the socket when none uses it (spec 03 §6.5, 04 §2.8).
 
 use std::{collections::BTreeMap, net::SocketAddr};
 

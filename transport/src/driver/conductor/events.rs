@@ -1,4 +1,5 @@
-//! What sender and receiver report (spec 04 §2.3.4), and the images that are being made.
+//! The handling of events from the sender and the receiver (spec 04 §2.3.4), and the tracking of
+//! images whose log buffers are still being mapped.
 
 use taranis_runtime::{
     cycle::Cycle,

@@ -1,4 +1,5 @@
-//! The driver's part in what drivers tell each other of their names (spec 03 §8.3): its socket, its rounds, and what it shows.
+//! The I/O side of the gossip protocol through which drivers resolve each other's names
+//! (spec 03 §8.3). It manages the socket, the periodic announcements and the counters.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,8 @@
-//! What drivers tell each other of their names (spec 03 §8.3). Pure: entries in, frames out, time as an argument.
+//! The name cache and neighbour list (`Hearsay`) of the gossip protocol through which drivers
+//! resolve each other's names (spec 03 §8.3).
+//!
+//! This module does no I/O. It consumes resolution entries and produces frames, and the caller
+//! passes in the time.
 
 use std::net::{IpAddr, SocketAddr};
 

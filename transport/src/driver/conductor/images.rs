@@ -1,4 +1,5 @@
-//! Images: the conductor's half of a stream that comes in from the network (spec 03 §4.5–§4.9, 04 §2.11).
+//! The conductor's state for images, the streams that arrive from the network (spec 03 §4.5–§4.9,
+//! 04 §2.11).
 
 use std::path::PathBuf;
 

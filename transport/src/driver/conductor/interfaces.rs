@@ -1,4 +1,5 @@
-//! The local interface of a channel: chosen among those the machine has when the channel is asked for (spec 03 §6.3, 04 §1.6).
+//! The selection of a channel's local network interface, from the interfaces that the machine has
+//! when the channel is requested (spec 03 §6.3, 04 §1.6).
 
 use taranis_runtime::io::{Chore, Outcome};
 

@@ -1,4 +1,5 @@
-//! IPC publications: limits, life, and joining subscribers (spec 04 §2.6–§2.8).
+//! IPC publications: their publisher limits, their lifecycle, and the positions at which
+//! subscribers join (spec 04 §2.6–§2.8).
 
 use super::{
     clients::PublicationRef,

@@ -1,4 +1,5 @@
-//! What a new publication is made of: its log, its settings, its endpoint (spec 04 §2.6, 03 §2).
+//! The initialisation of a new publication's log buffer, sender settings and endpoint
+//! (spec 04 §2.6, 03 §2).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -1,4 +1,5 @@
-//! Who reads what: the one place that matches subscriptions with publications and images (spec 04 §2.9).
+//! The links between subscriptions and the publications or images that they read. All matching of
+//! subscriptions to streams happens here (spec 04 §2.9).
 
 use std::fmt::Arguments;
 

@@ -1,4 +1,5 @@
-//! The look-ups of names: which come next, how soon, and how long they took (spec 03 §8.1, §8.5).
+//! The scheduling of hostname lookups. It decides which name is resolved next and when, and records
+//! how long lookups take (spec 03 §8.1, §8.5).
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,8 @@
-//! The driver conductor: commands in, answers and images out, limits and lives in between (spec 04 §2).
+//! The driver conductor, the agent that executes client commands, announces images, updates
+//! publisher limits and manages the lifecycle of streams and clients (spec 04 §2).
 //!
-//! [`Core`](core::Core) owns the tables; one file per noun holds its verbs. [`DriverConductor::do_work`] is the whole cycle.
+//! [`Core`](core::Core) owns the tables, and each kind of resource has a file with its operations.
+//! [`DriverConductor::do_work`] is the complete duty cycle.
 
 mod add_image;
 mod add_publication;

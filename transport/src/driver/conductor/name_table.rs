@@ -1,4 +1,7 @@
-//! A table in place of a name server (spec 03 §8.4): whoever writes to the counter of a name has it lead elsewhere, or nowhere.
+//! A name resolver that uses a configured table instead of DNS (spec 03 §8.4).
+//!
+//! Each name has two hosts and a counter. Writing to the counter makes the name resolve to the
+//! first host (0) or the second (1), or fail to resolve (-1).
 
 use taranis_runtime::mem::Word64;
 

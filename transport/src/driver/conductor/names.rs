@@ -1,8 +1,9 @@
-//! Names whose owners fell silent, looked up anew (spec 03 §8.5): whoever comes back with another address is found again.
+//! The re-resolution of hostnames whose peers have gone silent, so that a peer that returns with a
+//! different address is found again (spec 03 §8.5).
 //!
-//! ```text
-//!   sender, receiver ──Silent──► place ──► look-ups, one host after the other ──► moved ──Redirect──► sender, receiver
-//! ```
+//! The sender or receiver reports a silent peer (`Silent`). The conductor finds the peer's name and
+//! address (`Place`) and queues a lookup. Lookups run one host at a time. If the address has
+//! changed, the conductor redirects the sender or receiver to the new one.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,5 @@
-//! Network publications: limits, life, spies (spec 03 §2.9, §2.10; 04 §2.7, §2.8).
+//! The conductor's state for network publications: their publisher limits, lifecycle and spies
+//! (spec 03 §2.9, §2.10; 04 §2.7, §2.8).
 
 use super::{
     clients::PublicationRef,

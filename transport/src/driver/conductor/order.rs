@@ -1,8 +1,10 @@
-//! Whose command is next.
+//! The order in which the conductor executes client commands.
 //!
-//! Commands are done one after the other, as in Aeron, until one has waited for [`PATIENCE_NS`]. Then those of other clients pass it.
-//! Two rules always hold: a client's commands keep their order; and only one command at a time makes a socket, so
-//! that what it found before (no such endpoint) is still so afterwards. Logs are made side by side ([`promised`](super::promised)).
+//! As in Aeron, commands run one at a time. Once a command has been waiting for [`PATIENCE_NS`],
+//! however, other clients' commands may overtake it. Two rules always hold. Each client's commands
+//! run in order. Only one command at a time binds a socket, so its earlier check that no such
+//! endpoint exists is still valid afterwards. Log buffers can be created concurrently (see
+//! [`promised`](super::promised)).
 
 use std::collections::VecDeque;
 

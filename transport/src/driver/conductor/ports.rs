@@ -1,4 +1,5 @@
-//! Ports for channels that say 0, out of a range that a firewall lets through (spec 04 §1.6).
+//! Port allocation for channels that specify port 0. Ports come from a configured range, such as
+//! one that a firewall allows (spec 04 §1.6).
 
 use std::{cell::Cell, net::SocketAddr};
 

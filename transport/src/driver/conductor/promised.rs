@@ -1,4 +1,7 @@
-//! Publications whose logs are being made. Only an add that would share one of them, or clash with it, waits for that.
+//! Pending publications (`Promised`), whose log buffers are still being created.
+//!
+//! Another command that adds a publication waits for a pending one only if it would share that
+//! publication or conflict with it.
 
 use super::{add_publication::AddPublication, core::Core};
 use crate::driver::delegates::SendEndpointId;

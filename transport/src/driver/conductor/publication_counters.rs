@@ -1,4 +1,4 @@
-//! The counters of a publication (spec 02 §7.4, 04 §2.6).
+//! The allocation of a new publication's counters (spec 02 §7.4, 04 §2.6).
 
 use super::{
     add_publication::AddPublication,

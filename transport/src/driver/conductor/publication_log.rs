@@ -1,4 +1,5 @@
-//! The conductor's half of a publication's log: its positions, cleaning, and claims that a dead client left open.
+//! The conductor's work on a publication's log buffer: tracking positions, cleaning terms, and
+//! unblocking claims that a dead client left uncommitted.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! Answers and events to clients, and the error log: the one place that knows how they are encoded (spec 04 §2.2).
+//! The conductor's output: responses and events for clients, and entries in the error log. The
+//! conductor does all of its encoding of them here (spec 04 §2.2).
 
 use taranis_runtime::mem::{
     broadcast::Transmitter, counters::AtomicCounter, error_log::DistinctErrorLog,

@@ -1,4 +1,5 @@
-//! From a channel's text to its addresses: names are resolved elsewhere, one after the other.
+//! The resolution of a channel URI to socket addresses. Its hostnames are looked up one at a time,
+//! as blocking operations outside the conductor's duty cycle.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 

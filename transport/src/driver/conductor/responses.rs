@@ -1,16 +1,18 @@
-//! Response channels: how a publication of responses finds the one subscription that asked for it (spec 03 §4.14, 04 §2.12).
+//! Response channels, which connect a server's response publication to the one client subscription
+//! that requested it (spec 03 §4.14, 04 §2.12).
 //!
 //! ```text
-//!   client                                                       server
-//!   publication of requests ─── SETUP, asking for responses ───► image
-//!     │ names               ◄── RSP_SETUP: their session ───────   ▲ names
-//!     ▼                                                            │
-//!   response subscription   ─── SM, asking for that session ───► publication of responses
-//!                           ◄── SETUP and data, to who asked ───
+//!   client                                                        server
+//!   request publication   ─── SETUP, requesting responses ──────► image
+//!     │ refers to         ◄── RSP_SETUP: response session id ───    ▲ refers to
+//!     ▼                                                             │
+//!   response subscription ─── SM, requesting that session ──────► response publication
+//!                         ◄── SETUP and data, to the SM's source ─
 //! ```
 //!
-//! Each names the other by `response-correlation-id`. The server is told no address, so it reaches clients behind NAT. Over IPC the
-//! conductor follows the two names itself.
+//! Both references are given by the `response-correlation-id` parameter. The server is not told the
+//! client's address but replies to the source of the status message (SM), so it can reach clients
+//! behind NAT. Over IPC, the conductor follows the two references itself.
 
 use super::{
     add_publication::AddPublication, core::Core, reply::Refusal, subscriptions::SubscriptionKind,

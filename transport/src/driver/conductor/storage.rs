@@ -1,4 +1,5 @@
-//! Room for log buffers (spec 01 §12.3, 04 §2.3).
+//! The check that the file system has enough free space for a new log buffer (spec 01 §12.3,
+//! 04 §2.3).
 
 use std::path::PathBuf;
 

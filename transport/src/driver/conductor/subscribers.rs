@@ -1,4 +1,5 @@
-//! The subscribers of one stream: their positions, and how long an untethered one may lag (spec 04 §2.10, 03 §4.11).
+//! The subscribers of one stream. This module tracks their positions and times out untethered
+//! subscribers that lag (spec 04 §2.10, 03 §4.11).
 
 use crate::{frame::limits::FRAME_ALIGNMENT, uri::UntetheredTimeouts};
 

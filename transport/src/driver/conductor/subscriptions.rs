@@ -1,4 +1,4 @@
-//! Subscriptions: what clients want to read (spec 04 §2.9).
+//! The conductor's record of subscriptions, and their registration and removal (spec 04 §2.9).
 
 use super::{core::Core, reply::Refusal, responses::Handshake};
 use crate::{

@@ -1,6 +1,8 @@
-//! A client command that waits for a chore: names to resolve, sockets to bind, logs to map (spec 04 §2.3).
+//! The state of a client command that waits for a blocking operation (`Chore`), such as resolving a
+//! hostname, binding a socket or mapping a log buffer (spec 04 §2.3).
 //!
-//! [`order`](super::order) says which may be under way together; the conductor's other work goes on.
+//! [`order`](super::order) decides which commands may be in progress at the same time. The
+//! conductor continues its other work while they wait.
 
 use taranis_runtime::io::{Chore, Outcome, Ticket};
 

@@ -1,4 +1,4 @@
-//! Aeron's names and numbers of events, and the lists that choose among them.
+//! Aeron's event names and codes, and the parser for the lists that select which events to log.
 
 use taranis_runtime::config::nearest;
 

@@ -1,11 +1,13 @@
-//! The event log: what a driver is asked, answers, sends and receives, line by line (spec 04 §4.6).
+//! The event log, which records a driver's commands, responses, and sent and received frames as
+//! lines of text (spec 04 §4.6).
 //!
 //! ```text
 //!   conductor ──texts────────────────┐
 //!   sender, receiver ──first bytes───┴─► bounded queue ──► EventLogReader ──► lines
 //! ```
 //!
-//! No agent waits for the reader: what the queue has no room for is counted. Sender and receiver log without allocating.
+//! No agent waits for the reader. An event that does not fit in the queue is dropped and counted.
+//! The sender and the receiver log without allocating.
 
 mod codes;
 mod text;

@@ -1,4 +1,4 @@
-//! Events in words. Payloads, keys and tokens are left out.
+//! The text format of event log entries. Payloads, keys and tokens are omitted.
 
 use super::{Body, CAPTURED, Record, StreamEvent};
 use crate::{

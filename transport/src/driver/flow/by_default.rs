@@ -1,4 +1,5 @@
-//! The strategy of groups whose channels name none (spec 03 §3.1).
+//! The default flow control strategy for publications to a group of receivers, used when the
+//! channel has no `fc` parameter (spec 03 §3.1).
 
 use taranis_runtime::config::Setting;
 

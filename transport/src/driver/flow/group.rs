@@ -1,4 +1,5 @@
-//! Waiting for the slowest of a group of receivers (spec 03 §3.5).
+//! The `min` and `tagged` flow control strategies, which limit the sender to the slowest receiver
+//! of a group (spec 03 §3.5).
 
 use crate::{
     driver::{
@@ -222,7 +223,7 @@ mod tests {
         assert_eq!(group.receivers(), 1);
     }
 
-    /// C019: a joiner two windows behind does not drag the group back.
+    /// A receiver that joins two windows behind does not hold the group back.
     #[test]
     fn a_late_joiner_far_behind_is_not_admitted() {
         let mut group = group(0);

@@ -1,4 +1,7 @@
-//! Flow control: how far the sender may go, by what its receivers say (spec 03 §3). Pure; time is an argument.
+//! Flow control, which computes the sender's position limit from the status messages of its
+//! receivers (spec 03 §3).
+//!
+//! This module does no I/O, and the caller passes in the time.
 
 mod by_default;
 mod group;
@@ -167,7 +170,8 @@ mod tests {
         }
     }
 
-    /// 03 §3.5, C019: only those with the tag are waited for, and counted; not connected before there are enough.
+    /// 03 §3.5: only receivers with the tag are waited for and counted. The publication is not
+    /// connected until there are enough of them.
     #[test]
     fn only_receivers_with_the_tag_hold_a_tagged_stream_back() {
         let mut flow = tagged(1);

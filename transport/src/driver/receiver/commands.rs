@@ -1,4 +1,5 @@
-//! What the conductor asks of the receiver: endpoints, destinations, interests and images come and go (spec 03 §4.2, §4.12).
+//! The receiver's handling of commands from the conductor, which add and remove endpoints,
+//! destinations, subscribed streams and images (spec 03 §4.2, §4.12).
 
 use taranis_runtime::{cycle::Cycle, io::Interest};
 

@@ -1,4 +1,6 @@
-//! How large the window of an image is (spec 03 §5). Pure: the conductor runs it, once per cycle and image.
+//! Congestion control, which sets the receiver window of an image (spec 03 §5).
+//!
+//! This module does no I/O. The conductor runs it once per duty cycle for each image.
 
 use taranis_runtime::config::{Nanos, Setting};
 

@@ -1,4 +1,5 @@
-//! Which sessions of which streams an endpoint wants, and what is known of each (spec 03 §4.2). Pure.
+//! The dispatcher of a receive endpoint. It tracks the subscribed streams and the state of each
+//! session, and decides what to do with data and SETUP frames (spec 03 §4.2). It does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! A receive endpoint: its sockets, its interests, and the SETUPs it waits for (spec 03 §4.2, §4.3, §4.12).
+//! The receiver's state for a receive endpoint: its sockets, its subscribed streams, and the SETUP
+//! frames that it is waiting for (spec 03 §4.2, §4.3, §4.12).
 
 use std::net::SocketAddr;
 

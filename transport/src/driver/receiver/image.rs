@@ -1,4 +1,5 @@
-//! The receiver's half of an image: packets in, status messages and NAKs out (spec 03 §4.5–§4.8).
+//! The receiver's state for an image. It inserts incoming packets into the log buffer, and sends
+//! status messages and NAKs (spec 03 §4.5–§4.8).
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,5 @@
-//! Datagrams that the kernel joined: which of them go into the term as one piece (spec 03 §4.6). Pure.
+//! The handling of datagrams that the kernel has coalesced (UDP GRO). It finds those that are
+//! contiguous and can be inserted into the term together (spec 03 §4.6). It does no I/O.
 
 use taranis_runtime::io::Run;
 

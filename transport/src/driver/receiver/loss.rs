@@ -1,4 +1,6 @@
-//! When to ask for what is missing (spec 03 §4.8). Pure: the conductor runs it, once per cycle and image.
+//! The loss detector, which decides when to send a NAK for a gap in an image (spec 03 §4.8).
+//!
+//! This module does no I/O. The conductor runs it once per duty cycle for each image.
 
 use taranis_runtime::cycle::Rng;
 

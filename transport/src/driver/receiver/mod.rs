@@ -1,15 +1,18 @@
-//! The receiver: data in, status messages and NAKs out (spec 03 §4).
+//! The receiver, the agent that reads data from the network and sends status messages (SM) and NAKs
+//! (spec 03 §4).
 //!
 //! ```text
 //!   datagrams ─► endpoint ─► dispatcher ─┬─ known session ──► image ─► term buffer, rcv-hwm
 //!                                        ├─ unknown ────────► asks for a SETUP
 //!                                        └─ SETUP ──────────► FromReceiver::CreateImage ─► conductor
-//!   conductor ─promise, gap (seqlocks)─► image ─► SM, NAK
+//!   conductor ─window, gap (seqlocks)─► image ─► SM, NAK
 //! ```
 //!
-//! Read [`dispatcher`] first, then [`image`]; [`commands`] is what the conductor asks for. [`loss`] and [`rebuild`] are the
-//! conductor's side of an image, kept here because they belong to the same stream: each cycle it scans (`rebuild.scan`), lets
-//! the detector see what is missing (`loss.on_scan`), and promises what it has cleaned (`rebuild.promise`).
+//! Read [`dispatcher`] first, then [`image`]. [`commands`] handles the conductor's commands.
+//! [`loss`] and [`rebuild`] run on the conductor, but are kept here because they work on the same
+//! image. In each duty cycle the conductor scans the image (`rebuild.scan`), passes any gap to the
+//! loss detector (`loss.on_scan`), and computes the position and window to advertise to the sender
+//! (`rebuild.promise`).
 
 #[cfg(test)]
 mod cleaning_tests;

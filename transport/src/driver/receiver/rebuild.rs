@@ -1,8 +1,13 @@
-//! Following what arrived, and promising the space behind the readers (spec 03 §4.7). Pure but for the log: the conductor runs it,
-//! once per cycle and image.
+//! The tracking of an image's rebuild position, and of the position and window to advertise to the
+//! sender as subscribers consume data (spec 03 §4.7).
 //!
-//! Nothing has to be cleaned before it is promised: what arrives finds its own way through what was there a round ago
-//! ([`Inserter`](crate::log::Inserter)).
+//! The conductor runs this once per duty cycle for each image. It accesses the log buffer but does
+//! no I/O.
+//!
+//! Space does not have to be cleaned before it is advertised, because the
+//! [`Inserter`](crate::log::Inserter) deals with the stale data from the previous rotation as
+//! packets arrive. If the `clean_ahead` setting is off, this module also zeroes old terms, as Aeron
+//! does.
 
 use super::congestion::{Congestion, Seen};
 use crate::{

@@ -1,4 +1,5 @@
-//! What receivers say to the sender (spec 03 §2.7).
+//! The sender's handling of control frames from receivers, such as status messages and NAKs
+//! (spec 03 §2.7).
 
 use std::net::SocketAddr;
 

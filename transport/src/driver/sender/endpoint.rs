@@ -1,4 +1,5 @@
-//! A send endpoint: one socket, its publications, and where their datagrams go (spec 03 §2.11).
+//! The sender's state for a send endpoint: one socket, the publications that use it, and the
+//! destinations of their datagrams (spec 03 §2.11).
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,5 @@
-//! What is in flight of one stream: positions move when the system has taken the bytes, never before.
+//! The in-flight sends of one stream. The sender position advances only after the kernel has
+//! accepted the bytes.
 
 use std::collections::VecDeque;
 

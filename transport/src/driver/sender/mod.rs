@@ -1,13 +1,15 @@
-//! The sender: network publications' data out, status messages and NAKs in (spec 03 §2).
+//! The sender, the agent that transmits the data of network publications and processes status
+//! messages (SM) and NAKs (spec 03 §2).
 //!
 //! ```text
 //!   conductor ─ToSender─► [endpoints, streams] ─► datagrams (spans of the term buffer)
-//!                               ▲    │ snd-pos moves when the system has taken them
+//!                               ▲    │ snd-pos advances once the kernel has accepted them
 //!   SM, NAK, ERR, RTTM ─────────┘    └─FromSender─► conductor
 //! ```
 //!
-//! Read [`stream`] first: one publication's turn. [`run`] cuts the log into datagrams, [`flights`] keeps what is in flight,
-//! [`endpoint`] whom it goes to, [`control`] takes what receivers say.
+//! Read [`stream`] first, which is the duty cycle of one publication. [`run`] splits the log into
+//! datagrams, [`flights`] tracks the sends in flight, [`endpoint`] holds their destinations, and
+//! [`control`] handles control frames from receivers.
 
 #[cfg(test)]
 mod agent_tests;

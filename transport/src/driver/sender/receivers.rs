@@ -1,4 +1,5 @@
-//! Which receivers of a publication are alive (spec 03 §2.3.4, §2.7). Pure; time is an argument.
+//! Liveness tracking for the receivers of a publication (spec 03 §2.3.4, §2.7). It does no I/O, and
+//! the caller passes in the time.
 
 /// Receivers of which room is kept for without allocating.
 const RESERVED: usize = 64;

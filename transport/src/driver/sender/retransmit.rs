@@ -1,4 +1,5 @@
-//! Which NAKs are answered, and when (spec 03 §2.8). Pure; time is an argument.
+//! The retransmission scheduler, which decides which NAKs are answered and when (spec 03 §2.8). It
+//! does no I/O, and the caller passes in the time.
 
 use std::ops::Range;
 

@@ -1,8 +1,10 @@
-//! How a log is cut into datagrams, and datagrams into sends (spec 03 §2.5).
+//! The splitting of a log into datagrams, and the batching of datagrams into sends (spec 03 §2.5).
 //!
-//! The system takes several datagrams in one send, for little more than what one costs, if all but the last are equally long
-//! (`UDP_SEGMENT`). A datagram holds whole frames, so neighbours are seldom equal where messages are not. But the last may be
-//! shorter, and a datagram may hold less than would fit: so at least two leave together wherever a frame fits behind the first.
+//! With `UDP_SEGMENT`, the kernel accepts several datagrams in one send for little more than the
+//! cost of one, provided that all but the last have the same length. A datagram holds whole frames,
+//! so consecutive datagrams rarely have the same length when message sizes vary. However, the last
+//! datagram may be shorter, and a datagram need not be filled. A send therefore carries at least
+//! two datagrams whenever a frame fits after the first one.
 
 use crate::log::{Available, Scanner};
 

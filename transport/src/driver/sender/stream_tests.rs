@@ -450,7 +450,8 @@ fn an_error_counts_once_for_each_receiver_that_was_live() {
     assert!(!fixture.conductor.has_receivers());
 }
 
-/// 03 §2.8, C016: whole frames of what was sent go out again, nothing else, and not twice while it lingers.
+/// 03 §2.8: only whole frames that were already sent are retransmitted, and not a second time while
+/// the retransmission lingers.
 #[test]
 fn a_nak_is_answered_with_what_was_sent_and_nothing_more() {
     let mut fixture = Fixture::connected();

@@ -1,4 +1,4 @@
-//! The sender's half of one network publication (spec 03 §2.2–§2.8).
+//! The sender's state and duty cycle for one network publication (spec 03 §2.2–§2.8).
 
 mod resend;
 

@@ -1,4 +1,4 @@
-//! What a publication sends again (spec 03 §2.8).
+//! The retransmission of a publication's data in response to NAKs (spec 03 §2.8).
 
 use taranis_runtime::io::Full;
 
