@@ -1,4 +1,5 @@
-//! The header of a recorded frame, as the bytes of a file or of a copy (02 §4.1). Read as it is: who reads says what fits.
+//! The header of a recorded frame, read from the bytes of a segment file or of a copy (02 §4.1).
+//! The caller must validate its fields.
 
 use taranis_transport::log::frame::{HEADER_LENGTH, TYPE_PAD};
 

@@ -1,4 +1,5 @@
-//! Whether a frame of a recording begins at a position: asked before a cut, and before a replay from there (07 §5.2, §7.3).
+//! An asynchronous check that a frame of a recording begins at a given position. It runs before a
+//! truncation or a replay at that position (07 §5.2, §7.3).
 
 use std::path::Path;
 

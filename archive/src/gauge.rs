@@ -1,4 +1,4 @@
-//! Counters that are there for people to watch.
+//! Monitoring counters. The archive never waits for the driver to allocate them.
 
 use taranis_runtime::mem::counters::MAX_LABEL_LEN;
 use taranis_transport::client::{Aeron, Counter, Pending};

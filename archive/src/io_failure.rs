@@ -1,4 +1,4 @@
-//! Failures that the system does not report as such, as it would number them.
+//! Maps unexpected I/O outcomes to `errno` values, and I/O failures to archive error codes.
 
 use std::io::ErrorKind;
 

@@ -1,4 +1,5 @@
-//! Aeron Archive: catalog, segments, recorder, replayer, control protocol and client.
+//! An implementation of Aeron Archive, which records streams to disk and replays them. It includes
+//! the catalog, recorder, replayer, control protocol and client.
 //!
 //! ```text
 //!   term buffer ──► recorder::Writer ──► segment files ──► replayer (reads them back into a stream)
@@ -7,8 +8,9 @@
 //!   client ──► codecs ──► conductor ──► catalog::Catalog ──► archive.catalog
 //! ```
 //!
-//! On disk everything is Aeron's (06 §3): read [`catalog::layout`] and [`segment`] first, then [`recorder::Writer`] for how
-//! bytes get there, and [`catalog::recover`] for what a crash leaves of them.
+//! The catalog and the segment files use Aeron's formats (06 §3). Read [`catalog::layout`] and
+//! [`segment`] first. [`recorder::Writer`] then shows how data reaches the disk, and
+//! [`catalog::recover`] how a recording is recovered after a crash.
 #![forbid(unsafe_code)]
 
 pub mod catalog;

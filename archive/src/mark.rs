@@ -1,7 +1,9 @@
-//! The archive's mark file: who uses the directory, and that it lives (06 §3.3). Aeron's archive and tools go by it.
+//! The archive's mark file, which identifies the process that uses the directory and holds its
+//! heartbeat (06 §3.3). Aeron's archive and tools rely on it.
 //!
-//! A file that is there is taken over in place, as Aeron does: on a full disk there would be no room for another. What is stored in it
-//! needs none either ([`NameSource::open_own`]).
+//! An existing file is reused in place, as in Aeron, because a full disk would have no space for a
+//! new one. The file is memory-mapped only where a store cannot fault on a full disk. Elsewhere,
+//! the archive updates a copy in memory and writes it out ([`NameSource::open_own`]).
 
 use std::{
     io,

@@ -1,4 +1,5 @@
-//! Publications that are being added.
+//! A publication that the archive has asked the media driver to add. The request is retried while
+//! the driver is still closing an earlier one.
 
 use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, Pending};
 

@@ -1,15 +1,17 @@
-//! Segment files: their names, and where a position lies in them (06 §3.2).
+//! Segment file names, and the mapping from stream positions to segment files and offsets
+//! (06 §3.2).
 //!
-//! A recording is cut into files of one length. Segments are counted from the first *term* of the recording's start, not
-//! from zero:
+//! A recording is split into files of equal length. That length is a power of two, and at least the
+//! term length. Segments are counted from the beginning of the *term* that contains the recording's
+//! start position, not from position zero:
 //!
 //! ```text
-//!          term begin of start                                  a power of two, at least a term
+//!          beginning of the first term
 //!   ───────┬───────────────────────────────┬───────────────────────────────┬─────────
 //!          │ zeros │ frames …              │ frames …                      │ frames …
 //!          └───────┴───────────────────────┴───────────────────────────────┴─────────
 //!          7-131072.rec                    7-262144.rec                    7-393216.rec
-//!                  ▲ start
+//!                  ▲ start position
 //! ```
 
 use std::{

@@ -1,10 +1,14 @@
-//! What changes recordings: each edit alters the catalog in memory and gives the writes to its file.
+//! Edits to the catalog. Each edit changes the in-memory catalog and returns the writes that apply
+//! the same change to the file.
 //!
-//! The order of writes is Aeron's (06 §3.1), but for one thing: the id of the next recording is written before the entry
-//! that takes it becomes visible. A crash in between then costs an id; the other way round the file could not be opened.
+//! Writes follow Aeron's order (06 §3.1), with one exception: the next recording id is written
+//! before the new entry becomes visible. A crash between the two writes then only skips an id. In
+//! the opposite order, it would leave a file that cannot be opened.
 //!
-//! New entries, and what makes an entry name fewer bytes, are on disk whatever the sync level: ids never come back, entries are whole,
-//! and files are removed behind an entry that does not name them any more. Only where recordings stop and go on may be lost.
+//! New entries, and edits that shrink a recording, are synced at every sync level. As a result, ids
+//! are never reused, entries are complete, and a segment file is deleted only after its entry has
+//! stopped referring to it. A power failure can lose only the edits that stop or extend a
+//! recording.
 
 use super::{
     file::{Changes, Room},

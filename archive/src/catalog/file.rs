@@ -1,4 +1,5 @@
-//! Writing the catalog file: one write after the other, each begun when the one before is complete.
+//! The writer of the catalog file. It performs writes in order, and starts each one only after the
+//! previous one has completed.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! All entries of the catalog in memory, by recording id.
+//! The in-memory catalog, which holds all entries and looks them up by recording id.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,21 @@
-//! The catalog file, byte by byte (06 §3.1).
+//! The binary layout of the catalog file (06 §3.1).
 //!
 //! ```text
-//!   0        32                       32 + frame 0             …            end            capacity = file length
-//!   ├────────┼────────────────────────┼────────────────────────┼─────────────┼──────────────┤
-//!   │ header │ entry 0                │ entry 1                │ …           │ zeros        │
-//!   └────────┴────────────────────────┴────────────────────────┴─────────────┴──────────────┘
-//!   header   0 version  4 length=32  8 next recording id  16 alignment  20 zeros
-//!   entry    0 length   4 state      8 checksum  12 zeros │ 32 block of 80 bytes │ 112 three strings │ zeros to the alignment
-//!                                                         └────────────── covered by length and checksum ───────────────┘
+//!   0        32                       32 + frame 0     …     end    capacity = file length
+//!   ├────────┼────────────────────────┼────────────────┼─────┼──────┤
+//!   │ header │ entry 0                │ entry 1        │ …   │ zeros│
+//!   └────────┴────────────────────────┴────────────────┴─────┴──────┘
+//!   header   0 version   4 length=32   8 next recording id   16 alignment   20 zeros
+//!   entry    0 length    4 state       8 checksum            12 zeros
+//!            32 block of 80 bytes │ 112 three strings │ zero padding to the alignment
+//!            └───────────────── covered by length and checksum ─────────────────────┘
 //! ```
 //!
-//! Bytes 24 to 27 of an entry, which Aeron neither sets nor reads, may hold a seal (see `seal.rs`).
+//! Bytes 24 to 27 of an entry, which Aeron neither sets nor reads, may hold a seal: a mark which
+//! says that the stopped recording is completely on disk (see `seal.rs`).
 //!
-//! An entry whose length is not positive, or the end of the file, ends the entries. Everything is little-endian.
+//! The list of entries ends at the first entry whose length is not positive, or at the end of the
+//! file. All fields are little-endian.
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,12 +1,15 @@
-//! What a power cut took of files that were not synced: looked for at start, so that no replay comes to it.
+//! Detection of data that unsynced segment files lost in a power failure. The check runs at
+//! startup, so that no replay reaches the missing data.
 //!
-//! The system writes the pages of files when it likes, within half a minute or so: any page may be the one that is missing, not only
-//! the last. What was never written reads as zeros; file systems that tell one from the other ([`Disk::next_unwritten`]) leave no doubt of
-//! it. But a page that was written when it was half full may lack the rest, which only its frames tell.
+//! The kernel writes dirty pages back in any order, within about 30 seconds, so any page may be
+//! missing, not only the last. Bytes that were never written read as zeros. Some file systems
+//! report unwritten ranges ([`Disk::next_unwritten`]), which distinguishes them from written zeros.
+//! However, a page that was written back while half full may lack its remainder, and only the
+//! frames in it can reveal that.
 //!
 //! Segment files are allocated in full, so a lost write leaves an unwritten extent and never a
 //! hole. A file with holes is a sparse copy, was written by Aeron, or was trimmed after a sync. In
-//! such a file, only the frames count.
+//! such a file, only the frames are used to detect a loss.
 
 use std::{
     io,

@@ -1,7 +1,10 @@
-//! Segments that move from one recording to another, and the note that has the next start finish it (07 §5.6).
+//! Crash recovery for segment migration, which moves segment files from one recording to another
+//! (07 §5.6).
 //!
-//! Many files get new names and two entries change, which is no single step on any disk. So an empty file comes first whose name says
-//! what is to be done. Until it is there nothing has changed; once it is, the migration is finished, if need be by [`finish_all`].
+//! A migration renames many files and changes two catalog entries, which cannot be done atomically.
+//! It therefore first creates an empty intent file (the "note"), whose name describes the
+//! migration. Until that file exists, nothing has changed. Once it exists, the migration will be
+//! completed, if necessary by [`finish_all`] at the next startup.
 
 use std::{
     io,

@@ -1,28 +1,28 @@
-//! The catalog: which recordings there are (06 §3.1, 07 §6).
+//! The catalog, which is the archive's index of recordings (06 §3.1, 07 §6).
 //!
 //! ```text
-//!   at start:    setup ── reads, creates ──► Catalog ◄── recovery ── walks the last segments of recordings that were cut off
-//!   afterwards:  Catalog::added, stopped, … ──► Changes ──► CatalogFile ── one write after the other ──► archive.catalog
+//!   startup:  setup ── opens or creates ──► Catalog ◄── recovery (scans interrupted recordings)
+//!   running:  Catalog::added, stopped, … ──► Changes ──► CatalogFile ──► archive.catalog
 //! ```
 //!
-//! [`Catalog`] is the whole catalog in memory and decides; it does no I/O. What it changes comes out as [`Changes`]: the
-//! writes that make the file say the same, in their order.
+//! [`Catalog`] holds the whole catalog in memory, validates edits, and performs no I/O. Each edit
+//! returns [`Changes`], the ordered writes that bring the file up to date.
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | [`layout`] | the file, byte by byte |
-//! | [`recording`] | an entry as a checked value |
-//! | [`index`] | [`Catalog`]: all entries, by id |
-//! | [`edit`] | what changes them |
-//! | [`mod@file`] | writes, with tickets |
-//! | [`setup`] | opening or creating, at start |
-//! | [`recover`], [`walk`], [`repair`] | stop positions after a crash: the rule, the frames, the doing |
-//! | `losses` | what a power cut took of the files |
-//! | `remnants` | keeps the bytes that recovery cuts off |
-//! | `seal` | marks recordings whose bytes are all on disk |
-//! | `compaction` | removes the entries of purged recordings |
-//! | `migration` | segments that move between recordings |
-//! | `upkeep` | what only tools do to entries |
+//! | [`layout`] | The binary layout of the file |
+//! | [`recording`] | A validated entry |
+//! | [`index`] | [`Catalog`]: all entries, by recording id |
+//! | [`edit`] | Edits to entries |
+//! | [`mod@file`] | Ordered, asynchronous writes to the file |
+//! | [`setup`] | Opening or creating the file at startup |
+//! | [`recover`], [`walk`], [`repair`] | Recovery of stop positions after a crash: the decision rule, the frame scan and the repair |
+//! | `losses` | Detection of data lost in a power failure |
+//! | `remnants` | Saving the bytes that recovery cuts off |
+//! | `seal` | Marks for recordings that are completely on disk |
+//! | `compaction` | Removal of the entries of purged recordings |
+//! | `migration` | Crash recovery for segments that move between recordings |
+//! | `upkeep` | Operations that only the archive tool uses |
 
 mod compaction;
 pub mod edit;

@@ -1,4 +1,4 @@
-//! A recording, as its catalog entry describes it (06 §2.4).
+//! The validated description of a recording, as stored in its catalog entry (06 §2.4).
 
 use taranis_transport::log::{Shape, frame::FRAME_ALIGNMENT};
 

@@ -1,16 +1,21 @@
-//! Where a recording stops that was being recorded when its archive died: the rule (07 §9; `docs/deviations.md`).
+//! The rule that determines the stop position of a recording that was active when the archive
+//! crashed (07 §9; `docs/deviations.md`).
 //!
-//! Bytes of a frame that were never written read as zeros, and so do bytes of a frame that are zeros. Aeron's archive can't
-//! tell, and doubts a last frame with zeros in it; ours leaves evidence behind while it records, and needs no doubt:
+//! Bytes of a frame that were never written read as zeros, and so do bytes that really are zero.
+//! Aeron's archive cannot tell them apart, so it treats a last frame with a page of zeros as
+//! possibly torn. Taranis saves its recorded position while it records, which removes the
+//! ambiguity:
 //!
-//! | evidence | holds after | verdict |
+//! | Evidence | Survives | Verdict |
 //! |---|---|---|
-//! | the recorded position, in shared memory ([`Progress`](crate::recorder::Progress)) | the end of the process | [`Verdict::Exactly`] there: everything before was written, nothing behind was acknowledged |
-//! | none, as in recordings of Aeron's archive | | [`Verdict::Walk`]: Aeron's rule |
+//! | The recorded position, in shared memory ([`Progress`](crate::recorder::Progress)) | A process crash | [`Verdict::Exactly`] at that position: all earlier bytes were written, and no later byte was acknowledged |
+//! | None, as for recordings made by Aeron's archive | | [`Verdict::Walk`]: scan the frames and apply Aeron's rule |
 //!
-//! Evidence counts for the run that left it alone ([`run_tag`]), and only where it agrees with the files: a recorder makes
-//! the next file when it has written the one before whole, and frames lie one behind the other up to the recorded position.
-//! They do not where a file system was taken away by force, or the files are a copy that was made meanwhile.
+//! A saved position applies only to the run that saved it, where a run is the start or one
+//! extension of a recording ([`run_tag`]). It must also agree with the files: the recorder creates
+//! a segment file only after it has filled the previous one, and frames are contiguous up to the
+//! recorded position. The files may disagree if the file system was forcibly detached, or if they
+//! were copied while the recording was active.
 
 use super::recording::Recording;
 use crate::segment::{Geometry, SegmentPlace};

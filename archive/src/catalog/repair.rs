@@ -1,4 +1,5 @@
-//! Repairing the catalog at start: every recording gets a stop position before anybody asks for one (07 §9).
+//! Catalog repair at startup, which gives every interrupted recording a stop position before the
+//! archive serves requests (07 §9).
 
 use std::{
     io,

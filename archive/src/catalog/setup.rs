@@ -1,4 +1,4 @@
-//! Opening the catalog at start, or creating it.
+//! Opens the catalog file at startup, or creates it if there is none.
 
 use std::{
     io,

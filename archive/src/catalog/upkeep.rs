@@ -1,4 +1,5 @@
-//! What only tools do with a catalog: they see and change entries of every state (07 §10).
+//! Catalog operations for the archive tool, which also reads and changes invalid and deleted
+//! entries (07 §10).
 
 use taranis_runtime::sbe::Decode as _;
 

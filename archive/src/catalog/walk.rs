@@ -1,4 +1,5 @@
-//! Walking the frames of a segment file from the outside: where they end, and whether the last may be torn (07 §9).
+//! Scans the frames of a segment file to find where they end and whether the last one may be torn
+//! (07 §9).
 
 use std::{io, ops::Range, path::Path};
 

@@ -1,4 +1,4 @@
-//! The archive client for applications that may wait.
+//! The blocking archive client, whose methods wait for the archive's response.
 
 use taranis_runtime::{clock::Now, idle::IdleStrategy};
 use taranis_transport::{

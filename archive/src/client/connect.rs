@@ -1,4 +1,4 @@
-//! Connecting to an archive, polled (06 §7).
+//! The non-blocking state machine that connects a client to an archive (06 §7).
 
 use taranis_runtime::{clock::Now, cycle::Rng};
 use taranis_transport::{

@@ -1,4 +1,4 @@
-//! Where the archive is, and how long to wait for it (06 §6).
+//! Settings of the archive client: control channels, timeout and credentials (06 §6).
 
 use taranis_runtime::{
     config::{Bytes, Nanos},

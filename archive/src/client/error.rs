@@ -1,4 +1,4 @@
-//! What can go wrong between a client and its archive.
+//! Errors of the archive client.
 
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{

@@ -1,4 +1,5 @@
-//! Replay-merge: a replay and the live stream feed one image, and the replay is left once it has caught up (06 §9).
+//! Replay merge, which feeds one image from both a replay and the live stream, and drops the replay
+//! once it has caught up (06 §9).
 
 use taranis_runtime::clock::Now;
 use taranis_transport::{

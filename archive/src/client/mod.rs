@@ -1,13 +1,15 @@
-//! The archive client: a control session with any Aeron archive (06 §5–§8).
+//! The archive client, which holds a control session with a Taranis or Aeron archive (06 §5–§8).
 //!
 //! ```text
 //!   Connect ──poll──► Session ── requests (one correlation id each) ──► archive
 //!                     Session ◄── responses, descriptors, signals ───── archive
 //! ```
 //!
-//! Read [`Session`] first. Nothing here waits: an agent polls [`Connect`] and then [`Session::poll`] in its turns and matches
-//! responses by the correlation id its request returned. [`Archive`] is for applications that may wait.
-//! [`ReplayMerge`] and [`PersistentSubscription`] read a stream's past from its recording, and go on with the live stream.
+//! Start reading at [`Session`]. It never blocks: an agent polls [`Connect`] and then
+//! [`Session::poll`] in its duty cycle, and matches each response to the correlation id that the
+//! request returned. [`Archive`] is a blocking wrapper for applications that can wait.
+//! [`ReplayMerge`] and [`PersistentSubscription`] replay a stream's history from its recording and
+//! then switch to the live stream.
 
 mod archive;
 mod connect;

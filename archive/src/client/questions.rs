@@ -1,4 +1,4 @@
-//! A request and its answer, for what is polled.
+//! Tracks one archive request and its response on behalf of a non-blocking state machine.
 
 use super::{
     error::ArchiveError,

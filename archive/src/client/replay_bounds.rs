@@ -1,4 +1,4 @@
-//! Where a replay begins and ends, by name (06 §8).
+//! Typed values for the start position and the length of a replay (06 §8).
 
 use super::request::Replay;
 

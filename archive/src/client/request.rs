@@ -1,4 +1,5 @@
-//! The requests of a session: each returns its correlation id, by which its answer is known (06 §8).
+//! The requests of a control session. Each method returns the correlation id that identifies its
+//! response (06 §8).
 
 use super::{error::ArchiveError, session::Session};
 use crate::codecs::{

@@ -1,4 +1,4 @@
-//! Asking for a replay over a response channel (06 §5.7).
+//! The client's steps for requesting a replay over a response channel (06 §5.7).
 
 use std::mem;
 

@@ -1,4 +1,5 @@
-//! A control session: requests out, everything the archive says in (06 §8).
+//! The client side of a control session, which sends requests and polls for responses, descriptors
+//! and recording signals (06 §8).
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{

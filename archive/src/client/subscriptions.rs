@@ -1,4 +1,4 @@
-//! The subscriptions that an archive records from, as it lists them (07 §6).
+//! Lists the subscriptions that an archive records from (07 §6).
 
 use super::{error::ArchiveError, session::Session};
 use crate::codecs::{

@@ -1,7 +1,7 @@
-//! What the catalog file is made of (06 §2.4, §2.6, §3.1).
+//! Codecs for the header and the entries of the catalog file (06 §2.4, §2.6, §3.1).
 //!
-//! In the file none of these has a message header: use `encode_body` and `decode_body`, with [`acting`]. A
-//! [`RecordingDescriptor`] is a message, too.
+//! The file stores these structures without a message header, so use `encode_body` and
+//! `decode_body` with [`acting`]. A [`RecordingDescriptor`] is also sent to clients as a message.
 
 use taranis_runtime::sbe::{self, Acting, Encode};
 

@@ -1,7 +1,8 @@
-//! Client to archive: sessions, recording, replay and replication (06 §2.1). Questions and maintenance are in
-//! [`records`](super::records).
+//! Codecs for client requests that control sessions, recording, replay and replication (06 §2.1).
 //!
-//! Positions are bytes; -1 stands for "none".
+//! Queries and maintenance requests are in [`records`](super::records).
+//!
+//! Positions are in bytes, and -1 means "none".
 
 use taranis_runtime::sbe;
 

@@ -1,14 +1,16 @@
-//! The archive's messages and the headers of its files, to the byte those of Aeron (06 §1 to §3).
+//! Codecs for the archive's messages and file headers, which are byte-for-byte compatible with
+//! Aeron's (06 §1 to §3).
 //!
-//! | file | direction |
+//! | Module | Contents |
 //! |---|---|
-//! | [`control`], [`records`] | client to archive; [`ControlRequest`] is any of them |
-//! | [`response`] | archive to client: [`ControlReply`]; archive to anyone: [`RecordingEvent`] |
-//! | [`catalog`] | the catalog file |
-//! | [`mark`] | the mark file |
+//! | [`control`], [`records`] | Requests from a client to the archive ([`ControlRequest`]) |
+//! | [`response`] | Replies to a client ([`ControlReply`]), and events for any subscriber ([`RecordingEvent`]) |
+//! | [`catalog`] | The catalog file |
+//! | [`mark`] | The mark file |
 //!
-//! A message is a plain struct; see [`taranis_runtime::sbe`] for how it is encoded and decoded. Block lengths are exactly
-//! those of schema version 13: C clients rely on them (06 §1).
+//! Each message is a plain struct, and [`taranis_runtime::sbe`] describes how it is encoded and
+//! decoded. Block lengths are exactly those of schema version 13, because C clients rely on them
+//! (06 §1).
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,6 +1,6 @@
-//! Client to archive: questions about recordings, and their maintenance (06 §2.1).
+//! Codecs for client requests that query or maintain recordings (06 §2.1).
 //!
-//! Positions are bytes; -1 stands for "none".
+//! Positions are in bytes, and -1 means "none".
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,5 @@
-//! Archive to client: the control response stream, and the recording events stream (06 §2.2, §2.5).
+//! Codecs for the messages that the archive sends on the control response stream and the recording
+//! events stream (06 §2.2, §2.5).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,4 @@
-//! What the archive owns while it runs, and its turn.
+//! The state of a running archive conductor, and its duty cycle.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

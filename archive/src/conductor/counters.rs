@@ -1,4 +1,4 @@
-//! What an archive shows of itself among its driver's counters (07 §11).
+//! The counters that the archive publishes through its media driver (07 §11).
 
 use taranis_runtime::config::{Nanos, Setting};
 use taranis_transport::{

@@ -1,5 +1,7 @@
-//! Changes to the catalog that need room on the disk. They are made one by one, and not before there is room: a full disk
-//! refuses them, and the archive goes on.
+//! The queue of catalog edits that need disk space.
+//!
+//! Edits are applied one at a time, and only once the space is available. If the disk is full, the
+//! edit is refused and the archive keeps running.
 
 use taranis_transport::client::Image;
 

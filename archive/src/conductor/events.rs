@@ -1,4 +1,5 @@
-//! Recording events, for whoever subscribes to them (06 §2.5). No recording waits for a subscriber.
+//! The publisher of recording events (06 §2.5). A slow or absent subscriber never delays a
+//! recording.
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::client::ExclusivePublication;

@@ -1,4 +1,5 @@
-//! Questions about recordings (07 §6).
+//! Handlers for requests that list recordings, query their positions or update their channels
+//! (07 §6).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::ChannelUri;

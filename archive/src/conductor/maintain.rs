@@ -1,4 +1,4 @@
-//! Truncating and purging recordings (07 §5.2, §5.3).
+//! Handlers for requests that truncate or purge a recording (07 §5.2, §5.3).
 
 use taranis_runtime::{
     cycle::Cycle,

@@ -1,4 +1,7 @@
-//! Migrating all segments of a recording to the begin or the end of another (07 §5.6). `catalog::migration` says how it outlives a crash.
+//! Segment migration, which moves all segments of one recording to the start or the end of another
+//! (07 §5.6).
+//!
+//! `catalog::migration` describes how a migration survives a crash.
 
 use std::collections::{BTreeSet, VecDeque};
 

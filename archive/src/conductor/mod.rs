@@ -1,18 +1,20 @@
-//! The archive's conductor: requests in, recordings and replays in between, answers out (07 §1).
+//! The archive conductor, which handles control requests, manages recordings and replays, and sends
+//! the responses (07 §1).
 //!
 //! ```text
-//!   control streams ─► requests ─┬─► record ─► recorder: image ─► segment files ─► rec-pos, Progress
-//!                                ├─► replay ─► replayer: segment files ─► publication
-//!                                ├─► replicate ─► replication: another archive's replay ─► record
-//!                                ├─► list ─► catalog
-//!                                ├─► maintain, segments, migrate ─► catalog ─► removal: segment files
-//!                                │        (sealing: stopped recordings are synced and trimmed)
-//!                                │        (edits: what needs room in the catalog waits for it)
-//!                                └─► answers ─► control sessions
+//!   control ─► requests ─┬─► record ─► recorder: image ─► segment files ─► rec-pos, Progress
+//!   streams              ├─► replay ─► replayer: segment files ─► publication
+//!                        ├─► replicate ─► replication: another archive's replay ─► record
+//!                        ├─► list ─► catalog
+//!                        ├─► maintain, segments, migrate ─► catalog ─► removal: segment files
+//!                        │        (sealing: syncs and trims stopped recordings)
+//!                        │        (edits: queues catalog edits that need disk space)
+//!                        └─► responses ─► control sessions
 //! ```
 //!
-//! Recorder and replayer have their turns inside the conductor's, or are agents of their own ([`ArchiveSetup::into_agents`]).
-//! Read [`ArchiveConductor`] first, then `core.rs`; one file per kind of request holds its verbs.
+//! The recorder and the replayer run either inside the conductor's duty cycle or as separate agents
+//! ([`ArchiveSetup::into_agents`]). Start reading at [`ArchiveConductor`], then `core.rs`. The
+//! handlers for each kind of request have their own file.
 
 mod core;
 mod counters;

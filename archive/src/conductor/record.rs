@@ -1,4 +1,5 @@
-//! Recording: subscriptions, and one recorder per image (07 §4).
+//! Handlers for requests that start, extend and stop recording. They manage the recording
+//! subscriptions, which get one recorder per image (07 §4).
 
 use taranis_runtime::cycle::Cycle;
 use taranis_transport::{

@@ -1,4 +1,5 @@
-//! The conductor's half of recordings: from an image to the recorder, and back to the catalog (07 §4).
+//! The conductor's side of a recording. It enters a new image in the catalog, passes it to the
+//! recorder, and stores the stop position when the recording ends (07 §4).
 
 use taranis_runtime::cycle::Cycle;
 use taranis_transport::{

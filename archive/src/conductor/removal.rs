@@ -1,11 +1,14 @@
-//! Bytes of recordings on their way out of the directory (07 §5.1).
+//! Deletes segment files and zeroes truncated data after a recording is truncated or purged
+//! (07 §5.1).
 //!
-//! A removal begins when the catalog's file no longer names what goes: a kill at any moment leaves bytes too many, never too
-//! few. What is too many goes when the recording is cut there again, or before it is extended.
+//! A removal begins only after the catalog file has stopped referring to the data. A crash at any
+//! point can therefore leave surplus data, but never a recording with missing data. The surplus is
+//! removed when the recording is truncated there again, or before it is extended.
 //!
-//! A name that was removed may be back after a power cut, and bytes that were made zero may be what they were: both would be taken for the
-//! extension's. So a removal is over when what it did is on disk, whatever the sync level: zeros are synced, and the last of the files is
-//! renamed before it goes, which syncs the directory.
+//! After a power failure, an unlinked file may reappear and zeroed bytes may have their old
+//! contents. Both would be mistaken for data of a later extension. A removal therefore completes
+//! only when it is durable, at every sync level: the zeros are synced, and the last file is renamed
+//! before it is deleted, because the rename operation also syncs the directory.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! Replays: what is checked before one starts (07 §7.1).
+//! Validates a replay request, and works out the replay's range and channel (07 §7.1).
 
 use taranis_transport::uri::{ChannelUri, keys};
 

@@ -1,4 +1,5 @@
-//! The conductor's half of replays: until they have a publication, and when they are over (07 §7.2, §7.3).
+//! The conductor's side of a replay. It adds the publication, passes the replay to the replayer,
+//! and cleans up when the replay ends (07 §7.2, §7.3).
 
 use taranis_runtime::{
     cycle::Cycle,

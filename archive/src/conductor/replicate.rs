@@ -1,4 +1,5 @@
-//! Replications: what is checked before one starts, what they have done here, and how they end (07 §8).
+//! The conductor's side of a replication. It validates the request, creates or extends the
+//! destination recording, and signals the result (07 §8).
 
 use taranis_transport::uri::{ChannelUri, keys};
 

@@ -1,4 +1,5 @@
-//! Control requests: which verb each is (06 §2.1, §5.5).
+//! Polls the control streams, authorises each request and dispatches it to its handler (06 §2.1,
+//! §5.5).
 
 use taranis_transport::{
     client::{ClientError, ImageInfo, Subscription},

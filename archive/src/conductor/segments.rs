@@ -1,4 +1,5 @@
-//! Segments before a recording's start: detached, purged, deleted, attached again (07 §5.4, §5.5).
+//! Handlers for requests that detach, purge, delete or reattach the segments at the start of a
+//! recording (07 §5.4, §5.5).
 
 use taranis_runtime::{
     cycle::Cycle,

@@ -1,4 +1,5 @@
-//! What an archive does before its first turn: opens and repairs its catalog (07 §2, §9).
+//! The archive's settings, and the blocking setup that opens and repairs the catalog before the
+//! first duty cycle (07 §2, §9).
 
 use std::{
     io,

@@ -1,4 +1,5 @@
-//! From set up to running: driver, catalog file, control subscriptions. Each step is polled.
+//! The archive's non-blocking startup sequence, which connects to the media driver, opens the
+//! catalog file and adds the control subscriptions.
 
 use taranis_runtime::agent::Agent;
 use taranis_runtime::{

@@ -1,4 +1,4 @@
-//! How many agents an archive is (07 §1).
+//! The archive's threading modes, which decide whether it runs as one agent or as three (07 §1).
 
 use taranis_runtime::{agent::Agent, config::Setting};
 

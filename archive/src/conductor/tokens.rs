@@ -1,4 +1,7 @@
-//! Replay tokens: a replay over a response channel is asked for on the image that it answers, which is not its session's (06 §5.7).
+//! Replay tokens, which authorise a replay over a response channel (06 §5.7).
+//!
+//! Such a request arrives on the image that the replay responds to, and not on the image of its
+//! control session. The token identifies the session.
 
 use std::{collections::VecDeque, path::Path};
 

@@ -1,4 +1,4 @@
-//! Whether a client that listens gets its session: what the authenticator says of it (06 §5.3).
+//! Authentication of a connecting client, including the challenge and its response (06 §5.3).
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{

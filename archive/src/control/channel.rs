@@ -1,4 +1,5 @@
-//! What the archive makes of channels: keys, stripped channels, channels for answers (07 §3).
+//! Derives stripped channels, recording keys and control response channels from the channel URIs in
+//! requests (07 §3).
 
 use taranis_transport::uri::{ChannelUri, Media, UriError, keys};
 

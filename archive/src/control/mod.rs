@@ -1,4 +1,4 @@
-//! The control protocol on the archive's side: sessions with clients (06 §5).
+//! The server side of the archive control protocol, which manages client sessions (06 §5).
 
 mod admission;
 pub mod channel;

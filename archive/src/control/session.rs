@@ -1,4 +1,4 @@
-//! One client's control session, as the archive sees it (06 §5.3, §5.4).
+//! The server side of one client's control session (06 §5.3, §5.4).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! What the recorder takes from a stream.
+//! The unit of data that the recorder takes from an image: a block of whole frames from one term,
+//! or one padding frame.
 
 use taranis_runtime::mem::Span;
 use taranis_transport::log::{Block, frame::HEADER_LENGTH};

@@ -1,4 +1,5 @@
-//! Copies of frames with their checksums (06 §3.2): the term buffer is not ours to change.
+//! Buffers for copies of frames with their checksums inserted (06 §3.2). The copies are needed
+//! because the recorder must not modify the term buffer.
 
 use taranis_runtime::mem::{Region, Span};
 use taranis_transport::log::frame::aligned;

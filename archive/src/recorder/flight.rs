@@ -1,4 +1,4 @@
-//! The writes of one recording that are under way, in the order of the stream.
+//! The in-flight writes of one recording, kept in stream order.
 
 use std::collections::VecDeque;
 

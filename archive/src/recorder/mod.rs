@@ -1,24 +1,29 @@
-//! The recorder: from the term buffer to the segment files.
+//! The recorder, which writes the frames of an image from its term buffer to segment files.
 //!
 //! ```text
-//!   reader.block(from, limit) ──► Writer ──► files.write(span of the term buffer) ──► completion ──► Writer
-//!                                                                                                      │ contiguous prefix
-//!   reader.commit(position) ◄── rec-pos counter ◄── Progress (shared memory) ◄── Recorded(position) ◄──┘
+//!   reader.block(from, limit) ──► Writer ──► files.write(span of the term buffer)
+//!                                                                 │ completion
+//!                                                                 ▼
+//!                                                               Writer
+//!                                                                 │ contiguous completed prefix
+//!                                                                 ▼
+//!   reader.commit(position) ◄── rec-pos counter ◄── Progress ◄── Recorded(position)
 //! ```
 //!
-//! Nothing moves on submission: the image's position, the rec-pos counter and what recovery goes by all follow completed
-//! writes ([`Recorded`]). Read [`mod@write`] first.
+//! Submitting a write advances no position. The image's position, the recording position
+//! (`rec-pos`) counter and the position saved in shared memory for crash recovery (`Progress`) all
+//! follow completed writes ([`Recorded`]). Start reading at [`mod@write`].
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | [`recorded`] | the proof that bytes are recorded |
-//! | [`mod@write`] | [`Writer`]: the writes of one recording |
-//! | `session` | an image with its writer, as the recorder has them |
-//! | [`block`] | what is taken from the stream |
-//! | `open`, `names`, `flight` | the segment file; the names of new ones; the writes under way |
-//! | `pages`, `copies` | pages that are not whole yet; copies with checksums |
-//! | [`progress`] | what a recorder leaves behind for recovery |
-//! | [`rec_pos`] | the rec-pos counter: its key, its label, its one reader |
+//! | [`recorded`] | A position type which proves that data has been recorded |
+//! | [`mod@write`] | [`Writer`], which issues the writes of one recording |
+//! | `session` | An image together with its writer |
+//! | [`block`] | The blocks of frames taken from the image |
+//! | `open`, `names`, `flight` | The current segment file; directory syncs for new files; in-flight writes |
+//! | `pages`, `copies` | Buffers for partial pages; copies of frames with checksums |
+//! | [`progress`] | The positions saved for crash recovery |
+//! | [`rec_pos`] | The key, label and reader of the `rec-pos` counter |
 
 pub mod block;
 mod copies;

@@ -1,4 +1,5 @@
-//! Names of segment files on their way to the disk: nobody waits for them while the recording goes on.
+//! Background directory syncs that make newly created segment files durable while the recording
+//! continues.
 
 use std::path::PathBuf;
 

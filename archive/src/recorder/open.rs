@@ -1,4 +1,5 @@
-//! The segment file that a recording is being written to: opened by chores, one after the other.
+//! Opens the segment files of a recording one after another, as blocking operations outside the
+//! recorder's duty cycle.
 
 use std::{io::ErrorKind, path::Path};
 

@@ -1,4 +1,5 @@
-//! Pages of the recorder's own: what is not a whole page of the term buffer goes to the disk from here.
+//! Page buffers for direct I/O. Data that does not fill a whole page of the term buffer is copied
+//! here and written from here.
 
 use taranis_runtime::mem::{Region, Span};
 

@@ -1,25 +1,33 @@
-//! What a recorder leaves behind: how far each recording was written, in memory that outlives the process.
+//! The progress file, which holds the written position of each active recording in shared memory
+//! that outlives the process. Crash recovery reads it.
 //!
 //! ```text
 //!   0                 64              64 + 64 n
 //!   ├─────────────────┼──────┬──────┬────────────────────────────┐
 //!   │ header          │ slot │ slot │ … 1,024 of them            │
 //!   └─────────────────┴──────┴──────┴────────────────────────────┘
-//!   header   0 version   8 boot id, low half   16 boot id, high half
-//!   slot     0 recording id + 1, 0 for a free one   8 run tag   16 position
+//!   header   0 version   8 page cache id, low half   16 page cache id, high half
+//!   slot     0 recording id + 1, or 0 if the slot is free   8 run tag   16 position
 //! ```
 //!
-//! | word | only writer | ordering | readers |
+//! The run tag identifies the start or the extension of the recording that the position belongs to.
+//! The page cache id (`boot_id` in the code) changes whenever unsynced data may have been lost.
+//! Earlier releases stored the kernel's boot id there.
+//!
+//! | Field | Single writer | Ordering | Reader |
 //! |---|---|---|---|
-//! | position | the recorder, behind each completed write, *before* the rec-pos counter | Release | the next start |
-//! | run tag, id | the recorder: position and tag first, then the id; the id back to 0 at the end | Release | the next start |
+//! | position | The recorder, after each completed write and *before* it updates the `rec-pos` counter | Release | The next startup |
+//! | run tag, id | The recorder: position and tag first, then the id. The id is reset to 0 at the end. | Release | The next startup |
 //!
-//! The file is mapped and never synced. A process that is killed leaves every store it has made in the page cache, as it
-//! leaves every completed write; so after a kill the position is at least what was acknowledged, and every byte before it
-//! was written. After a power cut neither need hold, which the boot id tells.
+//! The file is memory-mapped and never synced. When the process is killed, all of its stores remain
+//! in the page cache, as do all of its completed writes. The saved position is then at least the
+//! acknowledged position, and every byte before it has been written. Neither guarantee holds after
+//! a power failure, which recovery detects by the page cache id.
 //!
-//! Where a store into a mapping could need room on a full disk ([`NameSource::open_own`]), the file says the boot id alone. Such file
-//! systems tell what of a segment file was written, which leaves recovery no doubt about the last frame either.
+//! On file systems where a store to a mapping could need space on a full disk
+//! ([`NameSource::open_own`]), the file holds no positions, only the id. Those file systems report
+//! which ranges of a segment file were written, so recovery can still judge the last frame
+//! reliably.
 
 use std::{collections::BTreeMap, io, path::Path};
 

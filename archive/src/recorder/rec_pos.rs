@@ -1,7 +1,9 @@
-//! The rec-pos counter of an active recording: key, label, and its one reader (06 §11).
+//! The recording position (`rec-pos`) counter of an active recording: its key, its label, and the
+//! type that reads it (06 §11).
 //!
 //! ```text
-//!   key   0 recording id   8 session id   12 length n of the source identity, at most 88   16 its text   16 + n archive id
+//!   key   0 recording id   8 session id   12 length n of the source identity, at most 88
+//!         16 source identity   16 + n archive id
 //! ```
 
 use taranis_runtime::mem::counters::{Counter, CountersReader, ReadableCounter};

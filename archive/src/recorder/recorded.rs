@@ -1,4 +1,4 @@
-//! The proof that bytes are in the local archive.
+//! A position type which proves that the local archive has recorded a stream up to that position.
 
 /// A position up to which the local archive has recorded a stream, in bytes.
 ///

@@ -1,9 +1,11 @@
-//! The recorder's half of a recording: from an image to its files (07 §4.2).
+//! The recorder's side of a recording, which writes one image to its segment files (07 §4.2).
 //!
-//! | word | only writer | ordering | readers |
+//! It shares these atomic values with the other archive agents:
+//!
+//! | Value | Single writer | Ordering | Readers |
 //! |---|---|---|---|
-//! | recorded | the recorder, before the rec-pos counter and the image's position | Release | conductor, replayer |
-//! | stop | the conductor | Release | the recorder |
+//! | recorded | The recorder, before it updates the `rec-pos` counter and the image's position | Release | The conductor and the replayer |
+//! | stop | The conductor | Release | The recorder |
 
 use taranis_runtime::{
     cycle::Cycle,

@@ -1,4 +1,4 @@
-//! What an archive's settings say of the writes of one recording.
+//! The settings that control how one recording is written, derived from the archive's settings.
 
 use std::path::PathBuf;
 

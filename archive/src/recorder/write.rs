@@ -1,4 +1,5 @@
-//! The writes of one recording: from pieces of the stream to its segment files (07 §4.2).
+//! The writer of one recording, which writes blocks of frames from the stream to segment files
+//! (07 §4.2).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The counter that a bounded replay must not run past.
+//! The limit counter of a bounded replay. The replay must not pass the counter's value.
 
 use taranis_runtime::mem::counters::ReadableCounter;
 

@@ -1,4 +1,5 @@
-//! Checking what was read against its recorded checksums, before any subscriber sees it (07 §7.3).
+//! Verifies the recorded checksums of replayed frames before any subscriber can see the frames
+//! (07 §7.3).
 
 use taranis_runtime::mem::Span;
 use taranis_transport::log::{frame::aligned, load::FirstHeader};

@@ -1,4 +1,4 @@
-//! The replayer: from segment files to a publication (07 §7).
+//! The replayer, which reads a recording from its segment files and publishes it (07 §7).
 
 mod bound;
 mod checksums;

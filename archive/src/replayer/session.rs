@@ -1,4 +1,5 @@
-//! One replay: reads stretches of segment files into its publication's log, where they become frames of their new session and stream.
+//! The replayer's side of one replay. It reads ranges of segment files into the publication's log
+//! buffer, and gives the frames the replay's session id and stream id.
 
 use std::path::PathBuf;
 

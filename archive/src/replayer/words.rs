@@ -1,10 +1,10 @@
-//! Where the halves of a replay meet.
+//! The atomic values that the conductor and the replayer share for one replay.
 //!
-//! | word | only writer | ordering | readers |
+//! | Value | Single writer | Ordering | Reader |
 //! |---|---|---|---|
-//! | position, connected | the replayer | Release | the conductor |
-//! | readable | the conductor | Release | the replayer |
-//! | aborted | the conductor, before it has the recording's files changed | SeqCst | the replayer, after each read |
+//! | position, connected | The replayer | Release | The conductor |
+//! | readable | The conductor | Release | The replayer |
+//! | aborted | The conductor, before it changes the recording's files | `SeqCst` | The replayer, after each read |
 
 use taranis_runtime::mem::Word64;
 

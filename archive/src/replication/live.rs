@@ -1,4 +1,5 @@
-//! Merging with the live stream: the replay catches up, the live destination is added, the replay's is removed (07 §8.2).
+//! The live merge of a replication. Once the replay has nearly caught up, the live destination is
+//! added, and then the replay destination is removed (07 §8.2).
 
 use taranis_transport::client::{Pending, Subscription};
 

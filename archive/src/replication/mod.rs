@@ -1,17 +1,19 @@
-//! Replication: a recording of another archive becomes one of this (07 §8).
+//! Replication, which copies a recording from another archive into this one (07 §8).
 //!
 //! ```text
-//!   other archive ◄── requests ── Source          (a client's control session, polled)
-//!        │                          ▲
-//!        │ replay                   │ one step per turn
-//!        ▼                          │
-//!   recording subscription     ReplicationSession ── Replicating ──► conductor: catalog, extension, signals
-//!        │                          ▲
-//!        └──► recorder ── Seen ─────┘
+//!   source archive ◄── requests ── Source         (a non-blocking client control session)
+//!        │                           ▲
+//!        │ replay                    │ one step per duty cycle
+//!        ▼                           │
+//!   recording subscription     ReplicationSession ── Replicating ──► conductor: catalog,
+//!        │                           ▲                               extension, signals
+//!        └──► recorder ── Seen ──────┘
 //! ```
 //!
-//! A [`ReplicationSession`] asks the other archive for its recording and for a replay of it, and watches how far the
-//! recorder has got. What it wants done here it returns to the conductor. Read `session.rs` first, then `steps.rs`.
+//! A [`ReplicationSession`] asks the source archive for the recording's descriptor and for a
+//! replay, and then monitors the local recorder's progress (`Seen`). It returns the actions that it
+//! needs from the local archive (`Replicating`) to the conductor. Start reading at `session.rs`,
+//! then `steps.rs`.
 
 mod live;
 mod order;

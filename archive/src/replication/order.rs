@@ -1,4 +1,4 @@
-//! What a replication is to do, and the channels it needs for it (07 §8.1, §8.2).
+//! The parameters of a replication, and the channels derived from them (07 §8.1, §8.2).
 
 use taranis_transport::uri::{ChannelUri, UriError, keys};
 

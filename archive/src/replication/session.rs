@@ -1,4 +1,5 @@
-//! One replication: a state machine over what the source says and what the recorder has written (07 §8.2).
+//! The state machine of one replication, driven by the source archive's responses and the local
+//! recorder's progress (07 §8.2).
 
 use taranis_runtime::clock::Now;
 use taranis_transport::client::{Aeron, Subscription};

@@ -1,4 +1,4 @@
-//! The archive that is replicated from, as a replication talks to it.
+//! A replication's control session with the source archive.
 
 use taranis_transport::client::Refused;
 

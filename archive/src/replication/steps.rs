@@ -1,4 +1,4 @@
-//! The steps of a replication once the source is connected (07 §8.2).
+//! The state transitions of a replication after it has connected to the source archive (07 §8.2).
 
 use taranis_transport::client::Subscription;
 

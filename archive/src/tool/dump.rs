@@ -1,4 +1,4 @@
-//! The frames of a recording, one by one (07 §10).
+//! Iterates over the data frames of a recording for the archive tool (07 §10).
 
 use std::ops::ControlFlow;
 

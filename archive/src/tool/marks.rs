@@ -1,4 +1,4 @@
-//! What an archive's mark file says (06 §3.3, §3.4).
+//! Reads an archive's mark file, including its error log, for the archive tool (06 §3.3, §3.4).
 
 use std::io;
 

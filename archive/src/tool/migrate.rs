@@ -1,4 +1,5 @@
-//! From format 2, whose catalog is slots of one length, to format 3 (07 §10.2). Segment files are the same in both.
+//! Converts an archive directory from format 2, which has fixed-length catalog entries, to format 3
+//! (07 §10.2). Segment files are the same in both formats.
 
 use std::{io, path::Path};
 

@@ -1,8 +1,12 @@
-//! Looking at an archive's directory and mending it, without the archive: Aeron's `ArchiveTool` (07 §10).
+//! Offline inspection and repair of an archive directory, the equivalent of Aeron's `ArchiveTool`
+//! (07 §10).
 //!
-//! Read [`ArchiveTool`] first. `verify.rs` holds frames against the catalog, `tidy.rs` deletes, `marks.rs` reads the mark file,
-//! `dump.rs` gives frames, `migrate.rs` converts an older format.
-//! Every change is on the disk before the next begins, in an order that leaves an archive that starts wherever the power fails.
+//! Start reading at [`ArchiveTool`]. `verify.rs` checks frames against the catalog, `tidy.rs`
+//! deletes unused entries and files, `marks.rs` reads the mark file, `dump.rs` iterates over
+//! frames, and `migrate.rs` converts an older format.
+//!
+//! Each change is synced before the next one begins. The changes are ordered so that the archive
+//! can still start after a power failure at any point.
 
 mod dump;
 mod marks;

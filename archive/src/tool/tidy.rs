@@ -1,4 +1,4 @@
-//! Deleting what no valid recording needs (07 §10).
+//! Deletes the catalog entries and segment files that no valid recording needs (07 §10).
 
 use super::{ArchiveTool, ToolError, at, replace_catalog};
 use crate::{

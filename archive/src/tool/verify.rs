@@ -1,4 +1,5 @@
-//! Holding recordings' frames against their entries (07 §10.1).
+//! Verifies the frames of recordings against their catalog entries, and adds checksums to both
+//! (07 §10.1).
 
 use std::ops::ControlFlow;
 

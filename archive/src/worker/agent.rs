@@ -1,4 +1,4 @@
-//! A worker as an agent of its own.
+//! Runs the recorder or the replayer as a separate agent, in the dedicated threading mode.
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{

@@ -1,4 +1,5 @@
-//! The conductor's way to a worker.
+//! The conductor's handle to the recorder or the replayer, whether that runs inside the conductor's
+//! duty cycle or as a separate agent.
 
 use std::collections::VecDeque;
 

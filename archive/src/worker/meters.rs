@@ -1,4 +1,5 @@
-//! What an archive's agents measure of themselves (07 §11).
+//! Counters for the archive's read and write times, bytes transferred and duty cycle times
+//! (07 §11).
 
 use crate::gauge::Gauge;
 

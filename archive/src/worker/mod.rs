@@ -1,12 +1,14 @@
-//! Recorder and replayer: they move the bytes of the sessions that the conductor hands them (07 §1).
+//! The worker that both the recorder and the replayer are built on. It runs the recording or replay
+//! sessions that the conductor passes to it (07 §1).
 //!
 //! ```text
-//!   conductor ── Link::hand_over ──► Worker: turns until the session is over ── Link::take_back ──► conductor
-//!       └───────────── meanwhile words with one writer each: how far it is, whether to stop ─────────────┘
+//!   conductor ── Link::hand_over ──► Worker: runs the session ── Link::take_back ──► conductor
+//!       └────────── meanwhile, single-writer atomics carry progress and stop requests ───┘
 //! ```
 //!
-//! A [`Worker`] has its turns inside the conductor's, or is an agent of its own behind two bounded queues. The conductor has a
-//! [`Link`] either way. Only the conductor touches the catalog and speaks to clients.
+//! A [`Worker`] runs either inside the conductor's duty cycle or as a separate agent behind two
+//! bounded queues. The conductor uses a [`Link`] in both cases. Only the conductor accesses the
+//! catalog and sends control responses.
 
 mod agent;
 mod link;

@@ -187,7 +187,7 @@ fn edits_of_what_is_not_there_change_nothing() {
     assert_eq!(twin.add(named("aeron:ipc", 2)), 1);
 }
 
-/// 07 §6, C035: pages by id are complete and ordered while recordings are purged in between.
+/// 07 §6: pages by id are complete and ordered while recordings are purged in between.
 #[test]
 fn lists_and_lookups_go_by_id() {
     let mut twin = Twin::new(1 << 20, None);

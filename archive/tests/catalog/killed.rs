@@ -1,4 +1,4 @@
-//! A recorder killed in the middle of its writes (07 §9, C028, C036; deviation D-20).
+//! A recorder killed in the middle of its writes (07 §9; deviation D-20).
 
 use std::path::PathBuf;
 
@@ -231,7 +231,7 @@ fn check_nothing_behind(disk: &MemoryDisk, recording: &Recording, stop: i64) {
     );
 }
 
-/// 07 §9, C028, D-20: whatever the payloads, and whatever of the writes under way is there.
+/// 07 §9, D-20: whatever the payloads, and whatever of the writes under way is there.
 #[test]
 fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
     let outcomes: Vec<Outcome> = (0..60).flat_map(live_and_die).collect();

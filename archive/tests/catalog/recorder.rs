@@ -210,7 +210,7 @@ fn a_short_write_goes_on_with_its_rest() {
     }
 }
 
-/// 07 §4.2, C030: a full disk ends the recording at the last whole frame, with STORAGE_SPACE.
+/// 07 §4.2: a full disk ends the recording at the last whole frame, with `STORAGE_SPACE`.
 #[test]
 fn a_failed_write_ends_the_recording_at_what_is_recorded() {
     for mode in MODES {

@@ -1,4 +1,4 @@
-//! Recovery without evidence: Aeron's rule, on made-up files (07 §9, C028).
+//! Recovery without evidence: Aeron's rule, on made-up files (07 §9).
 
 use std::{
     io,
@@ -225,7 +225,8 @@ fn evidence_that_the_files_do_not_bear_out_is_none() {
     }
 }
 
-/// 07 §9 step 4, C028: a last frame with a page of zeros is refused by name, or cut off; nothing changes when refused.
+/// 07 §9 step 4: a last frame with a page of zeros is refused by name, or cut off; nothing changes
+/// when refused.
 #[test]
 fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
     let torn = || {
@@ -387,7 +388,7 @@ fn bytes_that_are_no_frame_end_it() {
     }
 }
 
-/// 07 §9: entries that have a stop, or do not count, are left alone; and 500 are no trouble (C028).
+/// 07 §9: entries that have a stop, or do not count, are left alone; and 500 are no trouble.
 #[test]
 fn only_what_was_cut_off_is_repaired() {
     let mut case = Case::new(0);

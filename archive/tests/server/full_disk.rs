@@ -1,5 +1,5 @@
-//! An archive on a disk that fills up: who records hears why it ends, everybody else goes on, and the next start finds the disk
-//! as full (C030; 06 §4, code 11).
+//! An archive on a disk that fills up: the recording client is told why its recording ends, other
+//! clients continue, and the disk is still full at the next start (06 §4, code 11).
 
 use std::{env, fs::File, io::Write as _, path::Path, process::Command};
 

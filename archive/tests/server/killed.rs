@@ -1,4 +1,4 @@
-//! An archive's process that is killed while it records under load (07 §9, C028; deviation D-20).
+//! An archive's process that is killed while it records under load (07 §9; deviation D-20).
 
 use std::{
     env,

@@ -136,7 +136,7 @@ fn both_ours_a_truncation_inside_a_term_cuts_between_frames_and_nowhere_else() {
     archive.close();
 }
 
-/// 07 §4.5, C036
+/// 07 §4.5: extending a recording.
 #[test]
 fn both_ours_an_extension_counts_against_the_recording_limit() {
     let node = OurNode::start_with("archive-limit", |_, archive| {

@@ -1,4 +1,5 @@
-//! Recordings that go on, of two streams on one channel, and what is said where a stream does not fit (C036; 07 §4.5).
+//! Recordings that go on, of two streams on one channel, and what is said where a stream does not
+//! fit (07 §4.5).
 
 use taranis_archive::{
     client::{ArchiveError, Replay},

@@ -1,4 +1,4 @@
-//! A full disk refuses what needs room on it, and nothing else (C030; 06 §4, code 11).
+//! A full disk refuses what needs room on it, and nothing else (06 §4, code 11).
 
 use std::path::Path;
 

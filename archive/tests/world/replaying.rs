@@ -106,7 +106,7 @@ fn a_replay_from_inside_a_frame_is_refused() {
     );
 }
 
-/// C038: the counter goes, and another one takes its id, with a greater value.
+/// A bounded replay's limit counter is closed, and a counter with a greater value reuses its id.
 #[test]
 fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
     for is_reused in [false, true] {

@@ -1,4 +1,5 @@
-//! The agent.
+//! The cluster backup agent, which copies a running cluster's snapshots and log and keeps the copy
+//! up to date.
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{

@@ -1,4 +1,4 @@
-//! What a backup node tells of itself in counters (08 §6, 09 §18).
+//! The counters in which a backup node publishes its state and progress (08 §6, 09 §18).
 
 use taranis_transport::{
     client::{Aeron, ClientError, Counter},

@@ -1,4 +1,4 @@
-//! What stops a backup node, and what only makes it begin a step anew.
+//! Errors of a backup node. Some stop the node, and the others cause a retry.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! Ties a backup to the first cluster that tells it an identity (09 §19.4 I).
+//! Binds a backup node to the first cluster that reports an identity, so that it rejects responses
+//! from other clusters (09 §19.4 I).
 
 use taranis_runtime::io::{Chores, Completion, FileOps};
 

@@ -1,6 +1,8 @@
-//! The log as it grows: a member's archive replays it as far as it is committed, this node's records it (09 §18).
+//! The backup's live copy of the log. A member's archive replays the log up to the commit position,
+//! and the backup node's archive records that replay (09 §18).
 //!
-//! It is read here, too, for the first events of terms: the recording log names them.
+//! The backup node also reads the stream to find the first event of each leadership term, so that
+//! it can add the term to its recording log.
 
 use std::{collections::VecDeque, mem};
 

@@ -1,22 +1,26 @@
-//! A backup of a running cluster, ours or Aeron's: its snapshots and its log, from which a member starts (09 §18).
+//! Cluster backup, which copies the snapshots and the log of a running Taranis or Aeron cluster. A
+//! member can be started from the copy (09 §18).
 //!
 //! ```text
-//!   any member ◄── BackupQuery, BackupResponse ──► Sources ──► what there is: a snapshot, and the log
-//!   its archive ══ the snapshot's recordings ════════════════► own archive: copies
-//!               ══ the log as far as it is committed, live ══► own archive: one recording that grows ──► Live: its terms
-//!                                                              recording.log names what is whole, and nothing else
+//!   any member ◄── BackupQuery, BackupResponse ──► Sources: finds the snapshot and log to copy
+//!   its archive ══ snapshot recordings ══════════► local archive: copies
+//!               ══ committed log, live ══════════► local archive: one growing recording
+//!                                                    └─► Live: finds the leadership terms
 //! ```
 //!
-//! Read [`ClusterBackup`] first, the agent. It never waits: each step is a state that is polled once a turn. Whatever ends a step leaves what was whole before, and
-//! a process that dies in the middle finds that again.
+//! Start reading at the agent, [`ClusterBackup`]. It never blocks: each step is a state that is
+//! polled once per duty cycle. `recording.log` lists only snapshots that have been copied
+//! completely and terms whose first event has been recorded. A failed step or a crash therefore
+//! leaves the earlier copy usable, and a restarted process resumes from it.
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `agent`, `start` | the agent; its streams, until they are there |
-//! | `running` | what it does by turns: ask, copy, follow, name |
-//! | `sources`, `told` | who is asked; what to make of the answer |
-//! | `live` | the log that grows |
-//! | `context`, `counters`, `error` | settings; what tools see; what goes wrong |
+//! | `agent`, `start` | The agent, and its startup sequence |
+//! | `running` | The main state machine: query, copy a snapshot, follow the log, update the recording log |
+//! | `sources`, `told` | Backup queries to members, and validation of their responses |
+//! | `live` | The live copy of the log |
+//! | `identity` | The check that responses come from the same cluster |
+//! | `context`, `counters`, `error` | Settings, counters and errors |
 
 mod agent;
 mod context;

@@ -1,4 +1,5 @@
-//! What a backup does by turns: it asks, copies, follows, and names what is whole (09 §18).
+//! The main state machine of a backup node. It queries a member, copies its snapshot, follows its
+//! log, and enters completed copies in the recording log (09 §18).
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! The members that may be asked what there is to copy: one after the other, until one answers (09 §18).
+//! Sends a backup query to each configured member in turn, until one of them responds (09 §18).
 
 use taranis_runtime::{cycle::Rng, sbe::Message as _};
 use taranis_transport::{

@@ -1,4 +1,5 @@
-//! From nothing to a backup that asks: its counters, its archive, and the stream on which members answer.
+//! The startup sequence of a backup node, which adds its counters, connects to its archive and
+//! subscribes to the members' responses.
 
 use taranis_archive::client::{ArchiveContext, Connect};
 use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle};

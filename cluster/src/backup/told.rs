@@ -1,4 +1,4 @@
-//! What a member has, as it tells a backup node.
+//! Validates a member's backup response, and extracts the details of the member's log and snapshot.
 
 use std::str::FromStr as _;
 

@@ -1,5 +1,8 @@
-//! Between members and backup or standby nodes, on the consensus stream (08 §1.8); and the messages of times when members could
-//! change, which are never sent and ignored.
+//! Codecs for the messages between members and backup or standby nodes, on the consensus stream
+//! (08 §1.8).
+//!
+//! This module also defines the deprecated dynamic membership messages, which are never sent and
+//! are ignored when received.
 
 use taranis_runtime::sbe::{self, Group};
 

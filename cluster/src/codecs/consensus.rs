@@ -1,5 +1,6 @@
-//! Between members: elections, positions, termination (08 §1.8). Backup and standby nodes use the same stream: their messages are
-//! in [`backup`](super::backup).
+//! Codecs for the messages between members: elections, log positions and termination (08 §1.8).
+//!
+//! Backup and standby nodes use the same stream. Their messages are in [`backup`](super::backup).
 
 use std::fmt;
 

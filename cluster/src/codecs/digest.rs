@@ -1,4 +1,5 @@
-//! What members of ours tell each other of their services. Aeron's know no such message, and ignore it (08 §1.1).
+//! The codec for service digests, which Taranis members exchange to compare their services' output
+//! and state. Aeron's members ignore this message (08 §1.1).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,4 @@
-//! Cluster to client (08 §1.3).
+//! Codecs for the egress stream, from the cluster to a client (08 §1.3).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,4 @@
-//! Client to cluster (08 §1.3).
+//! Codecs for the ingress stream, from a client to the cluster (08 §1.3).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,4 @@
-//! The log (08 §1.4).
+//! Codecs for the events in the replicated log (08 §1.4).
 
 use taranis_runtime::sbe;
 

@@ -1,6 +1,7 @@
-//! The header of a cluster's mark files (08 §2.2).
+//! The codec for the header of a cluster's mark files (08 §2.2).
 //!
-//! Offsets in the file are those of the message: an 8-byte message header, then a block of 128 bytes.
+//! The file begins with the encoded message: an 8-byte message header, then a block of 128 bytes.
+//! File offsets therefore equal message offsets.
 
 use taranis_runtime::sbe;
 

@@ -1,20 +1,23 @@
-//! The cluster's messages and the headers of its files, to the byte those of Aeron (08 §1, §2).
+//! Codecs for the cluster's messages and file headers. Those that Aeron defines are byte-for-byte
+//! compatible with Aeron's (08 §1, §2).
 //!
-//! | file | stream or file | any message of it |
+//! | Module | Stream or file | Enum of its messages |
 //! |---|---|---|
-//! | [`session`] | before every application message | |
-//! | [`ingress`] | client to cluster | [`IngressMessage`] |
-//! | [`egress`] | cluster to client | [`EgressMessage`] |
-//! | [`log`] | the log | [`LogEvent`] |
-//! | [`service`] | services to consensus module, and back | [`ModuleControl`], [`ServiceControl`] |
-//! | [`consensus`], [`backup`] | between members, from backup and standby nodes | [`ConsensusMessage`] |
-//! | [`digest`] | services to modules of ours, and between these | |
-//! | [`transfer`] | between members of ours, and from them to clients | |
-//! | [`snapshot`] | snapshots | [`SnapshotRecord`] |
-//! | [`mark`], [`node_state`] | mark files, `node-state.dat` | |
+//! | [`session`] | The header before every application message | |
+//! | [`ingress`] | Client to cluster | [`IngressMessage`] |
+//! | [`egress`] | Cluster to client | [`EgressMessage`] |
+//! | [`log`] | The replicated log | [`LogEvent`] |
+//! | [`service`] | Services to the consensus module, and back | [`ModuleControl`], [`ServiceControl`] |
+//! | [`consensus`], [`backup`] | Between members, and with backup and standby nodes | [`ConsensusMessage`] |
+//! | [`digest`] | Services to the consensus module, and between members (Taranis only) | |
+//! | [`transfer`] | Leadership transfer, between members and to clients (Taranis only) | |
+//! | `identity` | Cluster identity, between members (Taranis only) | |
+//! | [`snapshot`] | Snapshots | [`SnapshotRecord`] |
+//! | [`mark`], [`node_state`] | Mark files, `node-state.dat` | |
 //!
-//! A message is a plain struct; see [`taranis_runtime::sbe`] for how it is encoded and decoded. -1 stands for "none" in
-//! ids, positions and times; times are in the cluster's unit unless their name says otherwise.
+//! Each message is a plain struct, and [`taranis_runtime::sbe`] describes how it is encoded and
+//! decoded. In ids, positions and times, -1 means "none". Times are in the cluster's time unit
+//! unless the field's name says otherwise.
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,7 +1,7 @@
-//! The entries of `node-state.dat` (08 §2.4).
+//! Codecs for the entries of `node-state.dat` (08 §2.4).
 //!
-//! The file begins with a [`NodeStateHeader`] that has no header of its own; each entry after it stands behind an
-//! [`EntryHeader`] of 16 bytes, instead of the 8-byte message header of the streams.
+//! The file begins with a [`NodeStateHeader`], which has no message header. Each later entry is
+//! preceded by a 16-byte [`EntryHeader`], instead of the 8-byte message header used on streams.
 
 use taranis_runtime::sbe::{self, Acting, Message};
 

@@ -1,4 +1,5 @@
-//! Between the consensus module and the services and tools of its node (08 §1.5 to §1.7).
+//! Codecs for the messages between the consensus module and the services and tools on the same node
+//! (08 §1.5 to §1.7).
 
 use taranis_runtime::sbe::{self, Group, Message as _, MessageHeader};
 

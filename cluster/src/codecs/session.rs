@@ -1,4 +1,4 @@
-//! The session header, which stands before every application message (08 §1.3).
+//! The codec for the session header, which precedes every application message (08 §1.3).
 
 use taranis_runtime::sbe::{
     self, Acting, Decode, Encode, Malformed, Message, Reader, Schema, TooSmall, Writer,

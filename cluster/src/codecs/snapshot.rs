@@ -1,4 +1,4 @@
-//! Snapshots, of the consensus module and of services (08 §1.9, §5.4).
+//! Codecs for the records in the snapshots of the consensus module and of services (08 §1.9, §5.4).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,5 @@
-//! What members of ours say to each other and to clients when the leadership is handed over. Aeron's know no such messages, and ignore them (08 §1.1).
+//! Codecs for the messages that Taranis members send to each other and to clients during a
+//! leadership transfer. Aeron's members and clients ignore them (08 §1.1).
 
 use taranis_runtime::sbe;
 

@@ -1,4 +1,5 @@
-//! A cluster directory in memory, and a process that dies in the middle of what it writes there.
+//! A test harness with an in-memory cluster directory. It simulates a process crash at each point
+//! of a sequence of writes.
 
 use std::path::{Path, PathBuf};
 

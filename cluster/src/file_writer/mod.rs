@@ -1,6 +1,7 @@
-//! Writing a small durable file: one step after the other, each begun when the one before is complete.
+//! An asynchronous writer for a small durable file, shared by `recording.log` and `node-state.dat`.
 //!
-//! What `recording.log` and `node-state.dat` have in common: a job is a few steps that must be on disk in their order, and something to say once they are.
+//! A job consists of a few steps that must reach the disk in order, and a value that is returned to
+//! the caller when they have completed. Each step starts only after the previous one has completed.
 
 #[cfg(test)]
 pub(crate) mod bench;

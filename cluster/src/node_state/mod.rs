@@ -1,11 +1,13 @@
-//! `node-state.dat`: what a node has promised, and whether it may rely on it (08 §2.4, 09 §19.4).
+//! The file `node-state.dat`, which stores the highest term that a member has voted or taken part
+//! in, and whether the member may have lost votes or log data (08 §2.4, 09 §19.4).
 //!
 //! ```text
-//!   0 version   8 header   24 candidate term, timestamp, log position   48 footer   64 header   80 our entry
-//!   120 header   136 boot id   152 header   168 page cache id
+//!   0 version   8 header   24 candidate term, timestamp, log position   48 footer
+//!   64 header   80 Taranis entry   120 header   136 boot id   152 header   168 page cache id
 //! ```
 //!
-//! Readers of Aeron's stop at the footer, so that ours is never seen by them.
+//! The page cache id changes whenever unsynced data may have been lost. Aeron stops reading at the
+//! footer, so it never sees the entries that Taranis adds after it.
 
 mod cache;
 

@@ -1,4 +1,5 @@
-//! What an operator makes of the entries of a node that is down (08 §7.1).
+//! Offline edits that an operator makes to the recording log of a stopped node: sorting,
+//! invalidating snapshots, and seeding a new log from a snapshot (08 §7.1).
 
 use std::cmp::Reverse;
 

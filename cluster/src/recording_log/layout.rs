@@ -1,4 +1,4 @@
-//! `recording.log`, byte by byte (spec 08 §2.5).
+//! The binary layout of `recording.log` (08 §2.5).
 #![deny(
     clippy::indexing_slicing,
     clippy::arithmetic_side_effects,

@@ -1,7 +1,10 @@
-//! `recording.log`: the terms of the log on disk (08 §2.5, 09 §16, §19.4 F and R).
+//! The recording log, `recording.log`, which is a member's on-disk index of its leadership terms
+//! and snapshots (08 §2.5, 09 §16, §19.4 F and R).
 //!
-//! Read at start into a [`Ladder`]; from then on every change of the ladder becomes writes of entries, in an order that a crash may end anywhere, and
-//! comes back as the proof that it is on disk.
+//! At startup, the file is read into the term history ([`Ladder`]). Each later change to that
+//! history is written as a sequence of entry writes, ordered so that a crash at any point leaves a
+//! valid file. When the writes complete, the caller receives a value which proves that the change
+//! is on disk.
 
 pub(crate) mod by_hand;
 pub mod layout;

@@ -1,4 +1,8 @@
-//! A recording log that forgets: old snapshots, or all that was before another member's (09 §19.4 S). Either is a new file, so that a crash leaves the old one or the new.
+//! Removes entries from the recording log: those of old snapshots, or all of them when another
+//! member's snapshot is installed (09 §19.4 S).
+//!
+//! Both operations replace the file atomically, so a crash leaves either the old file or the new
+//! one.
 
 use std::ops::Range;
 

@@ -1,6 +1,8 @@
-//! Snapshots in the recording log (08 §2.5, 09 §16, §17).
+//! Snapshot entries in the recording log (08 §2.5, 09 §16, §17).
 //!
-//! A snapshot is one entry for each service and one for the consensus module, which is written last and taken away first: it says that the others are there.
+//! A snapshot has one entry for each service and one for the consensus module. The consensus
+//! module's entry is written last and invalidated first, so a valid one implies that the other
+//! entries exist.
 
 use taranis_runtime::io::Durability;
 

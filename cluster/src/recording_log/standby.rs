@@ -1,4 +1,5 @@
-//! Snapshots that lie in the archives of standby nodes (09 §17.4, §17.5).
+//! Recording log entries for snapshots that are stored in the archives of standby nodes (09 §17.4,
+//! §17.5).
 
 use std::cmp::Reverse;
 

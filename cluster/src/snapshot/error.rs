@@ -1,4 +1,4 @@
-//! Why a snapshot can't be taken, or not be loaded.
+//! Errors that occur while a snapshot is taken or loaded.
 
 use taranis_archive::client::ArchiveError;
 use taranis_runtime::sbe::Malformed;

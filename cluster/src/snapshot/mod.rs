@@ -1,11 +1,13 @@
-//! Snapshots as streams: recorded by the node's archive, and replayed from it (08 §5.4, 09 §14.5, §17).
+//! Snapshot streams, which the node's archive records when a snapshot is taken and replays when it
+//! is loaded (08 §5.4, 09 §14.5, §17).
 //!
 //! ```text
-//!   taking    pieces ──► SnapshotRecording: a publication, and the archive's recording of it ──► its id
-//!   loading   an id ──► SnapshotReplay: a replay by the archive ──► the same pieces
+//!   taking    messages ──► SnapshotRecording: a recorded publication ──► recording id
+//!   loading   recording id ──► SnapshotReplay: an archive replay ──► the same messages
 //! ```
 //!
-//! Consensus module and services take and load theirs with these. Neither waits: both are polled.
+//! The consensus module and the services both use these two types. Neither type blocks: the caller
+//! polls them.
 
 mod error;
 mod owner;

@@ -1,4 +1,4 @@
-//! The mark by which a member recognises the recordings of its own snapshots.
+//! The channel parameter by which a member recognises the recordings of its own snapshots.
 
 use std::fmt;
 

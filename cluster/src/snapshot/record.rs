@@ -1,4 +1,5 @@
-//! A snapshot on its way into the archive.
+//! Writes a snapshot to a publication, and tracks the archive's recording of it until it is
+//! complete.
 
 use taranis_archive::{
     client::{Connect, Incoming, Response, Session},

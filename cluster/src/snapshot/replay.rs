@@ -1,4 +1,4 @@
-//! A snapshot on its way back from the archive.
+//! Reads a snapshot's messages back from the archive through a replay.
 
 use taranis_archive::{
     client::{Connect, Descriptor, Incoming, Session},

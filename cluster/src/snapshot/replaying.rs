@@ -1,4 +1,5 @@
-//! A stretch of a recording, on its way from the archive to an image.
+//! A non-blocking state machine that requests a replay of part of a recording and waits for its
+//! image.
 
 use std::ops::Range;
 

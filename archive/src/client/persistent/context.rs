@@ -1,4 +1,4 @@
-//! What a persistent subscription is told, and what it tells.
+//! The settings, events and errors of a persistent subscription.
 
 use crate::client::{ArchiveContext, ArchiveError};
 

@@ -1,4 +1,4 @@
-//! Where a persistent subscription's messages come from: the live stream, or a replay.
+//! The two message sources of a persistent subscription: the live stream and a replay.
 
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},

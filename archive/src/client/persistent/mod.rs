@@ -1,4 +1,5 @@
-//! A subscription without gaps: what it misses of the live stream it reads from the stream's recording (06 §10).
+//! The persistent subscription, which delivers a stream without gaps. It replays any part of the
+//! live stream that it misses from the stream's recording (06 §10).
 //!
 //! ```text
 //!   Connecting ──► Describing ──► Replaying ── both images at one position ──► Live
@@ -6,7 +7,8 @@
 //!    Resting         └───────────────────── an image is lost ◄──────────────────┘
 //! ```
 //!
-//! This file reads messages; `steps.rs` goes from phase to phase.
+//! `Resting` is the delay before a retry. This file polls for messages, and `steps.rs` implements
+//! the state transitions.
 
 mod context;
 mod feeds;

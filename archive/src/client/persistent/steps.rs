@@ -1,4 +1,4 @@
-//! From phase to phase of a persistent subscription.
+//! The state transitions of a persistent subscription.
 
 use std::cmp::Ordering;
 
