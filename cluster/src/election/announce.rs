@@ -1,4 +1,5 @@
-//! What a leader tells its members: its term, and how far it is committed (spec 09 §11.4, §11.6, §19.4 G 2 and 3).
+//! The leader's announcements of its term (`NewLeadershipTerm`) and its commit position
+//! (`CommitPosition`) (spec 09 §11.4, §11.6, §19.4 G 2 and 3).
 
 use super::effect::{Effect, Report};
 use super::message::{CommitPosition, Message, NewLeadershipTerm};

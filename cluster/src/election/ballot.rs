@@ -1,4 +1,5 @@
-//! Votes (spec 09 §11.3, §19.4 P, M and D).
+//! Vote requests, votes, and the two ballot states of candidate and voter (spec 09 §11.3, §19.4 P,
+//! M and D).
 
 use super::edges::Code;
 use super::effect::To;

@@ -1,4 +1,5 @@
-//! CANVASS and NOMINATE (spec 09 §11.3): learn where the others' logs end, then stand or wait for one who does.
+//! The `CANVASS` and `NOMINATE` states (spec 09 §11.3). A member learns where the other members'
+//! logs end, and then becomes a candidate or waits for one.
 
 use super::ballot;
 use super::common::Startup;

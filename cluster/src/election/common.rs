@@ -1,4 +1,5 @@
-//! What all states share: this member's and the others' terms and positions.
+//! The data that all election states share: the terms and log positions of this member and its
+//! peers.
 
 use super::announce::COMMIT_GAP_NS;
 use super::effect::{NodeStateEntry, Ticket};

@@ -1,6 +1,9 @@
-//! FOLLOWER_LOG_REPLICATION (spec 09 §11.5, §19.4 F): one earlier term is copied from the leader's archive.
+//! The `FOLLOWER_LOG_REPLICATION` state (spec 09 §11.5, §19.4 F), in which a follower copies one
+//! earlier term from the leader's archive.
 //!
-//! Ours writes TERM before the first byte of the term and its end after the last, then compares the ladder with the log; Aeron's writes both at the end.
+//! Taranis writes the term's `TERM` entry to the recording log before it copies the first byte, and
+//! the term's end position after the last byte. It then checks the term history against the log.
+//! Aeron writes both after the copy.
 
 use super::edges::Code;
 use super::effect::{Effect, Ticket};

@@ -1,4 +1,5 @@
-//! The states' codes, and the one table of legal edges (spec 09 §11.1).
+//! The counter codes of the election states, and the table of legal state transitions (spec
+//! 09 §11.1).
 
 /// The states by the codes of the election state counter (type 207).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

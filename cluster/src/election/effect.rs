@@ -1,4 +1,7 @@
-//! What a step asks of its executor. The executor performs effects in order and decides nothing.
+//! The effects that an election step returns, such as sending a message or writing a file.
+//!
+//! The executor, which is the consensus module, performs the effects in order and makes no protocol
+//! decisions.
 
 use super::edges::Code;
 use super::message::{Draft, Message};

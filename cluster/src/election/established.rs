@@ -1,4 +1,5 @@
-//! CLOSED: the term runs (spec 09 §5, §19.4 C and G 5).
+//! The `CLOSED` state, which is normal operation of a leader or follower after the election has
+//! ended (spec 09 §5, §19.4 C and G 5).
 
 use super::edges::Code;
 use super::effect::Effect;

@@ -1,4 +1,5 @@
-//! What a step may read and not change: settings, time, and what the local archive and log show.
+//! The read-only context of an election step: the settings, the time, and the positions of the
+//! local log and its recording.
 
 use crate::recorded::Recorded;
 use crate::rules::Rules;

@@ -1,4 +1,7 @@
-//! What a node makes of a leader's messages (spec 09 §11.5, §19.4 P and F). [`decide`] is the table; the rest acts on it.
+//! A member's handling of messages from a leader (spec 09 §11.5, §19.4 P and F).
+//!
+//! [`decide`] is the decision table for a `NewLeadershipTerm` message. The rest of the file acts on
+//! its result.
 
 use super::edges::Code;
 use super::effect::{Fatal, Truncation};

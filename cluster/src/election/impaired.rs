@@ -1,4 +1,8 @@
-//! A member whose files are gone (spec 09 §19.4 D): it has forgotten votes and acknowledged bytes, and must not act as if it had none.
+//! The election rules for an *impaired* member, which may have lost votes or log data (spec
+//! 09 §19.4 D).
+//!
+//! Such a member may have forgotten votes that it cast and log data that it acknowledged. It must
+//! not act as if it had never voted or acknowledged anything.
 
 use super::common::Recovered;
 use super::effect::{Effect, NodeStateEntry, Report, Ticket, Truncation};

@@ -1,7 +1,9 @@
-//! INIT (spec 09 §11.2): the last attempt is closed, and what must be on disk before a canvass is put there, one write after the other.
+//! The `INIT` state (spec 09 §11.2). It cleans up after the previous election attempt, and performs
+//! the disk writes that must precede a canvass, one at a time.
 //!
-//! Truncation to β keeps the order of §19.4 R: intent forced, archive truncated, ladder clamped, intent cleared. A start finds an intent and does it again from
-//! the archive on.
+//! A log truncation follows the order of §19.4 R: sync the intent to disk, truncate the recording,
+//! clamp the term history to the new end, and clear the intent. A member that finds an intent at
+//! startup repeats the steps, beginning with the truncation of the recording.
 
 use super::edges::Code;
 use super::effect::{Effect, Ticket};

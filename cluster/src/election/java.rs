@@ -1,5 +1,8 @@
-//! Members that run Java (spec 09 §19.3 A3, A5 and A8, §19.4 P 5): what is not believed of them, and what gets them out of states in which they have no time-out and
-//! hear no other leader.
+//! Election rules for peers that run Aeron's Java implementation (spec 09 §19.3 A3, A5 and A8,
+//! §19.4 P 5).
+//!
+//! The rules limit how far the votes and reported positions of a Java member are trusted. They also
+//! release a Java member from the states in which it has no timeout and ignores other leaders.
 
 use super::effect::{Effect, Report};
 use super::message::{CanvassPosition, CommitPosition, Message};

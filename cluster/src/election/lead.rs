@@ -1,4 +1,5 @@
-//! The leader's way from its election to its first byte (spec 09 §11.4, §19.4 G), and what it hears in every leading state.
+//! The leader's states from winning the ballot to appending the first event of its term, and its
+//! handling of messages in all leader states (spec 09 §11.4, §19.4 G).
 
 use super::common::{Catchup, Startup};
 use super::edges::Code;

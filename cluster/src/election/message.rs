@@ -1,4 +1,7 @@
-//! The messages of an election as plain values (spec 08 §1.8), and the proofs that three of them need before they may leave.
+//! The election messages as plain values (spec 08 §1.8).
+//!
+//! Three of the messages need a proof before they may be sent: a value which shows that the sender
+//! has stored what the message reports.
 
 use crate::proposed::TermProposed;
 use crate::recorded::Recorded;

@@ -1,25 +1,28 @@
-//! Elections and the terms they lead to, as a pure core (spec 09 §5, §11, §19.4).
+//! Leader election and the leadership terms that follow it, as a pure state machine (spec 09 §5,
+//! §11, §19.4).
 //!
 //! ```text
-//!  messages, completions, ticks ──► step(state, common, facts, input) ──► state', effects ──► executor (I/O)
-//!                                        ▲                                                        │
-//!                                        └────────────────────── Done(ticket, outcome) ───────────┘
+//!  messages, ticks ──► step(state, common, facts, input) ──► next state, effects ──► executor
+//!                                                   ▲                                   │ I/O
+//!                                                   └────── Done(ticket, outcome) ──────┘
 //! ```
 //!
-//! Read `state.rs`, then `step.rs`. Nothing here does I/O, reads a clock or decides twice: the executor performs effects in order and gives back what became of
-//! them. CLOSED is a state like the others: the term that runs is stepped by the same function, until something makes it an election again.
+//! Read `state.rs` first, then `step.rs`. This module does no I/O and reads no clock. The executor,
+//! which is the consensus module, performs the effects in order and feeds their outcomes back as
+//! inputs. `CLOSED` is a state like any other: the same function drives an established term until
+//! an input starts a new election.
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `state.rs` `edges.rs` `turn.rs` | the 18 states, the legal edges, the one door into a state |
-//! | `init.rs` | what must be on disk before a canvass; truncation in its order |
-//! | `canvass.rs` `precedence.rs` `ballot.rs` | standing and voting |
-//! | `lead.rs` `announce.rs` | the leader's way to its first byte, and its term |
-//! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | the follower's decision, its way, its term |
-//! | `transfer.rs` | a leader that hands over |
-//! | `pause.rs` | a leader that resumes after a pause |
-//! | `impaired.rs` | a member that has lost its files (§19.4 D) |
-//! | `java.rs` | members that run Java |
+//! | `state.rs` `edges.rs` `turn.rs` | The 18 states, the legal transitions, and the function that performs a transition |
+//! | `init.rs` | The disk writes that precede a canvass, and the steps of a log truncation |
+//! | `canvass.rs` `precedence.rs` `ballot.rs` | Candidacy and voting |
+//! | `lead.rs` `announce.rs` | The leader's states up to its first append, and its announcements |
+//! | `follow.rs` `copy.rs` `restore.rs` `rejoin.rs` `established.rs` | The follower's response to a leader, its states up to the live log, and normal operation |
+//! | `transfer.rs` | Leadership transfer |
+//! | `pause.rs` | A leader that resumes after a pause |
+//! | `impaired.rs` | A member that may have lost votes or log data (§19.4 D) |
+//! | `java.rs` | Peers that run Aeron's Java implementation |
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 mod announce;

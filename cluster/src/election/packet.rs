@@ -1,4 +1,5 @@
-//! Messages as they travel.
+//! An election message in transit: its plain values, without the proofs that were needed to build
+//! it.
 
 use super::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, Message, NewLeadershipTerm,

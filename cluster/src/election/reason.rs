@@ -1,4 +1,4 @@
-//! Why a state was entered: for the operator's log line and for scripts.
+//! The reasons for election state transitions, which are logged for operators and scripts.
 
 /// One reason per cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The follower's way from adoption to the live log (spec 09 §11.5, §13.6, §19.4 F).
+//! The follower's states from accepting a leader to joining the live log: replay of its own log,
+//! catch-up and subscription (spec 09 §11.5, §13.6, §19.4 F).
 
 use super::edges::Code;
 use super::effect::{Effect, Source, Ticket};

@@ -1,7 +1,9 @@
-//! A snapshot in the place of a log that its leader can't bring on any more (spec 09 §19.4 S).
+//! The election's part in a snapshot install, for a follower that needs log data which its leader
+//! has purged (spec 09 §19.4 S).
 //!
-//! The leader has purged what this member would have to copy. So the member stays in FOLLOWER_LOG_REPLICATION until its executor has the leader's newest snapshot,
-//! and the log around it, and begins anew from these files. Until then it keeps what it has, and says so.
+//! The member stays in `FOLLOWER_LOG_REPLICATION` until the consensus module has copied the
+//! leader's newest snapshot and the adjoining part of the log. The node then restarts from those
+//! files. Until then, the member keeps its old log and goes on reporting that log's position.
 
 use super::edges::Code;
 use super::effect::Effect;

@@ -1,4 +1,4 @@
-//! The states, each with the data that is valid in it alone (spec 09 §11.1).
+//! The election states. Each state holds the data that is valid only in that state (spec 09 §11.1).
 
 use super::edges::Code;
 use super::effect::{Fatal, Ticket, Truncation};

@@ -1,4 +1,5 @@
-//! The step: one input, one state, the next state and what to do.
+//! The election's transition function. It takes a state and one input, and produces the next state
+//! and the effects to perform.
 
 use super::common::Common;
 use super::edges::Code;

@@ -1,13 +1,18 @@
-//! Leadership handed over on purpose: Raft's leadership transfer (thesis §3.10) within the rules of 09 §19.4, in Aeron's words.
+//! Raft's leadership transfer (thesis §3.10), implemented with Aeron's messages and within the
+//! rules of 09 §19.4.
 //!
 //! ```text
-//!   leader of T       takes nothing more; all it has is committed, and recorded by N
-//!                     promises T' on disk ──► Vote(T', for N, TRUE), which nobody asked for; steps aside: its log ends
-//!   N, follower in T  has consumed all ──► stands in T' without a canvass, and has that vote already
+//!   leader of term T   stops appending; waits until its log is committed and recorded by N
+//!                      stores term T' on disk ──► sends an unsolicited Vote(T', for N, TRUE)
+//!                      steps down, which ends its log stream
+//!   follower N         has consumed the whole log ──► becomes a candidate in T' without a canvass,
+//!                      and already holds that vote
 //! ```
 //!
-//! The vote is one that N could have asked for: its voter is bound by T' and appends nothing any more, and it counts only for a log that is no worse than the
-//! voter's. Members of Aeron's, and of older versions, take no vote outside a ballot: there the log's end begins an ordinary election.
+//! The vote is one that N could have requested. The voter is bound by term T' and appends nothing
+//! more, and the vote counts only if N's log is at least as up to date as the voter's. Java members
+//! and older Taranis versions ignore a vote outside a ballot. For them, the end of the log stream
+//! starts an ordinary election.
 
 use super::common::Common;
 use super::edges::Code;

@@ -1,4 +1,5 @@
-//! One step at work: the shared state, the facts and the effects, and what every state does with them.
+//! The context of one election step (`Turn`): the shared state, the read-only inputs and the list
+//! of effects, with the operations that all states use.
 
 use super::common::{Catchup, Common, Startup};
 use super::edges::Code;

@@ -1,4 +1,4 @@
-//! What services say of where they are (08 §1.7, 09 §10.1).
+//! Tracks the acknowledgements in which services report their log positions (08 §1.7, 09 §10.1).
 
 use std::collections::VecDeque;
 
@@ -443,7 +443,7 @@ mod tests {
         assert!(acks.tell_apart(96, |client_id| client_id == 71));
     }
 
-    /// C053: also where another one takes its time.
+    /// The module stops even while another service is still starting.
     #[test]
     fn a_service_that_did_not_start_ends_the_module_at_once_09_2_3() {
         let mut acks = Acks::of(3);
@@ -534,7 +534,7 @@ mod tests {
         assert_eq!(taken[0].relevant_id, 7);
     }
 
-    /// C042: a service that comes to a log when its node has gone on, or to a snapshot that was given up meanwhile.
+    /// A slow service joins a log after its node has moved on, or reaches an abandoned snapshot.
     #[test]
     fn late_acks_are_in_nobodys_way() {
         let (old, new) = (joined_log("old"), joined_log("new"));

@@ -1,4 +1,4 @@
-//! The agent.
+//! The consensus module's agent, which takes a member through startup, operation and shutdown.
 
 use std::path::PathBuf;
 

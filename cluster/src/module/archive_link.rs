@@ -1,4 +1,5 @@
-//! The session with the own archive: requests out, answers by correlation id, signals.
+//! The control session with the local archive. It sends requests, matches responses by correlation
+//! id, and collects recording signals.
 
 use std::collections::VecDeque;
 

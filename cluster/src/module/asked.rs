@@ -1,4 +1,6 @@
-//! What services ask of the log besides their clients' sessions: timers, and messages to their own cluster (09 §8, §9).
+//! The log entries that services request: timers, and messages to their own cluster (09 §8, §9).
+//!
+//! Every member holds the pending requests (`Asked`), and the leader appends those that are due.
 
 use taranis_transport::client::Refused;
 

@@ -1,4 +1,5 @@
-//! How long services are waited for, so that nobody waits without a word (09 §10.1).
+//! Measures how long the member has waited for its services, so that a long wait is reported
+//! (09 §10.1).
 
 use super::context::ModuleContext;
 
@@ -88,7 +89,7 @@ mod tests {
 
     const SECOND_NS: i64 = 1_000_000_000;
 
-    /// C053.
+    /// A service that fails to start or dies must not leave the module waiting silently.
     #[test]
     fn who_waits_for_long_says_so_again_and_again_and_who_does_not_any_more_is_quiet() {
         let mut awaited = Awaited::default();

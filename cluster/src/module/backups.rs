@@ -1,4 +1,7 @@
-//! What a member tells of its newest snapshot and its log, to backup nodes and to members that lack what is purged (08 §1.8, 09 §6.6, §16.5).
+//! Builds the response to a backup query, which describes this member's snapshot and log (08 §1.8,
+//! 09 §6.6, §16.5).
+//!
+//! The queries come from backup nodes, and from members that need log data which has been purged.
 
 use taranis_runtime::sbe::{Group, Message as _};
 use taranis_transport::counters::type_id;

@@ -1,4 +1,5 @@
-//! How channels are amended (08 §3.2).
+//! Builds the channel URIs of the consensus module by adding parameters to the configured channels
+//! (08 §3.2).
 
 use taranis_transport::uri::{
     ChannelUri, HostPort, Media, SPY_PREFIX, UriError, keys, replace_port_with_wildcard,

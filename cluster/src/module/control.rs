@@ -1,4 +1,5 @@
-//! What a member does at present, and what the log has all members do at one place (08 §6.1, 09 §4).
+//! The consensus module's state, and the cluster actions, such as a snapshot, that all members
+//! perform at the same log position (08 §6.1, 09 §4).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! A recording of a member's archive, copied into this node's as one of its own.
+//! Copies one recording from another node's archive into the local archive. A copy fails if it
+//! stalls, and can resume an earlier attempt.
 
 use taranis_archive::{client::Signal, codecs::RecordingSignal};
 use taranis_runtime::{mem::counters::CountersReader, pacer::Pacer};

@@ -1,4 +1,4 @@
-//! What the consensus module tells of itself in counters (08 §6).
+//! The counters in which the consensus module publishes its state (08 §6).
 
 use taranis_transport::{
     client::{Aeron, ClientError, Counter},

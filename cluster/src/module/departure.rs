@@ -1,5 +1,7 @@
-//! The planned stop of a leader's process. The leader hands over before any agent is closed, so its
-//! services answer every message that is committed, and no client has to send one again.
+//! The graceful shutdown of a leader's process.
+//!
+//! The leader transfers its leadership before any agent is closed. Its services therefore answer
+//! every committed message, and no client has to send one again.
 //!
 //! ```text
 //!   SIGTERM ──► transfer, as on an operator's command ──► linger ──► the process closes its agents

@@ -1,6 +1,7 @@
-//! Where a leader's log goes: a destination for each follower (09 §13.1).
+//! The destinations of the leader's log publication, one for each follower (09 §13.1).
 //!
-//! One is asked for when its member has been heard: nobody waits for the look-up of an absent one's name. One that is refused is asked for again.
+//! A destination is added only after a message from its member has arrived, so that resolving the
+//! hostname of an absent member delays nothing. If the driver rejects a destination, it is retried.
 
 use taranis_transport::client::{ExclusivePublication, Pending};
 

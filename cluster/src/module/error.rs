@@ -1,4 +1,5 @@
-//! What stops a consensus module, and what it only reports.
+//! The errors of the consensus module. Some of them stop the module, and the others are only
+//! reported.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! The module's own files: `recording.log`, `node-state.dat`, `healing.dat` and the identity.
+//! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` and
+//! the cluster identity.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
-//! A leader whose log stops, because one of its services stands still and reads it live: another member can go on.
+//! Transfers the leadership when a stalled service of the leader blocks the log.
+//!
+//! The leader's services read the live log, so one that stops reading eventually stops all appends.
+//! Another member can then continue as the leader.
 
 use super::{error::ModuleError, member::Member};
 

@@ -1,4 +1,5 @@
-//! Where a member hears clients (09 §6.1).
+//! Opens and closes the ingress subscriptions, on which a member receives messages from clients
+//! (09 §6.1).
 
 use taranis_transport::client::ImageHandlers;
 

@@ -1,5 +1,5 @@
-//! Keeps the messages of other clusters out, and runs the agreement on this cluster's identity
-//! (09 §19.4 I).
+//! Filters out messages from other clusters, and runs the protocol by which the members agree on
+//! this cluster's identity (09 §19.4 I).
 
 use std::path::PathBuf;
 

@@ -1,4 +1,7 @@
-//! What services have asked for up to a place in the log, while that goes on and some of them are still before it.
+//! A copy of the timers and service messages as of a snapshot's log position (`Kept`).
+//!
+//! The copy lets the log continue while a slow service has not yet reached that position. Requests
+//! that a service makes before it reaches the position are also applied to the copy.
 
 use super::{acks::Acks, asked::Asked};
 use crate::codecs::{

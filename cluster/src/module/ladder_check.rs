@@ -1,4 +1,5 @@
-//! Comparing the recording log's terms with the log (09 §19.4 R).
+//! Checks the term history in the recording log against the log itself, and has it repaired if they
+//! disagree (09 §19.4 R).
 
 use taranis_runtime::cycle::Cycle;
 

@@ -1,4 +1,4 @@
-//! Whether a follower keeps up with the live log.
+//! Detects a follower that falls behind the live log.
 //!
 //! By default the fastest follower sets the pace, and the leader retransmits only about the last
 //! half of a term buffer. A follower that misses older data is overrun: its image stays open, but

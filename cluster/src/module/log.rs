@@ -1,4 +1,5 @@
-//! The log of this member: as it is published by a leader, and as it is read by everyone else (09 §13).
+//! The streams of the replicated log: the leader's publication, and the subscription and image from
+//! which a member reads the live log or a replay (09 §13).
 
 use taranis_transport::{
     client::{ClientError, Image, Pending, Subscription},

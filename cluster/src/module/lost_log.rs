@@ -1,4 +1,8 @@
-//! A node that has its own files and not its log (09 §19.4 D).
+//! Recovery of a node that still has its cluster directory but has lost its log recording (09 §19.4
+//! D).
+//!
+//! The node keeps the record of its votes, marks itself as having lost data, and discards its term
+//! and snapshot entries.
 
 use super::files::ModuleFiles;
 use crate::{

@@ -1,4 +1,4 @@
-//! A running member: what one turn does (09 §3).
+//! A running cluster member and its duty cycle (09 §3).
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,38 +1,44 @@
-//! The consensus module: what makes a node a member of its cluster (09 §2–§13).
+//! The consensus module, which runs the consensus protocol and manages client sessions for one
+//! cluster member (09 §2–§13).
 //!
 //! ```text
-//!   members ◄─ 108 ─► Peers ────────► election::step ──► effects ──► tasks ──► archive: record, replay, copy, cut
-//!   clients ◄─ 101/102 ─► Sessions      ▲    │                        ├──────► log: publish, subscribe, replay
-//!      │                                │    └── commit counter ──►   └──────► services: join this log (104)
-//!      └──► log publication ──► archive: rec-pos ──► Recorded               services: acks (105)
+//!   members ◄─ 108 ─► Peers ──► election step ──► effects ──► tasks
+//!                                 ▲    │                        ├─► archive: record, replay,
+//!              recorded position ─┘    └─► commit counter       │            replicate, truncate
+//!                      ▲                                        ├─► log: publish, subscribe,
+//!                   archive ◄── log publication                 │        replay
+//!                                     ▲                         └─► services: join the log (104)
+//!   clients ◄─ 101/102 ─► Sessions ───┘                             services: acks (105)
 //! ```
 //!
-//! Read [`ConsensusModule`] first, the agent, then `member`: what a turn does and how the effects of the election's core are performed. The core
-//! decides everything that safety hangs on ([`crate::election`]); here is no decision, only streams, recordings and files.
+//! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
+//! `member`, which contains the duty cycle and drives the election. The state machine in
+//! [`crate::election`] makes every decision on which safety depends. This module manages the
+//! streams, recordings and files.
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `agent`, `start`, `lost_log` | the agent; its stages until it is a member; a node whose log is gone |
-//! | `member`, `perform` | a running member's turn; its election's effects |
-//! | `ladder_check` | whether the recording log's terms are those of the log |
-//! | `node` | what tasks work on: the archive, the services, the log |
-//! | `tasks/` | effects that take longer than a turn, one file each |
-//! | `log`, `destinations` | the log as it is read, and what its events do; where a leader's goes |
-//! | `sessions/`, `ingress` | clients; where they are heard |
-//! | `toggles`, `control`, `snapshot/` | what operators want; what all members do at one place of the log; snapshots |
-//! | `node_control`, `standby` | what operators want of one node; snapshots of standby nodes |
-//! | `retention`, `healing/`, `backups` | how much of its past a member keeps; a member that lacks what its leader has purged; what others are told to copy |
-//! | `purge_hold`, `orphans` | members for which a leader delays a purge; recordings of interrupted snapshots |
-//! | `replication`, `copying`, `purging` | recordings that come from another archive, and that go |
-//! | `termination`, `transfer`, `held_log` | the end of all members; a leader that hands over, perhaps because a service holds up its log |
-//! | `asked`, `timers/`, `service_messages/` | what services ask of the log |
-//! | `digests/` | whether they are the same on all members |
-//! | `peers`, `services`, `acks`, `tools` | the other members, the services, Aeron's tools |
-//! | `introductions` | the identity of the cluster, and messages of other clusters |
-//! | `replays`, `unjoined`, `awaited` | what is kept for services that come late to a log; services that wait for one that is gone, or are waited for |
-//! | `kept` | what services have asked for up to a snapshot's place, while one of them is still before it |
-//! | `archive_link`, `orders` | the archive; what it was asked to start, which must end |
-//! | `channels`, `counters`, `recording`, `files` | channels' parameters; counters; how far the log is recorded; the module's own files |
+//! | `agent`, `start`, `lost_log` | The agent; its startup stages; recovery from a lost log |
+//! | `member`, `perform` | The duty cycle of a running member; execution of the election's effects |
+//! | `ladder_check` | The check of the term history against the log |
+//! | `node` | The resources that tasks use: the archive, the services and the log |
+//! | `tasks/` | Effects that take more than one duty cycle, one per file |
+//! | `log`, `destinations` | Reading the log and applying its events; the destinations of the leader's log |
+//! | `sessions/`, `ingress` | Client sessions; the ingress subscriptions |
+//! | `toggles`, `control`, `snapshot/` | Admin commands; actions that all members perform at one log position; snapshots |
+//! | `node_control`, `standby` | Admin commands for one node; snapshots from standby nodes |
+//! | `retention`, `healing/`, `backups` | Log and snapshot retention; snapshot install; responses to backup queries |
+//! | `purge_hold`, `orphans` | Members for which a leader delays a purge; recordings of interrupted snapshots |
+//! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
+//! | `termination`, `transfer`, `held_log` | Cluster shutdown; leadership transfer; transfer because a service blocks the log |
+//! | `asked`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
+//! | `digests/` | Detection of services that diverge between members |
+//! | `peers`, `services`, `acks`, `tools` | Communication with other members, services and Aeron's tools |
+//! | `introductions` | The cluster identity, and filtering of messages from other clusters |
+//! | `replays`, `unjoined`, `awaited` | Replays kept for late services; services that wait for a closed log; reports of long waits |
+//! | `kept` | Timers and service messages as of a snapshot position that a service has not reached |
+//! | `archive_link`, `orders` | The archive control session; archive operations that must be stopped again |
+//! | `channels`, `counters`, `recording`, `files` | Channel URIs; counters; the recorded log position; the module's files |
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 mod acks;

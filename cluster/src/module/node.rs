@@ -1,4 +1,5 @@
-//! What a member's tasks work on.
+//! The resources that a member's tasks operate on, such as the archive session, the services and
+//! the log.
 
 use taranis_archive::client::Signal;
 use taranis_runtime::clock::Now;

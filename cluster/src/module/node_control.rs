@@ -1,4 +1,5 @@
-//! What an operator wants of one node, leader or not: its own toggle (09 §4.3, §17.6).
+//! Admin commands for a single node, whether leader or follower. They arrive through the node
+//! control toggle (09 §4.3, §17.6).
 
 use super::{
     archive_link::Request, error::ModuleError, member::Member, order_outcome::OrderOutcome,

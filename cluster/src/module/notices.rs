@@ -1,4 +1,5 @@
-//! What an operator must know although nothing has failed: who leads, who is waited for, what is tried again. A line each.
+//! One-line log messages about events that are not errors: which member leads, which members are
+//! awaited, and what is being retried.
 
 use std::{fmt, mem};
 

@@ -1,7 +1,8 @@
-//! What became of an operator's order, as counters show it to `taranis cluster`.
+//! The outcome of an admin command, which is published in counters for `taranis cluster` to read.
 //!
-//! Aeron's toggle and state change when the leader appends an action, which may never be committed,
-//! and the state CLOSED looks the same after a shutdown as after a failure.
+//! Aeron's counters are not enough for this. Its control toggle and module state change when the
+//! leader appends an action, which may never be committed, and the state `CLOSED` looks the same
+//! after a shutdown as after a failure.
 
 /// The type of the counter for orders to the cluster. Aeron has no such counter.
 pub(crate) const ORDER_OUTCOME: i32 = 2_115;

@@ -1,7 +1,10 @@
-//! What the archive was asked to start, from the request to its end.
+//! Tracks each recording, replay and replication (`Order`) that the archive was asked to start,
+//! from the request until it has ended.
 //!
-//! An archive may answer late, and may refuse later what it has granted. Whoever wanted the thing can have given it up by then, while the archive still
-//! begins it, and writes what belongs to a term that is over. So every such request stays on a list here until the archive has said that nothing of it is left.
+//! An archive may respond late, and may report an error for a request that it has already accepted.
+//! The requester may have abandoned the operation by then, while the archive still starts it and
+//! writes data of a term that has ended. Every such request therefore stays on a list until the
+//! archive has confirmed that the operation is over.
 
 use std::sync::{Arc, Weak};
 

@@ -1,4 +1,4 @@
-//! The other members, on the consensus streams (08 §1.8, 09 §5.4, §5.5).
+//! Sends and receives messages between members on the consensus streams (08 §1.8, 09 §5.4, §5.5).
 
 use std::collections::VecDeque;
 

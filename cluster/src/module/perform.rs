@@ -1,4 +1,4 @@
-//! Performing the election's effects: in their order, deciding nothing.
+//! Performs the effects that the election returns, in order. It makes no protocol decisions.
 
 use super::{
     channels,

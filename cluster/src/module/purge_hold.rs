@@ -1,9 +1,9 @@
 //! Decides whether a leader delays a purge for members that still need the data (09 §19.4 S).
 //!
-//! A member holds a purge back while it lacks a part of the log and is alive. A member that has
-//! asked for a snapshot counts as alive until it has loaded one, because it restarts to do that and
-//! sends nothing meanwhile. No member holds a purge back for longer than `cluster.purge_patience`,
-//! or its full disk would fill the leader's too.
+//! A member delays a purge while it is alive and lacks a part of the log. A member that has asked
+//! for a snapshot counts as alive until it has loaded one, because it restarts to do that and sends
+//! nothing meanwhile. No member delays a purge for longer than `cluster.purge_patience`. Otherwise
+//! a full disk on that member would cause the leader's disk to fill too.
 
 use std::collections::BTreeMap;
 

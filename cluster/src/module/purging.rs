@@ -1,4 +1,5 @@
-//! Recordings that are to go from this node's archive.
+//! Deletes recordings from the local archive one at a time, and retries those that are still being
+//! replayed.
 
 use taranis_archive::{client::ArchiveError, error::ErrorCode};
 use taranis_runtime::pacer::Pacer;

@@ -1,4 +1,5 @@
-//! The recording of the log: how far it goes, and the one reader of its counter.
+//! The local recording of the log. This is the only code in the consensus module that reads the
+//! counter of its recorded position.
 
 use taranis_archive::recorder::RecPos;
 use taranis_runtime::mem::counters::CountersReader;

@@ -1,4 +1,5 @@
-//! Replays that services were told of (09 §13.3, §14.3).
+//! Keeps the log replays that services were told to join open until the services have joined
+//! another log (09 §13.3, §14.3).
 
 use taranis_runtime::mem::counters::{Counter, CountersReader};
 use taranis_transport::counters::{StreamKey, type_id};

@@ -1,4 +1,5 @@
-//! Has an archive copy a recording of a member's.
+//! Builds the requests that make the local archive replicate a recording from the archive of
+//! another member or a standby node.
 
 use std::collections::BTreeMap;
 

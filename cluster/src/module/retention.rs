@@ -1,7 +1,13 @@
-//! What a node keeps of its past: its last snapshots, and the log from the oldest of them on (09 §19.4 S).
+//! Log and snapshot retention. A node keeps its latest snapshots, and the log from the oldest of
+//! them onwards (09 §19.4 S).
 //!
-//! It starts from the newest, and from the one before if that can't be read. The oldest that is kept has to be on the disk before anything goes: without a sync it is so
-//! after some time. A leader waits for members that are behind ([`super::purge_hold`]), and everybody for who replays the log. Who lacks what is purged all the same takes a snapshot.
+//! A node starts from its newest snapshot, or from the previous one if the newest cannot be read.
+//! The oldest retained snapshot must be on disk before anything is deleted. Without fsync, it is
+//! assumed to be on disk after a delay.
+//!
+//! A leader delays a purge for members that are behind ([`super::purge_hold`]), and every member
+//! delays it for replays that are reading that part of the log. A member that still needs purged
+//! data installs a snapshot.
 
 use taranis_archive::{client::Session, error::ErrorCode};
 use taranis_runtime::{cycle::Cycle, pacer::Pacer};

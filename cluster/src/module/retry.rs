@@ -1,4 +1,5 @@
-//! When a stream to a member that the driver refused is asked for again.
+//! The backoff for retrying a publication or destination for another member after the driver has
+//! rejected it.
 
 /// Between two tries at least.
 const LEAST_NS: i64 = 1_000_000_000;

@@ -1,10 +1,9 @@
 //! The clock on which a member measures all its timeouts.
 //!
-//! A member that does not run hears nothing, so the time of its own pause says nothing about its
-//! leader, followers, clients or services. This clock therefore leaves pauses out: whatever lies
-//! between two duty cycles counts for one heartbeat interval at most. After a pause, the member
-//! has the rest of each timeout to read what has arrived, and to wait for what its peers could not
-//! send meanwhile.
+//! A paused member receives nothing, so the length of its own pause says nothing about its leader,
+//! followers, clients or services. This clock therefore excludes pauses: the time between two duty
+//! cycles counts as one heartbeat interval at most. After a pause, the member has the rest of each
+//! timeout to read what has arrived, and to wait for what its peers could not send meanwhile.
 //!
 //! The one interval that does count has two purposes. The member's own heartbeat is due at once,
 //! and a member that stalls in every duty cycle still reaches each timeout.

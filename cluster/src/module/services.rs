@@ -1,4 +1,4 @@
-//! The services of this node, on the control streams (08 §1.5–§1.7, 09 §10.1).
+//! Communication with this node's services over the control streams (08 §1.5–§1.7, 09 §10.1).
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,5 @@
-//! Snapshots that standby nodes have taken: noted when they tell of them, copied when an operator wants it (09 §17.4, §17.5).
+//! Snapshots taken by standby nodes. A member notes one in its recording log when a standby node
+//! announces it, and copies it on an operator's command (09 §17.4, §17.5).
 
 use std::{collections::VecDeque, mem};
 

@@ -1,4 +1,5 @@
-//! From nothing to a member: streams, archive, files, services (09 §2).
+//! The startup of the consensus module. It opens its streams, connects to the archive, recovers its
+//! state and waits for its services (09 §2).
 
 use std::{collections::VecDeque, mem, path::PathBuf};
 

@@ -1,11 +1,14 @@
-//! The end of all members at one place of the log: SHUTDOWN, behind a snapshot, and ABORT (09 §10.3, §10.4).
+//! Stops all members at the same log position, either after a snapshot (`SHUTDOWN`) or without one
+//! (`ABORT`) (09 §10.3, §10.4).
 //!
 //! ```text
-//!   leader     TerminationPosition(P) ──► followers ──► all have read to P, their services too ──► TerminationAck
-//!              all have acked, or time is over ──► the leader ends, and its log ──► followers end
+//!   leader     sends TerminationPosition(P)
+//!   followers  read the log up to P, as do their services ──► send TerminationAck
+//!   leader     has all acks, or times out ──► stops, which ends its log stream ──► followers stop
 //! ```
 //!
-//! A leader that is lost before has its cluster go on: the next one knows nothing of it.
+//! If the leader fails before this completes, the cluster keeps running, because the next leader
+//! does not know about the termination.
 
 use super::{
     counters::ModuleState, error::ModuleError, member::Member, order_outcome::OrderOutcome,

@@ -1,4 +1,5 @@
-//! What operators want of a cluster: the toggle that Aeron's ClusterTool sets, and ours, acted on by the leader (08 §6.1, 09 §4.2).
+//! Admin commands for the whole cluster. Aeron's `ClusterTool` and `taranis cluster` set the
+//! control toggle, and the leader acts on it (08 §6.1, 09 §4.2).
 
 use super::{
     control::ON_STANDBY,

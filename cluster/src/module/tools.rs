@@ -1,4 +1,4 @@
-//! What Aeron's tools ask a consensus module (09 §9.5).
+//! Answers the cluster membership queries that Aeron's tools send to a consensus module (09 §9.5).
 
 use super::member::Member;
 use crate::{

@@ -1,10 +1,12 @@
-//! A leader that hands over: an operator wants it to, or it ends. What that is stands in the election's `transfer`.
+//! The consensus module's part in a leadership transfer, which happens on an operator's command or
+//! when the leader stops. The election's `transfer` module describes the protocol.
 //!
-//! It serves on for a moment, in which its successor and the clients make the ways to each other. Then the log takes nothing, and clients wait: so it is
-//! given up after an election time-out, and the leader goes on.
+//! The leader keeps serving for a moment, while its successor and the clients connect to each
+//! other. It then stops appending to the log. Clients wait during that time, so the leader abandons
+//! the transfer after an election timeout and continues to lead.
 //!
-//! A client sends its unanswered requests again to the next leader. So the leader steps aside only
-//! when its services have read the whole log, and have thus answered everything in it.
+//! A client sends its unanswered requests again to the next leader. The leader therefore steps down
+//! only when its services have read the whole log, and have thus answered everything in it.
 
 use taranis_runtime::cycle::Cycle;
 

@@ -1,4 +1,5 @@
-//! Services that wait for a log that is gone (09 §14.3).
+//! Detects services that are stuck waiting to join a log stream that has since been closed
+//! (09 §14.3).
 
 /// One look counts for so long at most: a machine that stands still stops services, too.
 const LOOK_MAX_NS: i64 = 100_000_000;

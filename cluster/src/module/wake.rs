@@ -1,4 +1,4 @@
-//! When a member needs its next duty cycle.
+//! Computes when a member needs its next duty cycle.
 
 use taranis_runtime::{clock::Now, cycle::Cycle};
 

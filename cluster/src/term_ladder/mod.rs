@@ -1,6 +1,8 @@
-//! The TERM entries of a recording log, as far as they are on disk: the *ladder* (spec 09 §16, §19.4 F and R).
+//! The term history, or *ladder*: the `TERM` entries of the recording log that have been written to
+//! disk (spec 09 §16, §19.4 F and R).
 //!
-//! Read [`Ladder`] first. It changes by completed writes only, and is the maker of [`TermOnDisk`].
+//! Start with [`Ladder`]. It changes only when a write has completed, and it is the only source of
+//! [`TermOnDisk`], the proof that a term's entry is on disk.
 
 mod planned;
 mod repair;

@@ -1,4 +1,4 @@
-//! The ladder of a write that has not completed.
+//! The term history as it will be once the pending writes have completed.
 
 use super::{Change, Ladder, TermEntry};
 

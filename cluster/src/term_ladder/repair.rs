@@ -1,4 +1,5 @@
-//! The ladder against the log it describes (spec 09 §19.4 R, "At start").
+//! Checks the term history against the term events in the log, and rebuilds it if they disagree
+//! (spec 09 §19.4 R, "At start").
 
 use super::{Ladder, Planned, TermEntry};
 

@@ -1,4 +1,5 @@
-//! A member's part: its services' digests go to the others, and what they say is compared.
+//! Sends the digests of this member's services to the other members, and compares the digests that
+//! they send.
 
 use super::{Difference, What};
 use crate::{

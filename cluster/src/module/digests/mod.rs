@@ -1,11 +1,13 @@
-//! Members that notice when their services differ.
+//! Detects services whose behaviour diverges between members, by comparing digests.
 //!
 //! ```text
-//!   each service ── what it has sent in a second of the log's time, its state ──► its module ──► all other modules
-//!                                                                    Digests: who differs from a majority? ◄──┘
+//!   service ── digest of its output in one second of log time, or of its state ──► its module
+//!   module ──► all other modules ──► Digests: which member differs from the majority?
 //! ```
 //!
-//! A service that is not the same on all members (an order of a hashed map, a clock, a random number) diverges in silence otherwise, until another one leads.
+//! A service can be nondeterministic, for example because it depends on the order of a hash map, a
+//! clock or a random number. Without this check, it would diverge unnoticed until the leader
+//! changes.
 
 mod member;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! What has been copied of a snapshot outlives the attempt, and the process.
+//! Tracks a partly copied snapshot, so that a snapshot install can resume after a failed attempt or
+//! a restart of the process.
 
 use std::mem;
 

@@ -1,13 +1,16 @@
-//! A member whose leader has purged what it lacks takes the leader's snapshot (09 §19.4 S).
+//! Snapshot install (`Healing`): a member that needs log data which its leader has purged copies
+//! the leader's snapshot instead (09 §19.4 S).
 //!
 //! ```text
-//!   this member ── BackupQuery ──► leader ── BackupResponse: recordings of its newest snapshot, and of its log ──► this member
-//!   its archive ◄── replicates the snapshot's parts, then the log up to there ── leader's archive
-//!   a new recording.log names them ──► what was before is deleted ──► the node begins anew
+//!   1. member ── BackupQuery ──► leader
+//!   2. member ◄── BackupResponse: the recordings of the newest snapshot and of the log ── leader
+//!   3. local archive ◄── the snapshot's recordings, then the log up to it ── leader's archive
+//!   4. a new recording.log lists the copies ──► old recordings are deleted ──► node restarts
 //! ```
 //!
-//! Whatever ends this before the file is written leaves the member as it was. What was copied by then stays, and the next attempt goes on behind it if it is for the
-//! same snapshot of the same leader in the same term.
+//! An install that ends before `recording.log` is written leaves the member's state unchanged. The
+//! data that was copied is kept, and the next attempt resumes after it if that attempt is for the
+//! same snapshot from the same leader in the same term.
 
 mod begun;
 mod note;

@@ -1,8 +1,13 @@
-//! `healing.dat`: which recordings are the beginning of a copy, and of what. It is replaced whole, and empty when there is none.
+//! The file `healing.dat`, which lists the recordings of an unfinished snapshot install and their
+//! source.
+//!
+//! The file is always replaced as a whole. It is empty when there is no copy to resume.
 //!
 //! ```text
-//!   i64 each:  version, page cache id (2), leader, its term, the snapshot's position, its timestamp
-//!              and for each copy: id there, id here, start timestamp, initial term id
+//!   Every field is a little-endian i64.
+//!   header:    version, page cache id (2 fields), leader id, leader's term,
+//!              snapshot position, snapshot timestamp
+//!   per copy:  source recording id, local recording id, start timestamp, initial term id
 //! ```
 
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! What a member tells another of its newest snapshot: Aeron's messages for backup nodes (08 §1.8, 09 §18).
+//! The exchange in which one member describes its newest snapshot to another. It uses Aeron's
+//! messages for backup nodes (08 §1.8, 09 §18).
 
 use taranis_transport::uri::{ChannelUri, keys};
 

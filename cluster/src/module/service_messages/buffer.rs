@@ -1,4 +1,4 @@
-//! The bytes of messages that wait, oldest first.
+//! A first-in, first-out buffer for the service messages that are not yet committed.
 
 use std::collections::VecDeque;
 

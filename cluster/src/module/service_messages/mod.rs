@@ -1,7 +1,9 @@
 //! Messages that a service sends to its own cluster (09 §9).
 //!
-//! The service of every member sends the same ones in the same order, so every consensus module gives them the same ids. The leader appends them to the log. All
-//! members keep each until it is committed there: so whoever leads next goes on where the log ends, and none is in it twice.
+//! The service sends the same messages in the same order on every member, so every consensus module
+//! assigns them the same ids. The leader appends them to the log. All members keep each message
+//! until it is committed, so the next leader continues where the log ends and no message is
+//! appended twice.
 
 mod buffer;
 #[cfg(test)]

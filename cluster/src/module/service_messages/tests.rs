@@ -99,7 +99,7 @@ fn no_more_wait_than_there_is_room_for() {
     ));
 }
 
-/// C050: a service that sends only where it leads.
+/// A service that sends its message only on the leader.
 #[test]
 fn what_only_another_members_service_has_sent_is_said_once_and_takes_no_later_message() {
     let mut tracker = with(&["a"]);

@@ -1,4 +1,5 @@
-//! What clients want of the cluster itself, if they may (08 §1.3, §7.4; 09 §6.4).
+//! Authorises and answers admin requests from clients, such as a request for a snapshot (08 §1.3,
+//! §7.4; 09 §6.4).
 
 use taranis_runtime::sbe::Message;
 

@@ -1,4 +1,5 @@
-//! Whether a client that listens gets its session: what the authenticator says of it (08 §7.4, 09 §6.3).
+//! Client authentication. Once a client's response stream is connected, the authenticator decides
+//! whether the client gets a session (08 §7.4, 09 §6.3).
 
 use taranis_transport::security::{Guards, PRINCIPAL_MAX, Verdict};
 

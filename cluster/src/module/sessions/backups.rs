@@ -1,4 +1,5 @@
-//! Backup and standby nodes that want something of any member: a session that ends with its one answer (09 §6.6).
+//! Sessions of backup and standby nodes. Any member serves them, and each session ends after its
+//! single response (09 §6.6).
 
 use super::{
     admission::Standing,

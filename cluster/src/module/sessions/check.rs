@@ -1,4 +1,5 @@
-//! What the leader does for its sessions from turn to turn: opening, ending and telling them (09 §6.3, §6.4).
+//! The leader's periodic work on sessions: opening them, closing them, and sending events to their
+//! clients (09 §6.3, §6.4).
 
 use super::{
     admission::Standing,

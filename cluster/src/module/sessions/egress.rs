@@ -1,4 +1,4 @@
-//! The way to one client: its response publication and its counter (09 §6.2, §6.3).
+//! The egress to one client: its response publication and its session counter (09 §6.2, §6.3).
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::{

@@ -1,4 +1,6 @@
-//! What is reported of sessions; none of it ends the module.
+//! The errors that are reported about client sessions.
+//!
+//! Only one of them stops the consensus module: a leader can no longer write to its log stream.
 
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{

@@ -1,8 +1,8 @@
-//! Session ids that only their own client can know.
+//! Generates session ids that other clients cannot guess.
 //!
 //! A leader ties a session to the ingress publication that opened it. After an election, Aeron's
-//! clients open a new publication and identify themselves by nothing but the session id. So in a
-//! cluster that authenticates its clients, that id is a secret.
+//! clients open a new publication and identify themselves only by the session id. In a cluster that
+//! authenticates its clients, that id is therefore a secret.
 
 use std::{fmt, path::Path};
 

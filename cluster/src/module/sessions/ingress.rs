@@ -1,4 +1,4 @@
-//! The ingress streams (09 §6.1).
+//! Polls the ingress images for client messages, and gives each image a fair share (09 §6.1).
 
 use taranis_transport::{
     client::{ClientError, Image, ImageChange, ImageInfo, Pending, Subscription},

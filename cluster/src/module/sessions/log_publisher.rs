@@ -1,4 +1,5 @@
-//! The leader's appends to the log (08 §1.4, 09 §13.7).
+//! Appends the leader's events and its clients' messages to the log publication (08 §1.4,
+//! 09 §13.7).
 
 use taranis_runtime::sbe::Message;
 use taranis_transport::client::{ExclusivePublication, Refused};

@@ -1,13 +1,13 @@
-//! Clients' sessions: everything between ingress, egress and the log (08 §1.3, §1.4; 09 §6).
+//! Client sessions, which connect the ingress, the egress and the log (08 §1.3, §1.4; 09 §6).
 //!
 //! ```text
-//!   ingress images ──► Ingress ──► Sessions ──► LogPublisher ──► the log ──► followers: Sessions::on_session_…
+//!   ingress images ──► Ingress ──► Sessions ──► LogPublisher ──► log ──► followers' Sessions
 //!                                    │  ▲
-//!   client ◄── egress publications ──┘  └── the module's slow tick, services' close requests, commits, elections
+//!   client ◄── egress publications ──┘  └── slow tick, close requests, commits, elections
 //! ```
 //!
-//! [`Sessions`] is the table, driven by the consensus module's agent: it reads no clock, waits for nothing and takes what it
-//! needs in each call ([`Time`]). Read it first.
+//! Start with [`Sessions`], the session table, which the consensus module's agent drives. It never
+//! blocks and reads no clock: each call passes in what it needs, including the [`Time`].
 
 mod admin;
 mod admission;

@@ -1,4 +1,5 @@
-//! Clients that are no session yet, or won't be: connecting, redirected, refused (09 §6.3).
+//! Connect requests that have no session: those still in progress, and those that wait for a
+//! redirect or a rejection to be sent (09 §6.3).
 
 use super::{
     admission::Standing,

@@ -1,4 +1,5 @@
-//! What backup and standby nodes want of a member, on its consensus stream (08 §1.8, 09 §6.6).
+//! The requests (`Question`) that backup and standby nodes send to a member on its consensus stream
+//! (08 §1.8, 09 §6.6).
 
 use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::{HostPort, keys};

@@ -1,4 +1,4 @@
-//! What clients send, and what becomes of it (09 §6.3, §6.4).
+//! Handles the requests and messages that clients send on the ingress (09 §6.3, §6.4).
 
 use taranis_transport::{
     client::ImageInfo,

@@ -1,4 +1,4 @@
-//! One session in the table.
+//! The state of one client session.
 
 use taranis_transport::{client::Aeron, log::Header};
 

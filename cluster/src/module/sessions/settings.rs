@@ -1,4 +1,4 @@
-//! What sessions are told of their cluster.
+//! The consensus module's settings that apply to client sessions.
 
 use taranis_transport::uri::{ChannelUri, UriError};
 

@@ -1,4 +1,5 @@
-//! The table of sessions: how it follows the log, and how it goes through elections (09 §6.5, §12, §13.7).
+//! The session table, which applies the session events in the log and carries the sessions through
+//! elections (09 §6.5, §12, §13.7).
 
 use taranis_runtime::idmap::IdMap;
 use taranis_transport::{

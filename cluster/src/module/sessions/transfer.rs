@@ -1,4 +1,7 @@
-//! Clients across a hand-over: the leader says how far it has taken each one's messages, and the next one makes the ways to them beforehand.
+//! Client sessions during a leadership transfer.
+//!
+//! The old leader tells each client up to which position it has accepted that client's messages.
+//! The successor connects its egress publications to the clients in advance.
 
 use super::{
     egress::{Egress, Progress, Response},

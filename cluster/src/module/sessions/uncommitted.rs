@@ -1,4 +1,5 @@
-//! What a leader has appended of sessions and is not committed: undone when the leadership is lost (09 §12.2).
+//! The session opens and closes that a leader has appended but not yet committed. They are rolled
+//! back if it loses the leadership (09 §12.2).
 
 use std::collections::VecDeque;
 

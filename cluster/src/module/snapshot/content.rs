@@ -1,4 +1,5 @@
-//! What a consensus module holds at a place in the log, as the pieces of its snapshot: the same on all members (C049).
+//! Encodes and loads the consensus module's state at a log position as snapshot records. That state
+//! is the same on all members.
 
 use std::{fmt, iter::Peekable};
 

@@ -1,9 +1,10 @@
-//! The consensus module's part in snapshots (08 §1.9, 09 §10.2, §17).
+//! The consensus module's part in taking and loading snapshots (08 §1.9, 09 §10.2, §17).
 //!
 //! ```text
-//!   the log says so ──► services have come there ──► content: what this module holds there ──► the log goes on
-//!                                                              │
-//!   services' recordings ──► acks ──► module's recording ──────┴──► all are complete ──► recording.log ──► it counts
+//!   snapshot action in the log ──► services reach it ──► module state is captured ──► log resumes
+//!                                                           │
+//!   services' recordings ──► acks ──► module's recording ◄──┘
+//!                                       └──► all are complete ──► listed in recording.log: valid
 //! ```
 
 mod content;

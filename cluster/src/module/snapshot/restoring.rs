@@ -1,4 +1,5 @@
-//! Which snapshot a node starts from: the newest that is whole.
+//! Selects the snapshot that a node starts from, which is the newest one that can be read
+//! completely.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! Taking a snapshot, from the place in the log that asks for it to the entries that make it count.
+//! The steps of taking a snapshot, from the snapshot action in the log to the recording log entries
+//! that make the snapshot valid.
 
 use taranis_runtime::pacer::Pacer;
 

@@ -1,4 +1,5 @@
-//! What followers missed, replayed to them by their leader (09 §13.6).
+//! The leader's catch-up replays, which send followers the part of the log that they have missed
+//! (09 §13.6).
 
 use taranis_archive::client::Replay;
 use taranis_runtime::pacer::Pacer;

@@ -1,4 +1,5 @@
-//! The leader's archive records its log, and its services read it (09 §13.2).
+//! The task that makes the leader's archive record the log publication, and then makes the leader's
+//! services join it (09 §13.2).
 
 use taranis_archive::codecs::SourceLocation;
 use taranis_transport::uri::ChannelUri;

@@ -1,4 +1,5 @@
-//! A follower joins its leader's log: its archive records it, its services read it (09 §13.4).
+//! The task that joins a follower to its leader's log, so that its archive records the log and its
+//! services read it (09 §13.4).
 
 use taranis_archive::codecs::SourceLocation;
 use taranis_transport::client::Image;

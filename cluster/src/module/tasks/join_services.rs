@@ -1,4 +1,4 @@
-//! Services join a log, and say so (09 §14.3).
+//! Tells the services to join a log, and waits for their acknowledgements (09 §14.3).
 
 use crate::{
     codecs::service::JoinLog,

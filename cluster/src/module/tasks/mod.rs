@@ -1,4 +1,7 @@
-//! Effects of the election that take longer than a turn. Each is a small state machine over the node, polled once a turn.
+//! Tasks, which perform the election effects that take more than one duty cycle.
+//!
+//! Each task is a small state machine that operates on the node's resources and is polled once per
+//! duty cycle.
 
 mod catchups;
 mod join_as_leader;

@@ -1,4 +1,4 @@
-//! The log publication of a term (09 §13.1).
+//! The task that creates the leader's log publication for a new term (09 §13.1).
 
 use taranis_transport::client::{ExclusivePublication, Pending};
 

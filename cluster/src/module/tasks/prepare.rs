@@ -1,4 +1,5 @@
-//! What a new election starts with: nothing records the log, and it is known where it ends (09 §12.1).
+//! The task that prepares for a new election. It waits until nothing records the log any more, and
+//! finds the log's end position (09 §12.1).
 
 use taranis_runtime::pacer::Pacer;
 use taranis_transport::{

@@ -1,4 +1,5 @@
-//! The archive records the log (09 §13.2, §13.4).
+//! Asks the archive to start or extend the log recording, and waits for its position counter
+//! (09 §13.2, §13.4).
 
 use taranis_archive::codecs::SourceLocation;
 

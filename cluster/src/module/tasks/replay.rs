@@ -1,4 +1,4 @@
-//! The own recording, read again by this member and its services (09 §13.3).
+//! The task that replays the local log recording to this member and its services (09 §13.3).
 
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 

@@ -1,4 +1,4 @@
-//! An earlier term, copied from the leader's archive (09 §13.5).
+//! The task that copies an earlier term from the leader's archive (09 §13.5).
 
 use taranis_archive::codecs::RecordingSignal;
 

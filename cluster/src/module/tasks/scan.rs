@@ -1,4 +1,5 @@
-//! First events of terms, looked up in the own recording: the ladder is compared with the log (09 §19.4 R).
+//! Finds the first event of each term in the local log recording, so that the term history can be
+//! checked against the log (09 §19.4 R).
 
 use taranis_transport::{
     client::{Image, Pending, Subscription},

@@ -1,4 +1,4 @@
-//! A follower's subscription to the log (09 §13.4).
+//! The task that subscribes a follower to its leader's live log or catch-up replay (09 §13.4).
 
 use taranis_transport::client::{ImageHandlers, Pending, Subscription};
 

@@ -1,4 +1,4 @@
-//! The tail of the log recording is cut off (09 §11.6, §19.4 R).
+//! The task that truncates the log recording (09 §11.6, §19.4 R).
 
 use super::{Polled, Progress, join_services::LATE_NS};
 use crate::{

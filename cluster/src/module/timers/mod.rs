@@ -1,8 +1,11 @@
-//! Timers that services have scheduled (09 §8).
+//! The timers that services have scheduled (09 §8).
 //!
-//! Every member has all of them. The leader appends a `TimerEvent` for each that is due; all members, it too, take the timer out when that event is in the log.
-//! Services are behind the log, so what they ask for may be older than an event that is known here already: it is held against the events that they have not
-//! read yet.
+//! Every member holds all timers. The leader appends a `TimerEvent` for each timer that is due.
+//! Every member, including the leader, removes the timer when that event is in the log.
+//!
+//! Services read the log later than the consensus module, so a service's request may predate an
+//! event that the module has already seen. Each request is therefore checked against the timer
+//! events that the services have not read yet.
 
 mod queue;
 #[cfg(test)]

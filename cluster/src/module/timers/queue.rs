@@ -1,4 +1,4 @@
-//! Timers by deadline, and by id.
+//! A priority queue of timers, ordered by deadline and indexed by correlation id.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 

@@ -123,7 +123,7 @@ fn an_id_that_fired_twice_is_taken_back_one_event_at_a_time() {
     assert!(timers.is_empty());
 }
 
-/// A service reads the log behind its consensus module; C048.
+/// A service reads the log later than its consensus module. No timer may be lost or fire twice.
 #[test]
 fn what_a_slow_service_schedules_after_its_event_was_read_has_fired() {
     for asked_at in [|at| Some(at), |_| None] {
