@@ -1,4 +1,5 @@
-//! Something a driver was asked for, and then has given.
+//! A publication, subscription or counter that has been requested from the driver, and is either
+//! still pending or ready.
 
 use taranis_transport::client::{ClientError, Pending};
 

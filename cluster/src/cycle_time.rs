@@ -1,4 +1,4 @@
-//! How long the turns of an agent take, from the beginning of one to that of the next.
+//! Measurement of an agent's duty cycle time, from the start of one cycle to the start of the next.
 
 /// The measure of one agent.
 #[derive(Debug)]

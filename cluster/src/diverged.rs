@@ -1,4 +1,5 @@
-//! What becomes of a member whose services have made something else of the log than those of a majority.
+//! The policy for stopping a member whose services have diverged, meaning that their state or
+//! output differs from that of a majority of the members.
 
 use taranis_runtime::config::Setting;
 

@@ -1,4 +1,5 @@
-//! What a leader or candidate knows of a member: its latest report, not a bare position (spec 09 §19.4 C).
+//! A member's progress as a leader or candidate sees it (`Evidence`). It is the member's whole
+//! latest report, including the term, rather than only a log position (spec 09 §19.4 C).
 
 /// Which message the report came in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,23 +1,30 @@
-//! Aeron Cluster: a service that survives its machines, because all members of a cluster apply the same log.
+//! An implementation of Aeron Cluster. It makes a service fault tolerant by having every member of
+//! a cluster apply the same replicated log.
 //!
 //! ```text
-//!   client ══ ingress ══► module ══ log ══╦══► archive: on disk
-//!     ║                     │             ╠══► the other members' modules, which say how far they have it on disk
-//!     ║                     │             ╚══► service, as far as a majority has it: the commit position
+//!   client ══ ingress ══► module ══ log ══╦══► archive, which writes it to disk
+//!     ║                     │             ╠══► other members, which report their recorded position
+//!     ║                     │             ╚══► service, up to the quorum's commit position
 //!     ║                     ▼                     ║
 //!     ║      election, quorum, rules: the         ║
 //!     ║      core, without clock, socket or file  ║
 //!     ╚◄═════════════════ egress ═════════════════╝
-//!
-//!   node    driver, archive, module and service as agents of one process, on threads or in a loop of the caller's
-//!   backup  driver, archive and who copies a running cluster: members start from what it has
-//!   demo    three nodes as processes: kills one, and verifies that nothing was lost
-//!   sim     three nodes on one thread in virtual time, from a seed: the same, and a failing seed tells its story again
-//!   walk    members of the core alone, in a model world that finds what Aeron's rules lose
 //! ```
 //!
-//! An application is a [`ClusteredService`](service::ClusteredService): read that first. [`node::Parts`] makes a member of it, and
-//! [`client`] talks to it. Whoever comes for the consensus begins with [`rules`], then [`election`], [`term_ladder`] and [`module`].
+//! In the diagram, "module" is the consensus module. These Rust modules assemble the components:
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `node` | Runs a driver, an archive, a consensus module and services as agents of one process, on their own threads or in the caller's loop. |
+//! | `backup` | Copies a running cluster, using its own driver and archive. Members can be started from the copy. |
+//! | `demo` | Runs three nodes as processes, kills one, and verifies that nothing was lost. |
+//! | `sim` | Does the same on one thread in virtual time. A seed determines the run, so a failure can be reproduced. |
+//! | `walk` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
+//!
+//! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
+//! builder [`node::Parts`] runs the service as a cluster member, and [`client`] connects to the
+//! cluster. To study the consensus protocol, read [`rules`], then [`election`], [`term_ladder`]
+//! (the term history) and [`module`].
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -57,7 +64,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! `examples/dictionary` is a whole program, with its client; `examples/auction` is the service that the command `taranis` has.
+//! `examples/dictionary` is a complete program with a client. `examples/auction` is the service
+//! that is built into the `taranis` command.
 #![forbid(unsafe_code)]
 
 mod adding;

@@ -1,4 +1,4 @@
-//! As whom the parts of a node come to archives (08 §7.4).
+//! The credentials with which a node's components authenticate to archives (08 §7.4).
 
 use std::{fmt, sync::Arc};
 

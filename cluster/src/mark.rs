@@ -1,4 +1,5 @@
-//! The mark files of a consensus module and of service containers: they live, and these are their errors (08 §2.2).
+//! The mark files of consensus modules and service containers, which hold their owner's heartbeat
+//! and error log (08 §2.2).
 
 use std::{
     io,

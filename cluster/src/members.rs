@@ -1,4 +1,5 @@
-//! Who the members of a cluster are: Aeron's `clusterMembers` (08 §3.4).
+//! The list of a cluster's members and their endpoints, in the format of Aeron's `clusterMembers`
+//! (08 §3.4).
 
 use std::{fmt, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! The proof that a candidate term is in `node-state.dat`.
+//! A proof type which shows that a candidate term has been persisted in `node-state.dat`.
 
 /// A candidate term that is on disk: nobody is asked for a vote, and none is given, in a term that a restart could forget (spec 09 §19.1.1, §19.4 P).
 ///

@@ -1,4 +1,5 @@
-//! Quorum over member evidence (spec 09 §5.1, §19.4 C), and the proof [`Committed`] that hangs on it.
+//! The quorum calculation over the members' latest reports (spec 09 §5.1, §19.4 C), and the proof
+//! type [`Committed`] for the commit position that results from it.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 use crate::evidence::{Evidence, Kind};

@@ -1,4 +1,4 @@
-//! The proof that bytes are in the local archive.
+//! A proof type which shows that the local archive has recorded the log up to a position.
 
 /// A position up to which the local archive has recorded the log, in bytes.
 ///

@@ -1,4 +1,5 @@
-//! Which rules of consensus a node keeps (spec 09 §19.4).
+//! The choice of consensus rules for a node: Aeron's original rules, or one of two stricter sets
+//! (spec 09 §19.4).
 
 use taranis_runtime::config::Setting;
 

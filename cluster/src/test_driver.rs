@@ -1,4 +1,5 @@
-//! A driver and a client's conductor on the thread of a test, which gives them turns.
+//! A test fixture that runs the duty cycles of a driver and a client conductor on the test's own
+//! thread.
 
 use taranis_runtime::{
     clock::Now,

@@ -1,4 +1,5 @@
-//! The unit in which a cluster counts its time since 1970: of timestamps in the log, and of timers' deadlines (08 §1.2, 09 §8).
+//! The unit of cluster time, which is counted from the Unix epoch. It applies to log timestamps and
+//! timer deadlines (08 §1.2, 09 §8).
 
 use taranis_runtime::config::Setting;
 

@@ -1,7 +1,8 @@
-//! An auction as a clustered service: the highest bid wins, and every bid is answered.
+//! An auction as a clustered service. The highest bid wins, and every bid receives a response.
 //!
-//! All members apply the same bids in the same order, so they agree on the winner; only the leader's answers reach clients. A
-//! client that did not get its answer (the leader changed) sends the bid again: it is answered again, and counts once.
+//! All members apply the same bids in the same order, so they agree on the winner. Only the
+//! leader's responses reach clients. A client that misses a response because the leader changed
+//! sends the bid again. The service then responds again, but counts the bid only once.
 
 #[path = "bid.rs"]
 pub(crate) mod bid;

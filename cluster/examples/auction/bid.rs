@@ -1,14 +1,17 @@
-//! The auction's messages (05 §10.4), little-endian, each filled up with zeros to any size.
+//! The auction's messages (05 §10.4). They are little-endian and can be padded with zeros to any
+//! size.
 //!
 //! ```text
 //!   bid     0         8             16        24
 //!           ├ bid id ─┼ customer id ┼ price ──┤ padding …
-//!   answer  0         8             16           24         32                      40
-//!           ├ bid id ─┼ winner ─────┼ best price ┼ accepted ┼ number of the bid here ┤ padding …
+//!   answer  0         8             16           24         32                40
+//!           ├ bid id ─┼ winner ─────┼ best price ┼ accepted ┼ sequence number ┤ padding …
 //! ```
 //!
-//! The bid id is Aeron's correlation id. Those below [`SESSIONS_OWN`] are their session's: other customers, or the same one later, may use them again. Larger ones
-//! are everybody's: such a bid may be sent again over another session. An answer's first 25 bytes are Aeron's; it is as long as its bid, or 40 bytes.
+//! The bid id is the correlation id of Aeron's auction tutorial. Ids below [`SESSIONS_OWN`] are
+//! scoped to a session, so other sessions may reuse them. Larger ids are global, so such a bid may
+//! be resent over another session. The first 25 bytes of an answer have the same layout as in
+//! Aeron. An answer is as long as its bid, but at least 40 bytes.
 
 /// Shortest bid.
 pub(crate) const BID_LENGTH: usize = 24;

@@ -1,4 +1,4 @@
-//! A client that bids, one bid after the other.
+//! An auction client that sends bids one at a time.
 
 use std::error::Error;
 

@@ -1,11 +1,12 @@
-//! The auction: its service beside a driver and a consensus module that are there, Aeron's or ours, and a client that bids.
+//! The auction example: a service that attaches to a running driver and consensus module, from
+//! Aeron or Taranis, and a client that sends bids.
 //!
 //! ```text
 //! cargo run --example auction -- serve <aeron directory> <cluster directory>
 //! cargo run --example auction -- bid <aeron directory> <id=host:port,…> <customer id> <number of bids>
 //! ```
 //!
-//! Read `auction.rs` first.
+//! Start with `auction.rs`.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,

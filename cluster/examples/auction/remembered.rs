@@ -1,6 +1,7 @@
-//! The last bids, for when they are sent again.
+//! The most recent bids, which are kept to detect bids that are sent again.
 //!
-//! They are kept in pages that never change once they are full. A snapshot shares those pages: it copies no state, so it needs neither a pause nor memory.
+//! They are stored in pages that never change once they are full. A snapshot shares those pages
+//! instead of copying the state, so it neither pauses the service nor needs memory for a copy.
 
 use std::{collections::VecDeque, iter, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The auction's state as the pieces of a snapshot: a head, then the remembered bids, oldest first.
+//! The snapshot format of the auction: a header, followed by the remembered bids, oldest first.
 
 use std::iter;
 

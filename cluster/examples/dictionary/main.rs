@@ -1,12 +1,14 @@
-//! A dictionary that a cluster agrees on, and a node of it: the consensus module has its turns in this program's own loop.
+//! A replicated dictionary, and a cluster node that runs it. The program drives the consensus
+//! module's duty cycle from its own loop.
 //!
 //! ```text
 //! cargo run --release --example dictionary -- node
 //! cargo run --release --example dictionary -- ask /dev/shm/aeron-dictionary 0=localhost:9002 colour=red colour
 //! ```
 //!
-//! The node is a cluster of one, until settings make it another: `node cluster.member_id=1 cluster.members=…`, as `taranis node`
-//! takes them after `--set`. Ctrl-C ends it, and what it knew is there when it starts again.
+//! By default the node forms a single-member cluster. To change that, pass settings in the form
+//! that `taranis node` accepts after `--set`: `node cluster.member_id=1 cluster.members=…`. Ctrl-C
+//! stops the node, and it recovers its entries when it starts again.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,

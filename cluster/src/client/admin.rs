@@ -1,4 +1,5 @@
-//! What a client wants of the cluster itself (08 §4.5).
+//! Admin requests, such as a snapshot request, which a client sends to the cluster itself rather
+//! than to a service (08 §4.5).
 
 use taranis_runtime::{clock::Now, sbe::Message as _};
 use taranis_transport::client::Refused;

@@ -1,4 +1,4 @@
-//! The cluster client for applications that may wait.
+//! The blocking cluster client.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Opening a session, polled (08 §4.2, §4.3).
+//! The non-blocking state machine that opens a session with a cluster (08 §4.2, §4.3).
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::{

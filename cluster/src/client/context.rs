@@ -1,4 +1,4 @@
-//! Where the cluster is, and how long to wait for it (08 §4.1).
+//! Settings of a cluster client, including the cluster's endpoints and the timeouts (08 §4.1).
 
 use taranis_runtime::{
     config::{ConfigError, Nanos, apply_env, system_environment},

@@ -1,4 +1,4 @@
-//! What the cluster says to a session.
+//! The messages and events that a session receives from the cluster.
 
 use crate::codecs::EventCode;
 

@@ -1,4 +1,4 @@
-//! Where each member takes ingress (08 §3.5).
+//! The list of ingress endpoints, indexed by member id (08 §3.5).
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
 

@@ -1,4 +1,4 @@
-//! What can go wrong between a client and its cluster.
+//! The error type of the cluster client.
 
 use taranis_runtime::{config::Nanos, sbe::Malformed};
 use taranis_transport::{

@@ -1,15 +1,19 @@
-//! The cluster client: a session with any Aeron cluster, which finds and follows the leader (08 §4).
+//! The cluster client, which opens a session with any Aeron cluster, finds the leader and follows
+//! leader changes (08 §4).
 //!
 //! ```text
 //!   Connect ──poll──► ClusterSession ── ingress: header + message ──► leader
-//!                     ClusterSession ◄─ egress: answers, events ───── leader
-//!                          │  the leader is gone: waits for the new one to introduce itself, and goes on
+//!                     ClusterSession ◄─ egress: responses, events ─── leader
+//!                          │  if the leader is lost, waits for a new leader event and continues
 //! ```
 //!
-//! Read [`ClusterSession`] first. Nothing in it waits: an agent polls it in its turns. [`AeronCluster`] is for applications that
-//! may wait. An accepted offer is not a committed message: what is unanswered when the leader changes may be lost.
-//! [`AeronCluster::request`] and [`Requester`] send it again; who offers does so itself, but where the leadership is handed over and
-//! [`ClusterContext::carry_over`] is set.
+//! Start with [`ClusterSession`]. It never blocks, so an agent can poll it in its duty cycle.
+//! [`AeronCluster`] is a blocking wrapper around it.
+//!
+//! A successful offer does not mean that the message is committed. A message that has no response
+//! when the leader changes may be lost. [`AeronCluster::request`] and [`Requester`] resend such a
+//! message automatically. An application that calls `offer` must resend it itself, except after a
+//! leadership transfer with [`ClusterContext::carry_over`] set.
 
 mod admin;
 mod cluster;

@@ -1,4 +1,5 @@
-//! What comes on egress, sorted: for the session's user, or for the session itself (08 §4.5).
+//! Dispatch of egress messages, which separates those for the application from the events that the
+//! session handles itself (08 §4.5).
 
 use taranis_runtime::sbe::{Decode as _, Malformed};
 use taranis_transport::log::{Action, Fragment};

@@ -1,7 +1,8 @@
-//! Requests and their answers over a session, across changes of leader.
+//! Request and response matching over a session, including across leader changes.
 //!
-//! Aeron's messages carry no correlation id, but they carry a leadership term. A leader takes only what is of its term, and its service
-//! answers in that term. So where a request went to two leaders, the term tells the one answer from the other.
+//! Aeron's session messages carry no correlation id, but they do carry a leadership term id. A
+//! leader accepts only messages of its own term, and its service responds in that term. If a
+//! request was sent to two leaders, the term therefore distinguishes the two responses.
 
 use std::mem;
 

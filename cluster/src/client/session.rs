@@ -1,4 +1,5 @@
-//! An open session: messages in, answers out, and the way to the next leader (08 §4.4, §4.5).
+//! An open cluster session, which sends messages, receives responses and reconnects to each new
+//! leader (08 §4.4, §4.5).
 
 use std::collections::VecDeque;
 

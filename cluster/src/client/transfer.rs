@@ -1,4 +1,5 @@
-//! What a session keeps while the leadership is handed over: the way to the next leader, and the messages that the last one did not take.
+//! A session's state during a leadership transfer: the publication to the next leader, and the
+//! messages that the previous leader did not accept.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! The way to a member: an ingress publication, while it is added and after.
+//! The ingress publication to one member (`Way`), both while the driver is adding it and once it is
+//! ready.
 
 use taranis_transport::client::{Aeron, ExclusivePublication, Pending};
 

@@ -1,4 +1,4 @@
-//! Numbers as people read them.
+//! Human-readable formatting of counts, durations and byte sizes.
 
 /// Units of time by their nanoseconds, the longest first.
 const TIMES: [(u64, &str); 4] = [

@@ -1,4 +1,4 @@
-//! Values of flags.
+//! Value parsers for command-line flags.
 
 use std::ops::RangeInclusive;
 

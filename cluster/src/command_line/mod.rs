@@ -1,7 +1,8 @@
-//! How the commands of this project speak: `taranis`, and `taranis-bench`, which measures it.
+//! Command-line conventions that `taranis` and the benchmark tool `taranis-bench` share.
 //!
-//! Results go to standard output, everything else to standard error; what can't be taken is named with what is allowed, and with
-//! what to try where that is known. Read [`Voice`] first.
+//! Results go to standard output, and everything else goes to standard error. A message about
+//! invalid input names the input and the allowed values, and suggests a correction if one is known.
+//! Start with [`Voice`], which formats a command's messages and chooses its exit status.
 
 mod figures;
 mod flags;

@@ -1,4 +1,5 @@
-//! A file for a result that is long in coming.
+//! An output file for a long-running command. It is checked for writability up front, and replaced
+//! only when the result is ready.
 
 use std::{
     fs, io,

@@ -1,4 +1,5 @@
-//! What a command says, where, and with which exit status.
+//! A command's output (`Voice`): the format of its messages, the stream that they go to, and the
+//! exit status.
 
 use std::{
     io::{self, Write},

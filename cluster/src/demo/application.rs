@@ -1,4 +1,5 @@
-//! What the demo asks of the service it talks to.
+//! The interface that the demo requires of a service: its request and response formats, and its
+//! counters.
 
 /// The service's messages and counters: requests with an id, answers with the request's number in the service.
 #[derive(Clone, Copy, Debug)]

@@ -1,4 +1,4 @@
-//! Which bids are due, sent and answered.
+//! The table that tracks which of the demo's requests (bids) are due, sent and answered.
 
 use hdrhistogram::Histogram;
 

@@ -1,4 +1,4 @@
-//! The demo's client: a driver of its own in this process, and a session with the cluster.
+//! The demo's client, which consists of an embedded media driver and a session with the cluster.
 
 use taranis_runtime::{clock::Now, halt::HaltReason, invoker::Cycled, signals::Signals};
 use taranis_transport::client::{self, Handlers};

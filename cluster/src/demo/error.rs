@@ -1,4 +1,4 @@
-//! Why a demo does not come to its end.
+//! The error type for a demo run that stops before it can verify its result.
 
 use std::{io, path::PathBuf};
 

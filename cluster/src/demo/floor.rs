@@ -1,4 +1,5 @@
-//! The machine's floor: what a bid and its answer would take if nodes did nothing but pass datagrams on.
+//! A measurement of this machine's latency floor: the round-trip time that a bid would have if the
+//! nodes did nothing but forward datagrams.
 
 #![expect(
     clippy::disallowed_types,

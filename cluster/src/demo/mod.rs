@@ -1,14 +1,18 @@
-//! `taranis demo`: three nodes on this machine, a client that bids, a killed leader, a follower without a disk, and the proof that nothing was lost.
+//! The implementation of `taranis demo`, which runs three nodes on this machine and verifies that
+//! failures lose no data.
+//!
+//! While a client sends requests (bids), the demo kills the leader and wipes a follower's disk.
 //!
 //! ```text
-//!   Places (directories, ports) ──► Nodes (child processes) ◄── killed, started again
+//!   Places (directories, ports) ──► Nodes (child processes) ◄── killed and restarted
 //!                                     ▲ counters: Views
-//!   Workload ─► Bids (what is due, sent, answered) ◄──► ClusterSession
-//!                  └──────────► verify: answers against the counters of all three ──► Report, JSON
+//!   Workload ─► Bids (due, sent, answered) ◄──► ClusterSession
+//!                  └──► verify: responses against all three nodes' counters ──► Report, JSON
 //! ```
 //!
-//! What is sent and how answers are read is the binary's business ([`Application`]). Read `run.rs` first; `bids`, `schedule`,
-//! `verify` and `report` are pure. `floor` is what the machine would take at least. `soak` goes on for as long as one likes.
+//! The binary defines the request and response formats through [`Application`]. Start with
+//! `run.rs`. The modules `bids`, `schedule`, `verify` and `report` do no I/O. `floor` measures the
+//! lowest latency that the machine allows, and `soak` runs a soak test of any duration.
 
 mod application;
 pub(crate) mod bids;

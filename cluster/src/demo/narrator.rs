@@ -1,4 +1,4 @@
-//! What the demo tells while it runs.
+//! The timestamped progress messages that the demo prints while it runs.
 
 use std::io::Write;
 

@@ -1,4 +1,5 @@
-//! The nodes as child processes. Whatever happens here, none of them outlives this process's end by return or panic.
+//! Management of the demo's nodes as child processes. They are killed when the demo returns or
+//! panics.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! What the demo is asked to do.
+//! The options of a demo run.
 
 use std::{fmt, path::PathBuf};
 

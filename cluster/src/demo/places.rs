@@ -1,4 +1,4 @@
-//! Where the demo's processes have their directories.
+//! Creation and removal of the directories that the demo's processes use.
 
 use std::{
     env, fs, io,

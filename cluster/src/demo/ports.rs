@@ -1,4 +1,4 @@
-//! Ports that nobody uses.
+//! Selection of free UDP ports on the loopback interface.
 
 use std::io;
 

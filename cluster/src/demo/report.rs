@@ -1,4 +1,4 @@
-//! What came of a run, for people and for machines.
+//! The result of a demo run, formatted as text or as JSON.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! A run, from starting the nodes to stopping them.
+//! The main sequence of a demo run, from starting the nodes to stopping them.
 
 use std::{
     io::{self, Write},

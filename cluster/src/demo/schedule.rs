@@ -1,4 +1,5 @@
-//! When each bid is due: evenly spaced, whatever becomes of the ones before it.
+//! The send schedule for bids. Due times are evenly spaced and do not depend on earlier responses,
+//! which avoids coordinated omission.
 
 /// Due times. Round trips count from them, not from when a bid was sent: a client that is held up does not hide by how long
 /// (coordinated omission).

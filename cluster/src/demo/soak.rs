@@ -1,4 +1,8 @@
-//! `taranis demo --minutes`: the same nodes for as long as one likes, with a kill a minute and a snapshot now and then. In the end all is there, and nothing has grown.
+//! The soak test behind `taranis demo --minutes`.
+//!
+//! It runs the demo's nodes for a given time, kills a node every minute and takes periodic
+//! snapshots. At the end it verifies that no data was lost and that the nodes' resource use has not
+//! kept growing.
 
 use std::{fmt::Write as _, io::Write};
 

@@ -1,4 +1,5 @@
-//! Whether what clients were told is what all members have: exactly once, in one order.
+//! The check that every member has applied each answered bid exactly once, in the order that the
+//! responses reported.
 
 use super::{application::Application, bids::Bids, workload::Workload};
 

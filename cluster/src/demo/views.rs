@@ -1,4 +1,4 @@
-//! What the nodes show of themselves in their counters.
+//! Readers for the state that the demo's nodes publish in their counters.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! The bids' bytes: from a fixed seed, of all lengths, some with nothing but zeros behind their id.
+//! The generator of bid payloads. It uses a fixed seed and varied lengths, and some payloads
+//! contain only zeros after their id.
 
 use taranis_runtime::cycle::Rng;
 

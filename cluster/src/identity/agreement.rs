@@ -1,29 +1,31 @@
-//! How the members of a cluster agree on one identity (09 §19.4 I).
+//! The protocol by which the members of a cluster agree on one cluster identity (09 §19.4 I).
 //!
 //! ```text
 //!   None ──1, 2──► Proposed(x) ──3──► Confirmed(x)
 //!     └───────────────4───────────────────▲
 //! ```
 //!
-//! Each member tells all others what it has on disk. Leaders and terms play no part, so an election
-//! cannot interrupt the agreement. A member is *settled* while it is whole and leads or follows.
+//! Each member reports its on-disk state to all the others. The protocol does not use leaders or
+//! terms, so an election cannot interrupt it. A member is *settled* while it is a leader or a
+//! follower and is not recovering from a possible loss of votes or log data.
 //!
-//! 1. The member with the lowest id draws a proposal once it is settled, and every other member has
-//!    told it since then that it has nothing.
-//! 2. A member that has nothing accepts any proposal, unless it hears of a confirmed identity. It
-//!    never exchanges its proposal for another proposal.
-//! 3. A member confirms its proposal when all others hold it too, or when one has confirmed it.
+//! 1. The member with the lowest id generates a random proposal once it is settled and every other
+//!    member has since reported that it has no identity.
+//! 2. A member with no identity accepts any proposal, unless it learns of a confirmed identity. It
+//!    never replaces its proposal with another proposal.
+//! 3. A member confirms its proposal when all the others hold it too, or when one has confirmed it.
 //! 4. A member adopts an identity that a majority, or every other member, has confirmed. A settled
-//!    member that has nothing also adopts the only confirmed identity that it hears of.
+//!    member with no identity also adopts a confirmed identity if it knows of only one.
 //! 5. A confirmed identity never changes, and only a confirmed identity excludes other members.
-//! 6. A member without one that hears of two listens to neither side until rule 3 or 4 applies.
+//! 6. A member that has no confirmed identity and learns of two ignores both groups until rule 3 or
+//!    rule 4 applies.
 //!
-//! **There are never two.** An identity is first confirmed by rule 3, so every member has had it
-//! on disk. A second one would also have to be on every disk as a proposal, and a disk takes only
-//! one proposal. Every member would have to lose its files in between.
+//! **A cluster never confirms two identities.** An identity is first confirmed by rule 3, so every
+//! member has had it on disk. A second one would also have to be on every disk as a proposal, and a
+//! disk holds only one proposal. Every member would have to lose its files in between.
 //!
-//! Java members and older releases tell nothing, so a cluster gets its identity only when the last
-//! of them is replaced. Their messages carry no identity and are always admitted.
+//! Java members and older releases do not take part, so a cluster gets its identity only when the
+//! last of them is replaced. Their messages carry no identity and are always accepted.
 
 use super::{Claim, Identity};
 

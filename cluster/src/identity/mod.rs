@@ -1,11 +1,11 @@
-//! The identity of a cluster: a random number that tells its members, archives and backups from
-//! those of any other cluster (09 §19.4 I).
+//! The identity of a cluster: a random number that distinguishes its members, archives and backups
+//! from those of any other cluster (09 §19.4 I).
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `agreement` | how the members agree on one identity, as a pure state machine |
-//! | `files` | how it is stored in the cluster directory and the archive directory |
-//! | `trailer` | how it travels at the end of each message between members |
+//! | `agreement` | The protocol by which members agree on one identity, as a pure state machine |
+//! | `files` | Storage of the identity in the cluster directory and the archive directory |
+//! | `trailer` | The trailer that carries the identity at the end of each message between members |
 
 mod agreement;
 mod files;

@@ -1,4 +1,5 @@
-//! Values as Aeron's C and Java drivers take them (spec 04 §3.1, §4.1).
+//! Parsing of setting values in the formats that Aeron's C and Java drivers accept (spec 04 §3.1,
+//! §4.1).
 
 use taranis_runtime::{
     config::{Nanos, Setting, Settings, parse_duration},

@@ -1,4 +1,5 @@
-//! The factory: agents from settings and an environment. Nothing in here touches file, clock or process by itself.
+//! The factory that builds agents from settings and an `Environment`. It accesses files, the clock
+//! and the process only through that environment.
 
 use taranis_archive::{client::ArchiveContext, conductor::ArchiveSetup};
 use taranis_runtime::{

@@ -1,4 +1,5 @@
-//! `[archive]`: what an archive keeps and how it is reached, in one section.
+//! The `[archive]` section of the settings, which covers both the archive's storage and its control
+//! interface.
 
 use std::{path::PathBuf, sync::LazyLock};
 

@@ -1,4 +1,5 @@
-//! `[cluster]`: a member of a cluster, and which of its parts are in this process (08 §8.1).
+//! The `[cluster]` section of the settings, which configures a cluster member and selects which of
+//! its components run in this process (08 §8.1).
 
 use std::{path::PathBuf, sync::LazyLock};
 

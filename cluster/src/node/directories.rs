@@ -1,4 +1,4 @@
-//! Directories in the hands of one process.
+//! Locks that give one process exclusive use of a directory.
 
 use std::{path::Path, thread, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Where a process is built: the system, or a simulated host.
+//! The interface between start-up code and the outside world, which is either the operating system
+//! or a simulated host.
 
 use std::{path::Path, sync::Arc, thread, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Why a process does not start, or ended badly.
+//! The error type for a process that fails to start or that stops because of a fault.
 
 use std::{io, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! Writing a driver's event log, to standard output or into files (spec 04 §4.6).
+//! The agent that writes a driver's event log to standard output or to files (spec 04 §4.6).
 
 use std::{
     fs::{self, OpenOptions},

@@ -1,4 +1,5 @@
-//! A process some of whose agents have their turns on a thread of the caller's.
+//! A running node in which the caller drives the duty cycles of some agents from its own thread, as
+//! with Aeron's `AgentInvoker`.
 
 use taranis_runtime::{
     halt::HaltReason,

@@ -1,7 +1,8 @@
-//! Serving a driver's counters to Prometheus.
+//! An HTTP server that exposes a driver's counters to Prometheus.
 //!
-//! The server has a thread of its own in every layout, and shares nothing with the node but the memory of the counters, which it reads as
-//! any tool does. Its sockets never block, so one scraper that stalls holds up neither another one nor the end of the process.
+//! The server has its own thread in every thread layout. It shares only the counters' memory with
+//! the node, and reads it as any external tool does. Its sockets are non-blocking, so a stalled
+//! scraper delays neither other scrapers nor the shutdown of the process.
 
 use std::{
     collections::VecDeque,

@@ -1,13 +1,19 @@
-//! A process from settings: which parts it has, on which threads, and when it ends.
+//! Building and running a process from settings: its components, their threads, and its shutdown.
 //!
 //! ```text
-//!   defaults < files < environment < flags ──► NodeSettings ──► Parts (role, agent) ──layout──┬─► threads ──► Running
-//!                                                                                             └─► the caller's loop ──► Invoked
-//!                                                    SIGTERM, SIGINT, a client, a fault ──► Halt ──► both, in order
+//!   defaults < files < environment < flags
+//!        │
+//!        ▼
+//!   NodeSettings ──► Parts (role, agent) ──layout──┬─► threads ──► Running
+//!                                                  └─► the caller's loop ──► Invoked
+//!
+//!   SIGTERM, SIGINT, a client's request, a fault ──► Halt ──► orderly shutdown of either
 //! ```
 //!
-//! Read [`NodeSettings`] first, then [`Parts`]: [`Parts::run`] has threads for all agents, [`Parts::invoke`] leaves some to a loop of
-//! the caller's. The parts know only an environment: the system's, or that of a simulated host ([`sim`](crate::sim)).
+//! Start with [`NodeSettings`], and then read the builder, [`Parts`]. [`Parts::run`] runs all
+//! agents on threads that it starts, while [`Parts::invoke`] leaves some of them to be driven by
+//! the caller's loop. The components reach the outside world only through an environment, which is
+//! either the operating system or a simulated host ([`sim`](crate::sim)).
 
 mod aeron_forms;
 mod agents;

@@ -1,4 +1,5 @@
-//! Where settings came from, so that what is wrong with them is named as the user spelled it.
+//! A record of the file, variable or flag that supplied each setting, so that an error message can
+//! name the setting as the user wrote it.
 
 use std::{collections::BTreeMap, path::Path};
 

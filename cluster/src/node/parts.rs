@@ -1,4 +1,5 @@
-//! The parts of a process: made from settings, not running yet.
+//! The node builder (`Parts`), which holds components that have been created from settings but are
+//! not running yet.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! How a process runs its parts: threads, cores, idling, and the way to the kernel.
+//! Settings for how a process runs its agents: the thread layout, CPU affinity, idle strategies and
+//! the I/O backend.
 
 use std::path::PathBuf;
 

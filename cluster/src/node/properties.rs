@@ -1,4 +1,5 @@
-//! Aeron's properties, from `-Dname=value` and from files: other spellings of its variables (spec 04 §4.4).
+//! Aeron properties, read from `-Dname=value` arguments and from properties files. Each property is
+//! an alternative name for one of Aeron's environment variables (spec 04 §4.4).
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,5 @@
-//! Further threads for names: a look-up can't be interrupted, so a slow one takes a thread for itself.
+//! Spare threads for hostname resolution. A lookup cannot be interrupted, so a slow one occupies a
+//! whole thread.
 
 use taranis_runtime::{idle::IdleStrategy, io::ChoreCounter, layout::ThreadSpec};
 

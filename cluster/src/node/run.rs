@@ -1,4 +1,5 @@
-//! Running the parts of a process until it is asked to end.
+//! Running a node's agents on threads until the process is asked to stop, and then stopping them in
+//! dependency order.
 
 use std::{
     path::PathBuf,

@@ -1,4 +1,4 @@
-//! Showing the counters of a driver, once or again and again.
+//! Printing a driver's counters, either once or periodically.
 
 use std::{
     io::{self, Write},

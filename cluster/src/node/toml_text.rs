@@ -1,4 +1,4 @@
-//! Settings as the text of a file that reads back as the same settings.
+//! Formatting of settings as a TOML file that parses back to the same settings.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! Variables that are set and that no setting takes.
+//! Detection of environment variables that look like Aeron or Taranis settings but match no
+//! setting, and lookup of variables that have two names.
 
 use std::fmt;
 

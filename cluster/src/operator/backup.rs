@@ -1,4 +1,4 @@
-//! How far a backup is.
+//! The state and progress of a cluster backup, read from its driver's counters.
 
 use std::path::Path;
 

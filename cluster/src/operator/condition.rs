@@ -1,4 +1,5 @@
-//! Whether the parts of a node do their work, from one sample of their driver's counters.
+//! The health of a node's archive, member or backup, derived from one sample of the driver's
+//! counters.
 
 use taranis_transport::{
     counters::type_id,

@@ -1,4 +1,5 @@
-//! The counters that say what a member does, and the one that is said something.
+//! Access to the counters that show a member's state, and to the control toggle through which it
+//! receives admin commands.
 
 use std::path::{Path, PathBuf};
 

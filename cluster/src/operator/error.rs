@@ -1,4 +1,4 @@
-//! Why an operator's order is not followed.
+//! The error type for admin commands that are refused or that fail.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! What went wrong in the parts of a node, which need not run any more (08 §2.6, §7.1).
+//! A reader for the error logs of a node's components. The node does not have to be running
+//! (08 §2.6, §7.1).
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! What stands in a cluster's directory, whether its node runs or not.
+//! Readers for the recording log and the mark files in a cluster directory. They work whether or
+//! not the node is running.
 
 use std::{fs, io::ErrorKind, path::Path};
 

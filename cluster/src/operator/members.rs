@@ -1,4 +1,5 @@
-//! Who the members of a cluster are, asked of one of them as Aeron's tool does (08 §7.3).
+//! The membership query, which asks one member for the list of all members, as Aeron's
+//! `ClusterTool` does (08 §7.3).
 
 use std::{
     path::{Path, PathBuf},

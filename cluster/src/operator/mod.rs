@@ -1,8 +1,11 @@
-//! What an operator has a cluster do: the toggle of its leader, as Aeron's ClusterTool sets it (08 §7.2).
+//! Cluster administration. Admin commands are given by setting the leader's control toggle counter,
+//! as Aeron's `ClusterTool` does (08 §7.2).
 //!
-//! [`Member::find`] looks at a node through its driver's counters, so it needs neither a client nor the node's files; [`Member::order`] has the leader do something
-//! and waits for what comes of it. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, [`Stopped`] changes them. The command
-//! `taranis cluster` is made of these.
+//! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
+//! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
+//! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
+//! [`Stopped`] modifies the files of a stopped node. The `taranis cluster` command is built on this
+//! module.
 
 mod backup;
 mod condition;

@@ -1,4 +1,5 @@
-//! What one node is to do, whether it leads or not: its own toggle (09 §4.3).
+//! Admin commands for a single node, whether or not it is the leader. They are given through the
+//! node's own control toggle (09 §4.3).
 
 use std::time::Duration;
 

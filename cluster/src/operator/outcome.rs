@@ -1,4 +1,4 @@
-//! Decides from a leader's counters whether an order has taken effect.
+//! Decides from a leader's counters whether an admin command has taken effect.
 
 use super::{ACTIVE, NEUTRAL, Order, SUSPENDED, error::OperatorError};
 use crate::module::OrderOutcome;

@@ -1,4 +1,7 @@
-//! What a node would start from (09 §2.3). Read from its files, since who asks that often has a node that does not start.
+//! The recovery plan: the snapshot and the log from which a node would start (09 §2.3).
+//!
+//! The plan is read from the node's files, because it is often needed for a node that fails to
+//! start.
 
 use std::{
     fs,

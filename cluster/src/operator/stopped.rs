@@ -1,4 +1,4 @@
-//! Changes to the `recording.log` of a node that is down (08 §7.1).
+//! Offline edits to the `recording.log` of a stopped node (08 §7.1).
 
 use std::{
     fs::{self, Metadata, OpenOptions},

@@ -1,4 +1,4 @@
-//! What tools tell of a cluster: for people, or as JSON.
+//! The tables in which tools report on a cluster, formatted as text or as JSON.
 
 use std::fmt::Write as _;
 

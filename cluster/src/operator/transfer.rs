@@ -1,4 +1,4 @@
-//! Leadership handed over by hand.
+//! The admin command that transfers the leadership to another member.
 
 use std::time::Duration;
 

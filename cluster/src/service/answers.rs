@@ -1,4 +1,9 @@
-//! What a service offers its clients and asks of its cluster, as a number for each second of the log's time: the same on all members, also where nothing is sent.
+//! A running digest of a service's output, which members compare to detect divergence.
+//!
+//! The digest covers messages to clients, messages to the cluster, timer requests and rejected
+//! events. There is one digest per 1,000 units of cluster time, which is one second if the unit is
+//! milliseconds. A deterministic service produces the same digest on every member, including
+//! followers, whose messages to clients are not actually sent.
 
 /// An odd number whose bits are well mixed.
 const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;

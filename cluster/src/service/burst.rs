@@ -1,5 +1,7 @@
-//! How many fragments of the log a service gets in one turn: many while its callbacks are quick, few while they are not, because
-//! whoever shares its thread waits for them.
+//! The adaptive limit on the number of log fragments that a service processes in one duty cycle.
+//!
+//! The limit is high while the callbacks are fast and low while they are slow, because other agents
+//! on the same thread have to wait for them.
 
 /// Of a turn whatever the last one took.
 const LEAST: usize = 50;

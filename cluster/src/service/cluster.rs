@@ -1,4 +1,4 @@
-//! The cluster, as a service's callbacks see it (08 §5.2).
+//! The handle through which a service's callbacks access the cluster (08 §5.2).
 
 use taranis_runtime::{
     clock::Now,

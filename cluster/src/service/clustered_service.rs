@@ -1,4 +1,4 @@
-//! What an application implements (08 §5.1).
+//! The trait that an application implements to run as a replicated state machine (08 §5.1).
 
 use std::error::Error;
 

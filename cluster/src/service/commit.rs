@@ -1,4 +1,5 @@
-//! The one reader of the commit counter: the maker of [`Committed`] in a service.
+//! The reader of the consensus module's commit position counter. It is the only source of
+//! [`Committed`] values in a service.
 
 use taranis_runtime::mem::counters::{CountersReader, ReadableCounter};
 use taranis_transport::counters::type_id;

@@ -1,4 +1,4 @@
-//! The container: the agent that a service lives in (09 §14).
+//! The service container, which is the agent that hosts a service and feeds it the log (09 §14).
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{

@@ -1,4 +1,5 @@
-//! What the container tells of itself in counters (08 §6).
+//! The counters that a service container publishes, such as its error count and duty cycle time
+//! (08 §6).
 
 use taranis_transport::{
     client::{Aeron, ClientError, Counter, Pending},

@@ -1,4 +1,5 @@
-//! What the log's events do (09 §14.4): first where the service is, then its callback.
+//! Dispatch of log events to a service (09 §14.4). Each event first updates the service's position
+//! in the log and then invokes the matching callback.
 
 use taranis_transport::log::Fragment;
 

@@ -1,4 +1,4 @@
-//! What can go wrong in a container, and between a service and its clients.
+//! The errors of a service container, and the reasons why a service could not send a message.
 
 use taranis_runtime::sbe::Malformed;
 use taranis_transport::{

@@ -1,4 +1,5 @@
-//! The log, as a service reads it (09 §14.3): joining one, and reading it no further than it is committed.
+//! The service's subscription to the log (09 §14.3). It joins a log and reads it no further than
+//! the commit position.
 
 use taranis_runtime::{clock::Now, pacer::Pacer};
 use taranis_transport::{

@@ -1,10 +1,11 @@
-//! What a service has missed of its log, read from its node's archive.
+//! Replay from the node's archive of the part of the log that a service has missed.
 //!
 //! ```text
-//!   service is here ──► [ missed: a replay ] ──► [ the log, as it goes on ]
+//!   service position ──► [ missed range: replayed ] ──► [ live log ]
 //! ```
 //!
-//! A consensus module does not wait for a service that is busy when a log begins: its node serves, and the service comes after.
+//! The consensus module does not wait for a service that is busy when a new log stream begins. The
+//! node serves clients in the meantime, and the service catches up afterwards.
 
 use std::ops::Range;
 

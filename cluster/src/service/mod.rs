@@ -1,26 +1,30 @@
-//! The service side: a container agent that feeds an application's service from the log (08 §5, 09 §14).
+//! Clustered services, and the container agent that feeds them the replicated log (08 §5, 09 §14).
 //!
 //! ```text
-//!   consensus module ── 104: join this log, terminate there ──► ServiceContainer
-//!   consensus module ◄─ 105: acks, close this session ───────── ServiceContainer
-//!        log image, up to the commit counter ─────────────────► ServiceContainer ──► ClusteredService (callbacks)
-//!                                                        clients ◄── egress ── ClientSession::offer ──┘
+//!   consensus module ── stream 104: join log, terminate ──► ServiceContainer
+//!   consensus module ◄─ stream 105: ack, close session ──── ServiceContainer
+//!   log image, up to the commit position ─────────────────► ServiceContainer
+//!                                                                  │ callbacks
+//!                                                                  ▼
+//!   clients ◄── egress ── ClientSession::offer ──────────── ClusteredService
 //! ```
 //!
-//! Read [`ClusteredService`] first, then [`Cluster`], which every callback is given; [`ServiceContainer`] is the agent.
+//! Start with [`ClusteredService`], the trait that an application implements, and then read
+//! [`Cluster`], the handle that every callback receives. [`ServiceContainer`] is the agent.
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `clustered_service`, `cluster`, `session` | what an application sees |
-//! | `container`, `running`, `burst` | the agent: its stages until it runs, its turns from then on, and how much a turn may take |
-//! | `log`, `missed`, `commit`, `dispatch` | joining a log, what went by meanwhile, how far it may be read, what its events do |
-//! | `answers` | what all it sends comes to, which members compare |
-//! | `module`, `recovery` | the consensus module's streams and counters |
-//! | `snapshot/` | taking and loading the service's state |
-//! | `node` | what callbacks and container share |
-//! | `counters` | what tools see of it, beside its mark file ([`crate::mark`]) |
+//! | `clustered_service`, `cluster`, `session` | The API for applications |
+//! | `container`, `running`, `burst` | The agent: its start-up stages, its duty cycle, and the limit on work per cycle |
+//! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
+//! | `answers` | The digest of the service's output, which members compare |
+//! | `module`, `recovery` | The consensus module's control streams and recovery counter |
+//! | `snapshot/` | Taking and loading snapshots of the service's state |
+//! | `node` | The state that the callbacks and the container share |
+//! | `counters` | The counters that tools read, in addition to the mark file ([`crate::mark`]) |
 //!
-//! A service that takes no snapshots has the request answered with Aeron's "failed", after which the cluster goes on without one.
+//! If a service does not support snapshots, the container acknowledges a snapshot request as
+//! failed, using Aeron's code for that. The cluster then continues without the snapshot.
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 mod answers;

@@ -1,4 +1,4 @@
-//! The consensus module, as a service reaches it (08 §1.5–§1.7).
+//! The control streams between a service container and its consensus module (08 §1.5–§1.7).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! What callbacks and container share: where the service is in the log, its sessions, and its ways out.
+//! The state that a service's callbacks share with the container: the log position, the client
+//! sessions and the outgoing publications.
 
 use taranis_runtime::{clock::Now, sbe::Message};
 use taranis_transport::client::{Aeron, Refused};

@@ -1,4 +1,5 @@
-//! Where a cluster starts from: the recovery counter (08 §6.2).
+//! The reader of the recovery counter, which tells a service which snapshot and log position to
+//! start from (08 §6.2).
 //!
 //! ```text
 //!   key:  0                  8             16          24           28

@@ -1,4 +1,5 @@
-//! A started container's turns (09 §14.2): orders, the log, acks, the end.
+//! The duty cycle of a container whose service has started (09 §14.2). It handles commands from the
+//! consensus module, reads the log, sends acknowledgements and terminates the service.
 
 use taranis_runtime::cycle::Cycle;
 use taranis_transport::log::{Action, ImageAssembler};

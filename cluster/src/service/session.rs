@@ -1,4 +1,5 @@
-//! Clients' sessions: the handle a service has, and the container's table of them (08 §5.3).
+//! Client sessions: the handle that a service uses, and the container's table of open sessions
+//! (08 §5.3).
 
 use std::{collections::BTreeMap, mem, time::Duration};
 

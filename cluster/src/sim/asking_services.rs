@@ -1,4 +1,5 @@
-//! What comes of what services ask of their cluster (09 §8, §9), where the time of a node's threads counts.
+//! Tests of the timers and cluster messages that services request (09 §8, §9), in cases where the
+//! timing of a node's threads matters.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -130,7 +131,7 @@ impl ClusteredService for Selfish {
     }
 }
 
-/// C050: what it sends would be lost with its leader, and nobody would know why.
+/// Such a service's messages would be lost at failover, with no indication of the cause.
 #[test]
 fn a_service_that_sends_only_where_it_leads_is_named_by_the_others() {
     let errors = type_id::CONSENSUS_MODULE_ERRORS;

@@ -1,4 +1,5 @@
-//! A backup in virtual time, killed wherever that may be: from what it has left a member can always be started, with all that it has said to have (09 §18).
+//! Tests that kill a simulated backup at arbitrary points. A member must always be able to start
+//! from its files, with all the data that the backup had reported (09 §18).
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The client: an agent that opens a session, bids, follows the leader, and sends again what is unanswered.
+//! The simulated client. This agent opens a session, sends bids, follows leader changes and resends
+//! unanswered bids.
 
 use std::sync::mpsc::{Receiver, Sender};
 

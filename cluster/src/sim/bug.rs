@@ -1,4 +1,4 @@
-//! Bugs that can be planted in the simulated world: a check that has found one can fail.
+//! Bugs that can be injected into the simulation, to prove that each of its checks is able to fail.
 
 use std::{fmt, ops::RangeBounds, str::FromStr};
 

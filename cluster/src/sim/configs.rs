@@ -1,4 +1,4 @@
-//! The settings of the simulated processes: those of the demo, with small buffers.
+//! The settings of the simulated processes. They resemble the demo's, but use small buffers.
 
 use std::path::PathBuf;
 

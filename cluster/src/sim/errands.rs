@@ -1,4 +1,8 @@
-//! A service around another that sends its cluster on errands: each is a timer, and then a message. It knows what must come of them.
+//! A wrapper service that adds a workload of timers and service messages (`Errands`) to another
+//! service.
+//!
+//! Each errand is a timer followed by a message to the cluster. The wrapper checks that both arrive
+//! as expected.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! The errands of a member in a snapshot: before the pieces of the service that they are around.
+//! The snapshot format of the timer workload (`Errands`). Its state is written before that of the
+//! wrapped service.
 
 use std::iter;
 

@@ -1,4 +1,4 @@
-//! What a run can find.
+//! The error type for the failures that a simulation run can detect.
 
 use taranis_runtime::sim::NotReached;
 

@@ -1,4 +1,5 @@
-//! A simulated machine and the one process on it: made of the parts of `taranis node`, killed, started again on what it left.
+//! A simulated machine and its process. The process is built from the same components as
+//! `taranis node`, and can be killed and restarted on the files that it left.
 
 use std::path::Path;
 

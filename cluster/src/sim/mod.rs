@@ -1,16 +1,23 @@
-//! `taranis sim`: a whole three-node cluster and a client, on one thread in virtual time, from one seed (09 §20).
+//! The deterministic simulation behind `taranis sim`. It runs a complete three-node cluster and a
+//! client on one thread, in virtual time, from one seed (09 §20).
 //!
 //! ```text
-//!   Story ── starts, kills, restarts ──► three members: driver, archive, consensus module, service ◄─┐
-//!     ▲                                   one client: driver, Bidder                                 │
-//!     ├── Heard (from the Bidder)                          made of the parts that `taranis node` has
-//!     └── Observer: what all members' counters show after each round ──► Rules that it must keep
+//!   Story ── starts, kills, restarts ──► 3 members: driver, archive, consensus module, service
+//!     ▲                                  1 client: driver, Bidder
+//!     ├── Heard: events from the Bidder
+//!     └── Observer: reads all members' counters after each round ──► Rules (invariants)
 //! ```
 //!
-//! Around each member's service are [`Errands`]: what clients send also sets timers, and messages of the services to their cluster.
+//! `Story` is the scenario that drives a run.
 //!
-//! The seed decides delays, losses, the order of turns, the layout of agents on threads, how fast the client bids and when it is
-//! deaf, when exactly a kill strikes, and what becomes of the writes in flight. No socket, file or clock of the system is touched. Read [`run`] first.
+//! The processes are built from the same components as `taranis node`. Each member's service is
+//! wrapped in [`Errands`], a workload in which client messages also cause timers and messages from
+//! the services to the cluster.
+//!
+//! The seed determines delays, packet loss, the order of duty cycles, the layout of agents on
+//! threads, the client's send rate and when it stops reading responses, the exact moment of each
+//! kill, and the fate of writes in flight. The simulation uses no real sockets, files or clocks.
+//! Start with [`run`].
 
 #[cfg(test)]
 mod asking_services;

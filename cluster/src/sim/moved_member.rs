@@ -1,4 +1,5 @@
-//! A member that comes back with another address, as a container does that is made anew: only its name stays.
+//! A test in which a member returns with the same hostname but a new address, as a recreated
+//! container does.
 
 use taranis_runtime::sim::Simulation;
 

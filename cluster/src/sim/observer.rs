@@ -1,4 +1,5 @@
-//! What the members' counters show after each round. Whether it may be so is for [`Rules`] to say.
+//! The observer that reads the members' counters after each round. [`Rules`] then checks the values
+//! against the invariants.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! A service that is not the same on all members, as one whose work depends on the order of a hashed map: who differs is named, and ends.
+//! Tests of a non-deterministic service, such as one that depends on a hash map's iteration order.
+//! The member that diverges must be reported and must stop.
 
 use taranis_runtime::{config::Nanos, sim::Simulation};
 

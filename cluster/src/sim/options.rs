@@ -1,4 +1,4 @@
-//! What a simulated run is asked to do.
+//! The options of a simulation run.
 
 use crate::{demo::Application, service::ClusteredService};
 

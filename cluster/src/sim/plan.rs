@@ -1,4 +1,5 @@
-//! What a seed chooses of a run, beside the world's own chances: how fast the client bids, when it is deaf, and when members are killed.
+//! The parameters that a seed chooses for a run, apart from the simulated world's own randomness.
+//! They include the client's send rate, its pauses in reading, and when members are killed.
 
 use taranis_runtime::cycle::Rng;
 

@@ -1,4 +1,5 @@
-//! What must hold of all that members show, held against a history of it: one look after the other.
+//! The invariants of the simulation. Each observation of the members' counters is checked against
+//! the history of earlier observations.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Members with three services each, at paces of their own, whose messages and timers must outlive whoever is killed (09 §8, §9; C050).
+//! Tests of members with three services that run at different speeds. Their messages and timers
+//! must survive the kill of any member (09 §8, §9).
 
 use std::{
     iter,

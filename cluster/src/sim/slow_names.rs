@@ -1,4 +1,5 @@
-//! A cluster whose third member is away, and its name with it: whoever looks it up waits long, and in vain.
+//! A test in which the third member is down, and every lookup of its hostname is slow and then
+//! fails.
 
 use taranis_runtime::sim::{Delay, Simulation};
 

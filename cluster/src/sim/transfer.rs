@@ -1,4 +1,5 @@
-//! Leaders that hand over, in a cluster that nothing disturbs: how soon the next one serves (09 §19.4).
+//! Tests of how soon the next leader serves after a leadership transfer in a cluster without faults
+//! (09 §19.4).
 
 use taranis_runtime::sim::{Settings, Simulation};
 

@@ -1,4 +1,5 @@
-//! How a log gets from one archive to another: begun late, ended late, and not ended by the death of the process that asked for it.
+//! The model of log replication and recording between archives. These operations can start late and
+//! stop late, and they outlive the process that requested them.
 
 use super::disk::Pull;
 use super::member::{Member, Reading};

@@ -1,4 +1,5 @@
-//! What a member keeps across a kill: `node-state.dat`, the TERM entries and the log recording.
+//! The model of a member's persistent state, which survives a kill: `node-state.dat`, the `TERM`
+//! entries and the log recording.
 
 use crate::election::{NodeStateEntry, Recovered};
 use crate::proposed::TermProposed;

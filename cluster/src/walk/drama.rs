@@ -1,5 +1,8 @@
-//! A fault with a plot: a leader is muted, another is elected beside it and cut off, the first one comes back (spec 09 §19.3 A8, §19.5 scripts 6, 17 and 18).
-//! Pure chance finds these orders once in thousands of walks.
+//! A scripted sequence of faults (`Drama`) for the randomised model test.
+//!
+//! The leader's outgoing messages are dropped, a rival is elected and then isolated, and the first
+//! leader returns (spec 09 §19.3 A8, §19.5 scripts 6, 17 and 18). Purely random faults produce such
+//! a sequence only once in thousands of runs.
 
 use super::random::{isolate, start, wipe};
 use super::world::World;

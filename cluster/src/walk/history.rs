@@ -1,4 +1,7 @@
-//! The checker: its own record of what was answered and applied, of who led, and the rules that must hold. It knows nothing of how the core decides.
+//! The model's safety checker, which is independent of the consensus core's logic.
+//!
+//! It keeps its own record of the data that was answered and applied and of each term's leader, and
+//! checks the invariants against that record.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Links between three members that are cut for good. Whatever two can still talk both ways must go on serving (09 §19.4 G 5).
+//! Liveness tests in which links between three members are cut permanently. Any two members that
+//! can still communicate in both directions must continue to serve (09 §19.4 G 5).
 
 use super::member::{Member, Process};
 use super::world::World;

@@ -1,4 +1,5 @@
-//! A member of the model world: the core, its disk, and the executor between them.
+//! A member in the model: the consensus core, its disk, and the executor that carries out the
+//! core's effects.
 
 use std::collections::VecDeque;
 

@@ -1,15 +1,21 @@
-//! A model world for the consensus core: members are a core, a disk and messages in flight, all in one process and in virtual time.
+//! A model for testing the consensus core, in one process and in virtual time. It consists of each
+//! member's core and disk, and the messages in flight. A random run is called a walk.
 //!
 //! ```text
-//!  seed ──► plan of faults ──► World: for each member  messages ─► step ─► effects ─► Disk
-//!                                │                                            │
-//!                                └────────────── History: what was answered and applied, compared block by block
+//!  seed ──► fault plan ──► World: for each member  messages ─► step ─► effects ─► Disk
+//!                            │                                            │
+//!                            └── History: answered and applied data, compared block by block
 //! ```
 //!
-//! It runs the very [`step`](crate::election::step) of a node, and is the executor in its plainest form: what a node does with files, archive and network is
-//! done here to a model of them. [`random::run`] walks at random under a seed; [`links`] cuts some for good; [`play`] follows a script of commands, [`play_core`]
-//! one of a single core. Members take snapshots of what they have applied, start from them, purge the log
-//! before them, and take the leader's where it has purged what they lack, so that the rules hold across these, too. Read `member.rs` first.
+//! The model runs the same [`step`](crate::election::step) function as a real node. It is the
+//! simplest executor of that function's effects, which it applies to models of the files, the
+//! archive and the network. [`random::run`] injects random faults from a seed, and [`links`] cuts
+//! links permanently. [`play`] runs a script for a whole cluster, and [`play_core`] runs one for a
+//! single core.
+//!
+//! Members take snapshots, restart from them and purge the log before them. They install the
+//! leader's snapshot if the leader has purged data that they lack. The invariants are therefore
+//! checked across these operations too. Start with `member.rs`.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
 mod archive;

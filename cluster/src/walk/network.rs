@@ -1,4 +1,4 @@
-//! Messages in flight: delayed, reordered, lost, cut off.
+//! The model of the network, which can delay, reorder and drop messages, and cut links.
 
 use super::rng::Rng;
 use crate::election::Packet;

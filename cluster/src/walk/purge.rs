@@ -1,5 +1,7 @@
-//! Logs that don't grow for ever: a member purges its own before the snapshots that it keeps, and takes its leader's snapshot where that one has purged what it lacks
-//! (09 §19.4 S).
+//! The model of log purging and snapshot install (09 §19.4 S).
+//!
+//! A member purges its log before the snapshots that it retains. It installs the leader's snapshot
+//! if the leader has purged data that it lacks.
 
 use super::archive::Planted;
 use super::disk::{Disk, Log};

@@ -1,6 +1,8 @@
-//! Random walks: faults at will with the rules checked all the while, then a calm phase in which the cluster must come to rest.
+//! Randomised runs of the model (walks). Each injects random faults while the invariants are
+//! checked, and ends with a fault-free phase in which the cluster must converge.
 //!
-//! Each seed also draws which faults exist, so that a walk without one of them is as likely as one with all.
+//! Each seed also selects which kinds of fault are enabled, so that a run without one kind is as
+//! likely as a run with all of them.
 
 use std::collections::BTreeSet;
 

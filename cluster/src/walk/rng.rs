@@ -1,4 +1,5 @@
-//! Random numbers of a walk: one seed, one sequence, no floats.
+//! The model's random number generator. The seed determines its sequence, and it uses no floating
+//! point.
 
 /// SplitMix64.
 #[derive(Clone, Debug)]

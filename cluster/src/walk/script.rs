@@ -1,23 +1,24 @@
-//! Scripts of a whole model world, played under Aeron's rules and under ours (spec 09 §19.5).
+//! The interpreter for scripts that drive a whole model cluster. Each script runs under Aeron's
+//! consensus rules and under the strict rules (spec 09 §19.5).
 //!
 //! | command | meaning |
 //! |---|---|
-//! | `members N [seed S]` | first line; no member runs yet |
-//! | `only aeron`, `only strict`, `both` | the commands that follow are played under that value alone, or under all |
-//! | `disk M [T@BASE …] [append P] …` | files of an earlier life of M, as in scripts of one core |
-//! | `java M …` | M keeps Aeron's rules under any value, as a Java member does; a script with one is played under the mixed rules, too |
-//! | `answered M P` | what M's log holds up to P was answered before |
-//! | `start M …`, `kill M …`, `wipe M …` | processes and disks |
-//! | `snapshot M …`, `purge M …` | M keeps a snapshot of what it has applied; purges its log before the older of the last two |
-//! | `pause M …`, `resume M …` | a process stands still, its files and its log can be read; when it goes on it reads its messages before it looks at its clock |
-//! | `cut M N`, `join M N`, `cut M`, `join M`, `mute M N`, `heal` | both directions, all links of M, one direction; everything is well again |
-//! | `drop NAME [from M] [to N]`, `hold NAME [from M] [to N]` | messages of that name are lost; are late |
-//! | `deliver` | no more, and what was held arrives |
-//! | `lead M`, `lead any` | only M nominates from now on; everybody does |
-//! | `append M BYTES` | a frame on leader M's publication, or at the end of the log of an M that is down |
-//! | `run ROUNDS` | time passes |
-//! | `until M leads\|follows\|whole`, `until M applied P`, `until M recorded P`, `until M term T`, `until M state NAME` | time passes, at most 600 rounds |
-//! | `show [M …]` | a line for each member |
+//! | `members N [seed S]` | must be the first line; no member is running yet |
+//! | `only aeron`, `only strict`, `both` | the following commands run only under that rule set, or under all of them |
+//! | `disk M [T@BASE …] [append P] …` | sets the files that M has from an earlier run, as in single-core scripts |
+//! | `java M …` | M always follows Aeron's rules, as a Java member does; such a script also runs under the mixed rules |
+//! | `answered M P` | declares that M's log up to P has already been answered to clients |
+//! | `start M …`, `kill M …`, `wipe M …` | starts M's process, kills it, or erases its disk |
+//! | `snapshot M …`, `purge M …` | M takes a snapshot of its applied state, or purges its log before the older of its last two snapshots |
+//! | `pause M …`, `resume M …` | suspends or resumes a process; its files and log stay readable, and on resuming it reads its messages before it checks its clock |
+//! | `cut M N`, `join M N`, `cut M`, `join M`, `mute M N`, `heal` | cuts or restores a link in both directions, or all links of M; `mute` cuts one direction; `heal` repairs the whole network |
+//! | `drop NAME [from M] [to N]`, `hold NAME [from M] [to N]` | drops or delays messages of that name |
+//! | `deliver` | ends `drop` and `hold`, and delivers the delayed messages |
+//! | `lead M`, `lead any` | from now on only M, or any member, may nominate itself |
+//! | `append M BYTES` | appends a frame to leader M's publication, or to M's log if M is down |
+//! | `run ROUNDS` | advances time |
+//! | `until M leads\|follows\|whole`, `until M applied P`, `until M recorded P`, `until M term T`, `until M state NAME` | advances time until the condition holds, for at most 600 rounds |
+//! | `show [M …]` | prints a line for each member |
 
 use super::history::Violation;
 use super::network::Filter;

@@ -1,4 +1,4 @@
-//! Effects and members in a script's words.
+//! Formatting of effects and member states for the output of scripts.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,5 @@
-//! Snapshots: what a member has applied, kept beside the log, so that it need not be applied again.
+//! The model of snapshots. A snapshot stores a member's applied state next to the log, so that the
+//! log before it need not be applied again.
 
 use super::archive::Planted;
 use super::disk::Block;

@@ -1,21 +1,22 @@
-//! Scripts of one core: each command is an input, the outcome is the states and effects (spec 09 §11).
+//! The interpreter for scripts that drive a single consensus core. Each command is an input, and
+//! the output lists the resulting states and effects (spec 09 §11).
 //!
 //! | command | meaning |
 //! |---|---|
-//! | `members N self I [aeron\|mixed] [bootstrap] [appointed K]` | first line; Aeron's default times |
-//! | `disk [T@BASE …] [append P] [candidate C] [impaired] [commit P] [truncating P term T]` | files of an earlier life; without it they are empty |
-//! | `start [applied P]` | the process starts; ticks until INIT has done its work or waits |
-//! | `tick [MS]`, `run MS` | time passes, then one tick; ticks every 50 ms for so long |
-//! | `canvass M term T pos P [promise T] [java]`, `request M cand C term T pos P`, `vote M granted\|refused [cand C] [term T pos P]` | messages of member M |
-//! | `leader M term T base P log-term T [next T] [next-base P] [next-end P] [pos P] [commit P]` | NewLeadershipTerm |
-//! | `append M term T pos P [catchup]`, `commit M term T pos P`, `catchup M term T pos P`, `stop-catchup term T` | messages of member M |
-//! | `event M term T pos P` | the module has read a term event in the log |
-//! | `record P [term T]`, `apply P` | the archive has recorded, the module has consumed so far |
-//! | `recording-stopped` | the own archive records the log no longer |
-//! | `replicated`, `joined`, `failed`, `closed [eos]` | what became of the replication, the log join; the image has ended |
-//! | `hold`, `ok`, `fail`, `release` | disk chores wait; the oldest completes, fails; they are done at once again |
+//! | `members N self I [aeron\|mixed] [bootstrap] [appointed K]` | must be the first line; the timeouts are Aeron's defaults |
+//! | `disk [T@BASE …] [append P] [candidate C] [impaired] [commit P] [truncating P term T]` | sets the files from an earlier run, which are otherwise empty |
+//! | `start [applied P]` | starts the process, and ticks until the `INIT` state has finished or is waiting |
+//! | `tick [MS]`, `run MS` | `tick` advances time and ticks once; `run` ticks every 50 ms for that long |
+//! | `canvass M term T pos P [promise T] [java]`, `request M cand C term T pos P`, `vote M granted\|refused [cand C] [term T pos P]` | delivers an election message from member M |
+//! | `leader M term T base P log-term T [next T] [next-base P] [next-end P] [pos P] [commit P]` | delivers a `NewLeadershipTerm` message from member M |
+//! | `append M term T pos P [catchup]`, `commit M term T pos P`, `catchup M term T pos P`, `stop-catchup term T` | delivers a position or catch-up message from member M |
+//! | `event M term T pos P` | the consensus module has read a new leadership term event in the log |
+//! | `record P [term T]`, `apply P` | the archive has recorded, or the consensus module has consumed, the log up to P |
+//! | `recording-stopped` | the local archive has stopped recording the log |
+//! | `replicated`, `joined`, `failed`, `closed [eos]` | reports the result of the replication or of the log join, or the end of the log image |
+//! | `hold`, `ok`, `fail`, `release` | `hold` queues disk operations; `ok` and `fail` finish the oldest one; `release` makes them complete immediately again |
 //!
-//! A message equal to one sent since the last change of state is not shown again.
+//! The output omits a message that is equal to one already sent since the last change of state.
 
 use super::disk::{Disk, TERM_EVENT_LENGTH};
 use super::member::Member;

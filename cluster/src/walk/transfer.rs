@@ -1,4 +1,5 @@
-//! Leaders that hand over on purpose, while everything else goes on (spec 09 §19.4).
+//! The model of leadership transfers, which run concurrently with the other activity and faults
+//! (spec 09 §19.4).
 
 use super::world::World;
 use crate::election::{Input, Reason};

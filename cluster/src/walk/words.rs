@@ -1,4 +1,4 @@
-//! The words of a script's command line.
+//! The parser for the words of one script line.
 
 use std::str::FromStr;
 

@@ -1,4 +1,5 @@
-//! The model world: members, network and virtual time, one round after the other.
+//! The model as a whole (`World`): the members, the network and virtual time, which advances in
+//! rounds.
 
 use std::collections::BTreeSet;
 

@@ -1,16 +1,19 @@
-//! Aeron Transport, Archive and Cluster in Rust: the one crate to depend on.
+//! Aeron Transport, Archive and Cluster in Rust. This is the only crate that an application needs
+//! to depend on.
 //!
-//! | feature | module | what | read first |
+//! | Feature | Module | Contents | Start with |
 //! |---|---|---|---|
-//! | | [`client`], [`uri`] | publications, subscriptions and counters of any Aeron driver | [`client::SharedClient`] |
-//! | `driver` | `driver`, `node` | a media driver, and other parts, in your process | `node::Parts` |
-//! | `archive` | `archive` | the client of any Aeron archive | `archive::Archive` |
-//! | `cluster` | `cluster` | services, and the client of any Aeron cluster; includes the two above | `cluster::ClusteredService` |
-//! | `cli` | `command_line` | messages and exit statuses like those of the command `taranis`; brings `clap` | `command_line::Voice` |
+//! | | [`client`], [`uri`] | Publications, subscriptions and counters, for any Aeron media driver | [`client::SharedClient`] |
+//! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::Parts` |
+//! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
+//! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
+//! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::Voice` |
 //!
-//! All but `cli` are on by default. A client alone, or with `archive`, builds nothing of the cluster; `driver` builds as much as `cluster`.
+//! All features except `cli` are enabled by default. With no features, or with only `archive`, none
+//! of the cluster code is compiled. The `driver` feature compiles as much code as `cluster` does.
 //!
-//! The five programs below run as they stand. Aeron's variables (`AERON_DIR`, …) go over their settings.
+//! The five programs below are complete and run without changes. Aeron's environment variables,
+//! such as `AERON_DIR`, override their settings.
 //!
 //! # Publish and subscribe
 //!
@@ -30,7 +33,7 @@
 //!
 #![doc = concat!("```no_run\n", include_str!("../examples/service.rs"), "```")]
 //!
-//! # Its client
+//! # A cluster client
 //!
 //! `cargo run -p taranis --example client`
 //!

@@ -1,4 +1,4 @@
-//! Random walks over what members keep of timers and of their services' messages (09 §8, §9; C048, C050).
+//! Random walks over what members keep of timers and of their services' messages (09 §8, §9).
 //!
 //! The log is what the other walks show it to be: what is committed stays, and an election keeps any part of the rest. Modules and services
 //! read it each at its own pace, and start again from anybody's snapshot.

@@ -1,4 +1,4 @@
-//! Random walks over the core's own step (09 §19.4, cases C076, C078, C084).
+//! Random walks over the core's own step (09 §19.4).
 //!
 //! A plain `cargo test` walks a hundredth of a full run; for more: `TARANIS_WALKS=1000000 cargo test --profile sim --test consensus walks`.
 

@@ -1,4 +1,4 @@
-//! Backups of a cluster of ours, and members that start from them (09 §18; C061).
+//! Backups of a cluster of ours, and members that start from them (09 §18).
 
 use std::{fs, thread, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Timers, and messages of services to their own cluster, on real nodes that are killed (09 §8, §9; C048, C050).
+//! Timers, and messages of services to their own cluster, on real nodes that are killed (09 §8,
+//! §9).
 
 use std::{env, process::Child};
 

@@ -41,7 +41,7 @@ fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize))
     bidder.hold_and_compare(nodes);
 }
 
-/// C065: the name of a member that is away may be unknown meanwhile.
+/// The hostname of a member may fail to resolve while the member is down.
 #[test]
 fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
     let settings = [

@@ -1,4 +1,4 @@
-//! Logs that are purged behind snapshots, and members that lack what was (09 §19.4 S; C058, C061).
+//! Logs that are purged behind snapshots, and members that lack what was (09 §19.4 S).
 
 use std::{fs, path::Path};
 

@@ -13,7 +13,7 @@ use crate::{
 /// Several time-outs of a leader, and less than the one of a session.
 const LONG: Duration = Duration::from_secs(5);
 
-/// C055: the new leader is found by whoever asks late.
+/// A client that asks late still finds the new leader.
 #[test]
 fn a_client_that_polls_nothing_over_a_change_of_leader_goes_on_with_the_new_one() {
     let mut nodes = Nodes::start("node-looks-away", 3, &[]);

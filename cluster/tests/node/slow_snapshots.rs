@@ -1,4 +1,4 @@
-//! Snapshots that take longer than members may be silent (C058): nobody elects, and no session ends.
+//! Snapshots that take longer than members may be silent: nobody elects, and no session ends.
 
 use std::{
     env,

@@ -1,4 +1,4 @@
-//! Snapshots of a cluster (08 §5.4, §7.2; 09 §10.2, §17; C049, C058, C061).
+//! Snapshots of a cluster (08 §5.4, §7.2; 09 §10.2, §17).
 
 use std::{fs, path::Path};
 
@@ -126,7 +126,7 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     let before: Vec<Auction> = nodes.await_bids(0);
-    // C049: what a module's snapshot has depends on the log alone.
+    // The content of a consensus module's snapshot depends on the log alone.
     let snapshots = [0, 1, 2].map(|id| module_snapshots(&nodes.archive_dir(id)));
     assert_eq!(snapshots[0].len(), 1);
     assert!(snapshots.iter().all(|one| *one == snapshots[0]));
@@ -143,7 +143,6 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
     bidder.hold_and_compare(&nodes);
 }
 
-/// C061.
 #[test]
 fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
     let mut nodes = Nodes::start("node-snapshot-down", 3, &[]);
@@ -255,7 +254,7 @@ fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// C061: it is not waited for without end, and has what the others had when it is back.
+/// The cluster does not wait for it forever, and on its return it has the others' state.
 #[test]
 fn a_member_that_is_away_does_not_hold_up_the_end_of_its_cluster() {
     let mut nodes = Nodes::start("node-shutdown-away", 3, &[]);

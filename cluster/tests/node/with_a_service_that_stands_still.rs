@@ -1,4 +1,5 @@
-//! Two services in one process with their node, of which one has its turns in a loop of the program's, and none for a while (08 §5.5; C042, C053).
+//! Two services in one process with their node, of which one has its turns in a loop of the
+//! program's, and none for a while (08 §5.5).
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},

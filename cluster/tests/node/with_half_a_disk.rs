@@ -18,7 +18,7 @@ fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> Str
     nodes.log(id)
 }
 
-/// C084: mixed loss is named, with both directories, and heals like the loss of everything.
+/// Mixed loss is named, with both directories, and heals like the loss of everything.
 #[test]
 fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals() {
     let mut nodes = Nodes::start("node-half", 3, &[]);

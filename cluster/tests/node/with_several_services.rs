@@ -1,4 +1,4 @@
-//! Nodes with three services, each at its own pace (08 §5.5; 09 §9, §10; C050, C053).
+//! Nodes with three services, each at its own pace (08 §5.5; 09 §9, §10).
 
 use std::{env, fs, process::Child, time::Duration};
 

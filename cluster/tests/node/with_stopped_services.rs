@@ -1,4 +1,5 @@
-//! Nodes whose second service stands still, as a process that was stopped (C042, C058): the others serve, and it misses nothing in the end.
+//! Nodes whose second service stands still, as a process that was stopped: the others serve, and it
+//! misses nothing in the end.
 
 use std::process::{Child, Command};
 

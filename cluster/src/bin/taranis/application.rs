@@ -1,4 +1,5 @@
-//! The auction, as whoever bids and verifies talks to it.
+//! The auction's message formats and counter types, as the demo and the simulator need them to send
+//! bids and verify the results.
 
 use taranis_cluster::demo::{Answered, Application, CounterTypes};
 

@@ -1,4 +1,4 @@
-//! `taranis archive`
+//! The `taranis archive` command, which runs an archive or works on an archive's directory.
 
 use std::process::ExitCode;
 

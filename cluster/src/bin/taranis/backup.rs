@@ -1,4 +1,4 @@
-//! `taranis backup`
+//! The `taranis backup` command, which copies the snapshots and the log of a running cluster.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `taranis auction`
+//! The `taranis auction` command, a client for the auction service that `taranis node` runs.
 
 use std::{error::Error, path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,5 @@
-//! `taranis demo`
+//! The `taranis demo` command, which runs a local three-node cluster through a failover and
+//! verifies the result.
 
 use std::{io, path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,5 @@
-//! `taranis driver`
+//! The `taranis driver` command, which runs a media driver. It also runs when the program is
+//! invoked as `aeronmd`.
 
 use std::{env, ffi::OsString, path::Path, process::ExitCode};
 

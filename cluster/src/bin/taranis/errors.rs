@@ -1,4 +1,4 @@
-//! `taranis errors`
+//! The `taranis errors` command, which prints the error logs of a driver and of mark files.
 
 use std::{
     fs, io,

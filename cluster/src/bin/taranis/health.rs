@@ -1,4 +1,5 @@
-//! `taranis health`
+//! The `taranis health` command, which checks that a driver is alive and that the components which
+//! use it are working.
 
 use std::process::ExitCode;
 

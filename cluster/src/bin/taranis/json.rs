@@ -1,4 +1,5 @@
-//! What `--json` prints: a line for each row, so that `grep` finds it.
+//! The output format of `--json`. Each row is printed on one line, so that it can be filtered with
+//! `grep`.
 
 use std::io;
 

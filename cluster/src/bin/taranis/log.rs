@@ -1,4 +1,5 @@
-//! What a process tells of itself on standard error.
+//! Diagnostic logging to standard error. A dedicated thread writes the lines, so that a slow reader
+//! cannot block an agent.
 
 use std::{io, sync::OnceLock};
 

@@ -1,4 +1,4 @@
-//! `taranis log`
+//! The `taranis log` command, which prints the metadata and frames of a log buffer file.
 
 use std::{path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! `taranis loss`
+//! The `taranis loss` command, which prints a driver's loss report.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,9 @@
-//! `taranis`: one command for every part. What a subcommand does lives in `taranis_cluster::node`.
+//! The `taranis` command, which runs and inspects every component. The code that builds and runs
+//! the components is in `taranis_cluster::node`.
 //!
-//! Exit status: 0 for an end that was asked for (a driver that a signal ends has the signal's number, as Aeron's), 1 for what
-//! went wrong at run time, 2 for a flag, file, variable or setting that can't be taken.
+//! The exit status is 0 after a requested shutdown, 1 after a runtime error, and 2 for an invalid
+//! flag, file, environment variable or setting. A driver that is stopped by a signal exits with the
+//! signal's number, as Aeron's driver does.
 #![forbid(unsafe_code)]
 
 mod application;

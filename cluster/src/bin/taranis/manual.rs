@@ -1,4 +1,5 @@
-//! `taranis completions`, `taranis man`: both are made from what `--help` is made from.
+//! The `taranis completions` and `taranis man` commands. Both generate their output from the same
+//! definitions as `--help`.
 
 use std::{fs, path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! `taranis node`
+//! The `taranis node` command, which runs a cluster member.
 
 use std::process::ExitCode;
 

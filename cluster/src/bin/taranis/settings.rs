@@ -1,4 +1,4 @@
-//! Flags that all processes made of settings have.
+//! The flags that are common to all commands which build a process from settings.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `taranis sim`
+//! The `taranis sim` command, which runs the deterministic cluster simulation.
 
 use std::{
     io::{self, BufWriter, Write},

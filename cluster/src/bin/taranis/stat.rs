@@ -1,4 +1,5 @@
-//! `taranis stat`
+//! The `taranis stat` command, which prints a driver's counters, and the flags that other
+//! inspection commands share with it.
 
 use std::{io, path::PathBuf, process::ExitCode, time::Duration};
 

@@ -1,4 +1,5 @@
-//! `taranis streams`, `taranis backlog`
+//! The `taranis streams` and `taranis backlog` commands, which show the positions of a driver's
+//! streams and how far each consumer is behind.
 
 use std::{cmp::Reverse, process::ExitCode, sync::OnceLock};
 

@@ -1,4 +1,4 @@
-//! Loading a snapshot: the container's own part, before the service starts.
+//! Loading of the container's own section of a snapshot, which happens before the service starts.
 
 use taranis_runtime::cycle::Cycle;
 

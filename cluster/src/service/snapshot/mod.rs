@@ -1,4 +1,5 @@
-//! A service's snapshots (08 §5.4, 09 §14.5): what an application sees of them, and how the container takes and loads them.
+//! Service snapshots (08 §5.4, 09 §14.5): the API for applications, and the container's code for
+//! taking and loading them.
 
 mod loading;
 mod pace;

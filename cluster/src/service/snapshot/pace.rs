@@ -1,4 +1,5 @@
-//! How fast a snapshot is written while clients are served: what goes as fast as it can takes the archive's turns from the log.
+//! The rate limiter for a snapshot that is written while clients are being served. Without a limit,
+//! the snapshot would take archive time away from recording the log.
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// A log that has not moved for so long has nobody who waits.

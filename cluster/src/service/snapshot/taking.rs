@@ -1,4 +1,5 @@
-//! Taking a snapshot: the container's own part, then the service's, then an ack with the recording.
+//! Taking a snapshot. The container writes its own section, then the service's state, and then
+//! acknowledges the snapshot with its recording id.
 
 use std::{collections::VecDeque, iter};
 

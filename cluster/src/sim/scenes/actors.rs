@@ -1,4 +1,4 @@
-//! A service that counts, and a client that has it do so.
+//! The counting service and the clients that the scenario tests use.
 #![expect(
     clippy::disallowed_types,
     reason = "numbers between a test and its agents, all on one thread"

@@ -1,4 +1,4 @@
-//! The copy of a snapshot breaks off (09 §19.4 S 2).
+//! Tests in which the copy of a snapshot is interrupted (09 §19.4 S 2).
 
 use std::{collections::BTreeSet, net::IpAddr, path::Path};
 

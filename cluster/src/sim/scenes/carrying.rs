@@ -1,4 +1,5 @@
-//! A client that sends nothing twice, while the leadership is handed over: what its offers took is applied once, and in order.
+//! Tests of a client that never resends during a leadership transfer. Every message that it offered
+//! successfully must be applied once and in order.
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},

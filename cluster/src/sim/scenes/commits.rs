@@ -1,4 +1,4 @@
-//! How often followers hear what is committed.
+//! A test of how often the leader sends the commit position to its followers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a client notices of a leader that hands over (09 §19.4 H).
+//! Tests of a leadership transfer as a client sees it (09 §19.4 H).
 
 use taranis_runtime::{
     agent::{Agent, Fault, Turn},

@@ -1,4 +1,4 @@
-//! Members and backups with credentials of their program's (08 §7.4).
+//! Tests of members and backups that use credentials supplied by the application (08 §7.4).
 
 use std::collections::BTreeMap;
 

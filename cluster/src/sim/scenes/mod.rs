@@ -1,4 +1,5 @@
-//! Single scenes of a cluster's life, in virtual time: three members, a client and a backup on a [`Stage`](stage::Stage).
+//! Scripted scenario tests in virtual time. Each runs on a [`Stage`](stage::Stage), a fixture for
+//! three members, a client and a backup.
 
 mod actors;
 mod breaks;

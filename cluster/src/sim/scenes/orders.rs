@@ -1,4 +1,4 @@
-//! What a leader's counters tell an operator about an order.
+//! Tests of what a leader's counters tell an operator about an admin command.
 
 use taranis_runtime::{config::Bytes, sim::Fate};
 use taranis_transport::counters::type_id::{CLUSTER_CONTROL_TOGGLE, CONSENSUS_MODULE_STATE};

@@ -46,7 +46,7 @@ fn log_segments(stage: &Stage, member: usize) -> Vec<i64> {
     bases.collect()
 }
 
-/// C084: two members with empty disks must not start a new log while the third has the data.
+/// Two members with empty disks must not start a new log while the third has the data.
 #[test]
 fn two_wiped_members_elect_no_leader_and_copy_the_log_when_the_third_returns() {
     const WIPED: [usize; 2] = [1, 2];
@@ -119,7 +119,6 @@ fn a_follower_that_missed_two_terms_copies_them_from_the_leaders_archive() {
     messages.assert_logged(Some(follower), "FOLLOWER_LOG_REPLICATION");
 }
 
-/// C058, C061.
 #[test]
 fn a_member_that_was_down_during_a_purge_replaces_its_log_with_the_leaders_snapshot() {
     let mut stage = stage();

@@ -1,4 +1,5 @@
-//! Logs that were begun anew from a snapshot, and members that lack it (09 §19.4 S 5).
+//! Tests of logs that were seeded from a snapshot, and of members that lack that snapshot (09 §19.4
+//! S 5).
 
 use super::stage::{ALL, BACKUP, Stage, recording_log};
 use crate::recording_log::{by_hand, layout};

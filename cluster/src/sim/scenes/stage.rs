@@ -1,4 +1,5 @@
-//! The machines of a scene, and what an operator does with them.
+//! The fixture for scenario tests (`Stage`): the simulated machines, and the operator's actions on
+//! them.
 
 use std::path::{Path, PathBuf};
 

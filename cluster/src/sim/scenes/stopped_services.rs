@@ -1,5 +1,5 @@
-//! The leader's second service runs in a process of its own, which stops as if by SIGSTOP (C042,
-//! C058). Clients are still served, and the service misses nothing.
+//! The leader's second service runs in a process of its own, which stops as if by SIGSTOP. Clients
+//! are still served, and the service misses nothing.
 
 use std::collections::{BTreeSet, VecDeque};
 

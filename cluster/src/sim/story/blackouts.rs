@@ -1,4 +1,5 @@
-//! Several machines that lose their power at once, under load, and what has to be there afterwards.
+//! Fault injection that cuts the power of several machines at once under load, and the check of
+//! which data must survive.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Links that carry nothing for a while.
+//! Fault injection that temporarily partitions the network.
 
 use taranis_runtime::{
     cycle::Rng,

@@ -1,4 +1,4 @@
-//! A member whose disk stands still, is full, or fails for a while.
+//! Fault injection that makes a member's disk stall, fill up or fail for a while.
 
 use std::ops::Range;
 

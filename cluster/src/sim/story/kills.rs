@@ -1,4 +1,4 @@
-//! A leader and a follower that go down, one after the other, and come back.
+//! Fault injection that kills and restarts the leader and then a follower.
 
 use super::{POWER_WITHIN_NS, Story};
 use crate::sim::{

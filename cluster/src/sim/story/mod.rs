@@ -1,4 +1,7 @@
-//! What happens in a run: an election, bids, snapshots, a killed leader and a killed follower, both restarted, a disk in trouble, links that are cut, a blackout, and the comparison.
+//! The scenario of a simulation run (`Story`).
+//!
+//! A run consists of an election, bids, snapshots, the kill and restart of a leader and of a
+//! follower, disk faults, network partitions, a power failure, and the final verification.
 
 mod blackouts;
 mod cuts;

@@ -1,4 +1,4 @@
-//! A follower that misses more of the live log than its leader can retransmit.
+//! Fault injection that makes a follower miss more of the live log than its leader can retransmit.
 
 use taranis_runtime::sim::Act;
 

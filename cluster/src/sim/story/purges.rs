@@ -1,4 +1,5 @@
-//! Members that keep little of their log, and one that comes back to them without a disk (09 §19.4 S).
+//! The part of the scenario in which members purge most of their log, and one member then rejoins
+//! with an empty disk (09 §19.4 S).
 
 use taranis_runtime::config::{Bytes, Nanos};
 

@@ -1,4 +1,5 @@
-//! `taranis archive dump`. It writes while it reads: a recording may be larger than memory.
+//! The `taranis archive dump` command. It streams its output, because a recording may be larger
+//! than memory.
 
 use std::{
     io::{self, BufWriter, Write},

@@ -1,4 +1,5 @@
-//! `taranis archive list`, `verify` and the others that work on an archive's directory.
+//! The subcommands that work on an archive's directory, such as `taranis archive list` and
+//! `taranis archive verify`.
 
 mod dump;
 mod report;

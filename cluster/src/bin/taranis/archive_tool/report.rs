@@ -1,4 +1,4 @@
-//! What the commands say, to people and to programs.
+//! The output of the archive subcommands, as text and as JSON.
 
 use serde_json::{Value, json};
 use taranis_archive::{

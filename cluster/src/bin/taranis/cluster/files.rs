@@ -1,4 +1,5 @@
-//! A node's files: looked at, or changed while it is down.
+//! The `taranis cluster` subcommands that inspect a node's files, or edit them while the node is
+//! stopped.
 
 use std::{path::PathBuf, process::ExitCode};
 

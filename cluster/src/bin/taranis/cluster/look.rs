@@ -1,4 +1,5 @@
-//! What a cluster tells of itself.
+//! The `taranis cluster` subcommands that report a running node's state, the members and the
+//! leader.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `taranis cluster`: what an operator has a cluster do, and wants to know of it.
+//! The `taranis cluster` command, with which an operator controls and inspects a cluster.
 
 mod files;
 mod look;

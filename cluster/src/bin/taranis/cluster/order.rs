@@ -1,4 +1,5 @@
-//! Orders to a cluster, or to one of its nodes.
+//! The `taranis cluster` subcommands that give an admin command to a cluster or to one of its
+//! nodes.
 
 use std::{process::ExitCode, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Leadership handed over.
+//! The `taranis cluster` subcommand that transfers the leadership to another member.
 
 use std::process::ExitCode;
 

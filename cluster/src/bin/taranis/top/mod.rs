@@ -1,7 +1,8 @@
-//! `taranis top`
+//! The `taranis top` command, an interactive terminal monitor for a driver or a whole node.
 //!
 //! ```text
-//!   two samples ──► Picture (a heading, panes) ──► View (which pane, order, filter, size) ──► lines ──► Terminal
+//!   two samples ──► Picture ──────────► View ─────────────────────► lines ──► Terminal
+//!                   (heading, panes)    (pane, sort order, filter, size)
 //! ```
 
 mod pane;

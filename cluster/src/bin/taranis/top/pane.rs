@@ -1,4 +1,4 @@
-//! Rows that can be sorted and filtered, and the lines they become.
+//! A table of rows that can be sorted, filtered and rendered as lines of text.
 
 use std::{cmp::Reverse, fmt::Display};
 

@@ -1,4 +1,5 @@
-//! What two samples of a driver say.
+//! The data for one refresh of the display (`Picture`), computed from two samples of a driver's
+//! counters.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

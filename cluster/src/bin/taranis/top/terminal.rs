@@ -1,4 +1,5 @@
-//! The terminal while it is ours.
+//! Terminal control for `taranis top`: reading keys, drawing the screen, and restoring the terminal
+//! on exit.
 
 use std::{
     io::{self, Stdout, Write as _},

@@ -1,4 +1,5 @@
-//! What of a picture is shown, and the keys that change it.
+//! The view state, which selects the part of a `Picture` that is displayed, and the key bindings
+//! that change it.
 
 use std::ops::ControlFlow;
 
