@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use taranis_runtime::{
-    io::{Chore, Chores, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
+    io::{
+        BlockingOp, BlockingOps, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket,
+    },
     mem::Region,
 };
 
@@ -19,7 +21,7 @@ use crate::{
 pub(crate) struct FrameCheck {
     recording: Recording,
     position: i64,
-    open: Chore,
+    open: BlockingOp,
     buffer: Region,
     state: State,
 }
@@ -51,7 +53,7 @@ impl FrameCheck {
     pub(crate) fn turn(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Result<bool, String>> {
         match &mut self.state {
             State::Open(ticket @ None) => *ticket = chores.ask(self.open.clone()).ok(),

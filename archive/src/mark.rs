@@ -3,7 +3,7 @@
 //!
 //! An existing file is reused in place, as in Aeron, because a full disk would have no space for a
 //! new one. The file is memory-mapped only where a store cannot fault on a full disk. Elsewhere,
-//! the archive updates a copy in memory and writes it out ([`NameSource::open_own`]).
+//! the archive updates a copy in memory and writes it out ([`RegionSource::open_own`]).
 
 use std::{
     io,
@@ -12,9 +12,10 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
+    heartbeat::Heartbeats,
     io::Disk,
     mem::{
-        NameSource, OutOfRegion,
+        OutOfRegion, RegionSource,
         dir_lock::{Owner, Predecessors},
         error_log::{DistinctErrorLog, ErrorLogReader},
         mark_file::{
@@ -22,7 +23,6 @@ use taranis_runtime::{
             layout::{self, archive},
         },
     },
-    pulse::Pulse,
 };
 
 use taranis_transport::driver::save_errors;
@@ -77,7 +77,7 @@ impl ArchiveMark {
     /// # Errors
     /// [`ArchiveMarkError`]: another archive lives there, or what the system reports.
     pub(crate) fn activate(
-        (disk, names): (&mut dyn Disk, &dyn NameSource),
+        (disk, names): (&mut dyn Disk, &dyn RegionSource),
         directory: &Path,
         (settings, aeron_directory): (&ArchiveSettings, &Path),
         (owner, previous): (Owner, Predecessors),
@@ -137,9 +137,9 @@ impl ArchiveMark {
     }
 
     /// Has them given while the archive's thread is held up, if they go that way.
-    pub(crate) fn keep_up(&self, pulse: &Pulse) {
-        if let Some(sign) = self.file.sign_of_life() {
-            pulse.keep(sign);
+    pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
+        if let Some(sign) = self.file.heartbeat_writer() {
+            heartbeats.keep(sign);
         }
     }
 
@@ -187,7 +187,7 @@ pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> 
 /// No archive is at work in the directory, as far as its mark file tells. Those who held its lock before are not.
 pub(crate) fn must_not_live(
     disk: &dyn Disk,
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
     directory: &Path,
     (me, previous): (Owner, Predecessors),
 ) -> Result<(), ArchiveMarkError> {
@@ -233,7 +233,7 @@ fn link(disk: &mut dyn Disk, directory: &Path, home: &Path) -> io::Result<()> {
 }
 
 fn take_over(
-    (disk, names): (&mut dyn Disk, &dyn NameSource),
+    (disk, names): (&mut dyn Disk, &dyn RegionSource),
     path: &Path,
     activation: Activation,
     log_length: usize,
@@ -273,7 +273,7 @@ fn is_none(kind: io::ErrorKind) -> bool {
 }
 
 fn create(
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
     path: &Path,
     owner: Owner,
     log_length: usize,

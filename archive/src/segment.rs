@@ -20,7 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Chore, Durability, Entry, FileAccess, Opening};
+use taranis_runtime::io::{BlockingOp, Durability, Entry, FileAccess, Opening};
 use taranis_transport::log::{Shape, shape::BadTermLength};
 
 /// Shortest segment file: 64 KiB.
@@ -211,10 +211,10 @@ impl SegmentName {
         geometry: &Geometry,
         access: FileAccess,
         durability: Durability,
-    ) -> Chore {
+    ) -> BlockingOp {
         // A segment length is positive.
         let len = geometry.segment_length.unsigned_abs().into();
-        Chore::OpenFile {
+        BlockingOp::OpenFile {
             path: self.path_in(directory),
             access,
             opening: match durability {
@@ -225,8 +225,8 @@ impl SegmentName {
     }
 
     /// The chore that opens this segment in `directory`, where it is there already.
-    pub fn open_in(self, directory: &Path, access: FileAccess) -> Chore {
-        Chore::OpenFile {
+    pub fn open_in(self, directory: &Path, access: FileAccess) -> BlockingOp {
+        BlockingOp::OpenFile {
             path: self.path_in(directory),
             access,
             opening: Opening::Existing,

@@ -16,11 +16,11 @@ use taranis_bench::{
     BenchError, Channel, CompareOptions, Comparison, IDLE_NAMES, MESSAGE_MAX, MESSAGE_MIN, Program,
     Settings, part, row_names,
 };
-use taranis_cluster::command_line::{ResultFile, Voice, number};
+use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
 
 /// How the command speaks.
-const VOICE: Voice = Voice("taranis-bench");
+const CLI: CliOutput = CliOutput("taranis-bench");
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -192,7 +192,7 @@ impl Flags {
 fn main() -> ExitCode {
     let command = match Command::try_parse() {
         Ok(command) => command,
-        Err(error) => return VOICE.refuse(&error),
+        Err(error) => return CLI.refuse(&error),
     };
     let done = match command.program {
         Sub::Rtt {
@@ -205,12 +205,12 @@ fn main() -> ExitCode {
         Sub::Compare(flags) => compare(flags),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
-    VOICE.conclude(done, BenchError::is_of_settings)
+    CLI.conclude(done, BenchError::is_of_settings)
 }
 
 fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
     if flags.list {
-        VOICE.say(&(row_names().join("\n") + "\n"))?;
+        CLI.say(&(row_names().join("\n") + "\n"))?;
         return Ok(ExitCode::SUCCESS);
     }
     // Before there is anything that a signal could leave behind.
@@ -230,9 +230,9 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
         Comparison::run
     };
     let comparison = run(&options, &mut |what| {
-        VOICE.note(&format!("comparing: {what}"))
+        CLI.note(&format!("comparing: {what}"))
     })?;
-    VOICE.say(&comparison.to_text())?;
+    CLI.say(&comparison.to_text())?;
     if let Some(folder) = &flags.svg {
         comparison.draw(folder)?;
     }
@@ -257,9 +257,9 @@ fn measure(
     drop(hgrm?);
     let (json, svg) = (json?, svg?);
     let report = taranis_bench::run(&settings, &mut |what| {
-        VOICE.note(&format!("measuring: {what}"));
+        CLI.note(&format!("measuring: {what}"));
     })?;
-    VOICE.say(&report.to_text())?;
+    CLI.say(&report.to_text())?;
     if let Some(file) = &settings.hgrm {
         report.write_hgrm(file)?;
     }
@@ -269,13 +269,13 @@ fn measure(
     }
     match (svg, report.to_svg()) {
         (Some(file), Some(svg)) => file.write(&svg).map_err(BenchError::system("--svg"))?,
-        (Some(_), None) => VOICE.note("--svg: too few round trips for a drawing"),
+        (Some(_), None) => CLI.note("--svg: too few round trips for a drawing"),
         (None, _) => {}
     }
     if report.holds() {
         return Ok(ExitCode::SUCCESS);
     }
-    VOICE.complain("the steady phase allocated on the way from publication to subscription");
+    CLI.complain("the steady phase allocated on the way from publication to subscription");
     Ok(ExitCode::FAILURE)
 }
 

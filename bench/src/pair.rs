@@ -17,7 +17,7 @@ use taranis_runtime::{
 use crate::{error::BenchError, stopwatch::Stopwatch};
 
 /// How long nothing may move.
-const PATIENCE_NS: u64 = 20_000_000_000;
+const TIMEOUT_NS: u64 = 20_000_000_000;
 /// Turns without work between two looks at the clock, and at who wants the end.
 const TURNS_PER_LOOK: u32 = 256;
 /// Between two looks at what is watched: seldom enough to disturb nobody.
@@ -176,12 +176,12 @@ impl Waiter {
         }
         let now = self.clock.ns();
         let since = *self.still_since_ns.get_or_insert(now);
-        if now - since < PATIENCE_NS {
+        if now - since < TIMEOUT_NS {
             return Ok(());
         }
         Err(BenchError::Stalled {
             side: self.side,
-            seconds: PATIENCE_NS / 1_000_000_000,
+            seconds: TIMEOUT_NS / 1_000_000_000,
         })
     }
 }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use taranis_cluster::node::{NodeSettings, Parts, Running, ThreadingMode};
+use taranis_cluster::node::{NodeBuilder, NodeSettings, Running, ThreadingMode};
 use taranis_runtime::{config::Nanos, halt::HaltReason, idle::IdleStrategy, signals::Signals};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers, Subscription};
 
@@ -24,7 +24,7 @@ const THERE: i32 = 1001;
 pub(crate) const TERM_LENGTH: usize = 4 << 20;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// How long streams may take to be connected.
-const PATIENCE_NS: u64 = 20_000_000_000;
+const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The client's conductor only keeps the streams alive.
 const CLIENT_SLEEP: Nanos = Nanos(4_000_000);
 const TRIES: u32 = 1_000;
@@ -50,7 +50,7 @@ impl Rig {
             None => {
                 let place = Place::make()?;
                 let node = driver(settings.channel, settings.idle()?, &place.0);
-                let mut parts = Parts::without_signals();
+                let mut parts = NodeBuilder::without_signals();
                 parts.add_driver(&node)?;
                 let dir = node.aeron_dir();
                 (Some(parts.run(&node.process)?), Some(place), dir)
@@ -146,10 +146,10 @@ impl Rig {
                 return Ok(value);
             }
             self.check()?;
-            if self.clock.ns() - start_ns > PATIENCE_NS {
+            if self.clock.ns() - start_ns > TIMEOUT_NS {
                 return Err(BenchError::Stalled {
                     side: "streams to be connected",
-                    seconds: PATIENCE_NS / 1_000_000_000,
+                    seconds: TIMEOUT_NS / 1_000_000_000,
                 });
             }
             thread::park_timeout(LOOK_AGAIN);

@@ -10,7 +10,7 @@ pub(crate) struct CycleTime {
 
 /// What is to be told of a cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Cycled {
+pub(crate) struct CycleStatus {
     /// The longest so far, if it was this one.
     pub(crate) longest_ns: Option<i64>,
     /// It took longer than it should.
@@ -28,12 +28,12 @@ impl CycleTime {
     }
 
     /// A turn begins, and ends the cycle before it.
-    pub(crate) fn turn(&mut self, now_ns: i64) -> Cycled {
+    pub(crate) fn turn(&mut self, now_ns: i64) -> CycleStatus {
         let began_ns = self.began_ns.replace(now_ns);
         let cycle_ns = began_ns.map_or(0, |began_ns| now_ns.saturating_sub(began_ns));
         let is_longest = cycle_ns > self.max_ns;
         self.max_ns = self.max_ns.max(cycle_ns);
-        Cycled {
+        CycleStatus {
             longest_ns: is_longest.then_some(cycle_ns),
             exceeds: cycle_ns > self.threshold_ns,
         }

@@ -1,5 +1,7 @@
-//! A member's progress as a leader or candidate sees it (`Evidence`). It is the member's whole
+//! A member's progress as a leader or candidate sees it (`FollowerProgress`). It is the member's whole
 //! latest report, including the term, rather than only a log position (spec 09 §19.4 C).
+
+pub use crate::compat::evidence::*;
 
 /// Which message the report came in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +18,7 @@ pub enum Kind {
 
 /// The latest report of one member; a later one replaces it, also downwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Evidence {
+pub struct FollowerProgress {
     /// The message it came in.
     pub kind: Kind,
     /// logLeadershipTermId of a canvass or vote, leadershipTermId of the others.
@@ -31,7 +33,7 @@ pub struct Evidence {
     pub protocol_version: i32,
 }
 
-impl Evidence {
+impl FollowerProgress {
     /// The member's rank in elections: last term, then length.
     #[must_use]
     pub const fn rank(&self) -> Rank {

@@ -22,15 +22,15 @@
 //! | `walk` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
-//! builder [`node::Parts`] runs the service as a cluster member, and [`client`] connects to the
-//! cluster. To study the consensus protocol, read [`rules`], then [`election`], [`term_ladder`]
+//! builder [`node::NodeBuilder`] runs the service as a cluster member, and [`client`] connects to the
+//! cluster. To study the consensus protocol, read [`rules`], then [`election`], [`term_history`]
 //! (the term history) and [`module`].
 //!
 //! ```no_run
 //! use std::time::Duration;
 //!
 //! use taranis_cluster::{
-//!     node::{NodeSettings, Parts},
+//!     node::{NodeSettings, NodeBuilder},
 //!     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 //! };
 //! use taranis_runtime::config::system_environment;
@@ -56,7 +56,7 @@
 //!
 //! // `taranis node --print-config` prints such a file.
 //! let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-//! let mut parts = Parts::new()?;
+//! let mut parts = NodeBuilder::new()?;
 //! parts.add_driver(&settings)?;
 //! parts.add_archive(&settings)?;
 //! parts.add_member(&settings, Some(Box::new(Count(0))))?;
@@ -73,6 +73,7 @@ pub mod backup;
 pub mod client;
 pub mod codecs;
 pub mod command_line;
+mod compat;
 mod cycle_time;
 pub mod demo;
 pub mod diverged;
@@ -84,6 +85,7 @@ mod identity;
 mod login;
 pub mod mark;
 pub mod members;
+pub mod model_test;
 pub mod module;
 pub mod node;
 mod node_state;
@@ -96,11 +98,12 @@ pub mod rules;
 pub mod service;
 pub mod sim;
 pub mod snapshot;
-pub mod term_ladder;
+pub mod term_history;
 #[cfg(test)]
 mod test_driver;
 mod time_unit;
-pub mod walk;
+
+pub use compat::root::*;
 
 /// The `tracing` target of what an operator must know although nothing is wrong: who leads, who is waited for, what is tried again.
 /// Its events have the level `info`.

@@ -8,8 +8,9 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
+    heartbeat::Heartbeats,
     mem::{
-        NameSource, OutOfRegion,
+        OutOfRegion, RegionSource,
         dir_lock::{Owner, Predecessors},
         error_log::DistinctErrorLog,
         mark_file::{
@@ -17,7 +18,6 @@ use taranis_runtime::{
             layout::{self, cluster},
         },
     },
-    pulse::Pulse,
 };
 
 use crate::codecs::mark::ClusterComponentType;
@@ -89,7 +89,7 @@ impl ClusterMark {
     pub fn create(
         spec: &MarkSpec,
         page_size: usize,
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         (owner, previous): (Owner, Predecessors),
     ) -> Result<Self, ClusterMarkError> {
         let activation = Activation {
@@ -109,7 +109,7 @@ impl ClusterMark {
     fn create_file(
         spec: &MarkSpec,
         page_size: usize,
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         owner: Owner,
     ) -> Result<Self, Cause> {
         let len = layout::file_len(spec.error_buffer_length, page_size.max(1));
@@ -158,9 +158,9 @@ impl ClusterMark {
     }
 
     /// Has them given while the owner's thread is held up, if they go that way.
-    pub(crate) fn keep_up(&self, pulse: &Pulse) {
-        if let Some(sign) = self.file.sign_of_life() {
-            pulse.keep(sign);
+    pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
+        if let Some(sign) = self.file.heartbeat_writer() {
+            heartbeats.keep(sign);
         }
     }
 
@@ -197,7 +197,7 @@ impl ClusterMark {
 
 /// Makes sure that nobody lives in a file that is there.
 fn take_over(
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
     path: &Path,
     spec: &MarkSpec,
     activation: Activation,
@@ -231,7 +231,11 @@ fn take_over(
 }
 
 /// Aeron may have kept the file elsewhere, and left a link (08 §2.3): tools would go on reading that one.
-fn end_link(names: &dyn NameSource, spec: &MarkSpec, activation: Activation) -> Result<(), Cause> {
+fn end_link(
+    names: &dyn RegionSource,
+    spec: &MarkSpec,
+    activation: Activation,
+) -> Result<(), Cause> {
     let link = spec.path.with_extension("lnk");
     match names.open(&link) {
         Ok(region) => {
@@ -265,7 +269,7 @@ fn strings(texts: &[String; 6]) -> Vec<u8> {
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
-    use taranis_runtime::{mem::FileNames, testing::FreshDir};
+    use taranis_runtime::{mem::FileRegions, testing::FreshDir};
 
     use super::*;
 
@@ -287,7 +291,7 @@ mod tests {
             pid: 1,
             start_ms: Now::read().epoch_ms(),
         };
-        ClusterMark::create(&spec, 4096, &FileNames, (owner, Predecessors::default()))
+        ClusterMark::create(&spec, 4096, &FileRegions, (owner, Predecessors::default()))
     }
 
     /// 08 §2.3

@@ -5,17 +5,17 @@
 /// Maker: the completed write of `node-state.dat`, and its reader at start.
 ///
 /// ```
-/// # use taranis_cluster::{election::{Draft, Message}, proposed::TermProposed};
-/// fn ask(draft: Draft, proof: TermProposed) -> Option<Message> { draft.seal(proof) }
+/// # use taranis_cluster::{election::{UnsentMessage, Message}, proposed::TermProposed};
+/// fn ask(draft: UnsentMessage, proof: TermProposed) -> Option<Message> { draft.seal(proof) }
 /// ```
 /// The same with a number, and by the makers' way, does not compile:
 /// ```compile_fail
-/// # use taranis_cluster::{election::{Draft, Message}, proposed::TermProposed};
-/// fn ask(draft: Draft, term: i64) -> Option<Message> { draft.seal(TermProposed(term)) }
+/// # use taranis_cluster::{election::{UnsentMessage, Message}, proposed::TermProposed};
+/// fn ask(draft: UnsentMessage, term: i64) -> Option<Message> { draft.seal(TermProposed(term)) }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{election::{Draft, Message}, proposed::TermProposed};
-/// fn ask(draft: Draft, term: i64) -> Option<Message> { draft.seal(TermProposed::completed(term)) }
+/// # use taranis_cluster::{election::{UnsentMessage, Message}, proposed::TermProposed};
+/// fn ask(draft: UnsentMessage, term: i64) -> Option<Message> { draft.seal(TermProposed::completed(term)) }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TermProposed(i64);

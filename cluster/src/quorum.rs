@@ -2,10 +2,10 @@
 //! type [`Committed`] for the commit position that results from it.
 #![deny(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 
-use crate::evidence::{Evidence, Kind};
+use crate::evidence::{FollowerProgress, Kind};
 use crate::recorded::Recorded;
 use crate::rules::Rules;
-use crate::term_ladder::TermOnDisk;
+use crate::term_history::TermOnDisk;
 
 /// A position up to which the log can't be lost: a quorum has recorded it.
 ///
@@ -66,7 +66,7 @@ pub struct Question<'a> {
     /// Whose rules count.
     pub rules: Rules,
     /// The members' latest reports; the entry at `own` is not looked at.
-    pub members: &'a [Option<Evidence>],
+    pub members: &'a [Option<FollowerProgress>],
     /// Index of this member.
     pub own: usize,
     /// This member's recorded bytes.
@@ -146,7 +146,7 @@ pub fn quorum(question: &Question<'_>) -> Quorum {
     }
 }
 
-fn active_evidence<'a>(question: &Question<'a>, index: usize) -> Option<&'a Evidence> {
+fn active_evidence<'a>(question: &Question<'a>, index: usize) -> Option<&'a FollowerProgress> {
     let evidence = question.members.get(index)?.as_ref()?;
     (evidence.at_ns.saturating_add(question.timeout_ns) > question.now_ns).then_some(evidence)
 }
@@ -177,7 +177,7 @@ fn position_of(question: &Question<'_>, index: usize) -> i64 {
 }
 
 /// The member has this term on disk, and has promised none above it. A vote is evidence for elections only.
-fn adopts(question: &Question<'_>, evidence: &Evidence) -> bool {
+fn adopts(question: &Question<'_>, evidence: &FollowerProgress) -> bool {
     evidence.kind != Kind::Vote
         && evidence.term == question.term
         && evidence.promise <= question.term
@@ -199,7 +199,7 @@ fn has_adopted(question: &Question<'_>, index: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::term_ladder::{Change, Ladder, LadderWritten};
+    use crate::term_history::{Change, TermHistory, TermHistoryWritten};
 
     const T: i64 = 5;
     const BASE: i64 = 1000;
@@ -207,8 +207,8 @@ mod tests {
     const TIMEOUT: i64 = 100;
 
     fn on_disk() -> TermOnDisk {
-        Ladder::default()
-            .complete(LadderWritten::completed(Change::Term {
+        TermHistory::default()
+            .complete(TermHistoryWritten::completed(Change::Term {
                 term: T,
                 base: BASE,
             }))
@@ -216,13 +216,13 @@ mod tests {
     }
 
     /// Every report that can matter to a leader of term `T`.
-    fn reports() -> Vec<Option<Evidence>> {
+    fn reports() -> Vec<Option<FollowerProgress>> {
         let mut all = vec![None];
         for kind in [Kind::Canvass, Kind::Vote, Kind::Append, Kind::Catchup] {
             for (term, promise) in [(T, T), (T, T + 1), (T - 1, T), (T - 1, T - 1)] {
                 for position in [700, 1000, 1300] {
                     for at_ns in [NOW - TIMEOUT, NOW - TIMEOUT + 1] {
-                        all.push(Some(Evidence {
+                        all.push(Some(FollowerProgress {
                             kind,
                             term,
                             position,
@@ -326,7 +326,7 @@ mod tests {
             usize::try_from(state >> 33).unwrap() % below
         };
         for _ in 0..20_000 {
-            let members: Vec<Option<Evidence>> = (0..=draw(7))
+            let members: Vec<Option<FollowerProgress>> = (0..=draw(7))
                 .map(|_| reports[draw(reports.len())])
                 .collect();
             let question = Question {
@@ -353,7 +353,7 @@ mod tests {
     #[test]
     fn a_divergent_tail_counts_under_aeron_only_script_1() {
         let report = |kind, term, position| {
-            Some(Evidence {
+            Some(FollowerProgress {
                 kind,
                 term,
                 position,

@@ -8,7 +8,7 @@ use taranis_runtime::{
     halt::Halt,
     invoker::Invoker,
     io::plain::PlainBackend,
-    mem::{FileNames, Names},
+    mem::{FileRegions, RegionMapper},
     testing::FreshDir,
 };
 use taranis_transport::{
@@ -23,7 +23,7 @@ pub(crate) const TURNS_MAX: usize = 200_000;
 pub(crate) struct Turns {
     driver: Invoker,
     conductor: ClientConductor,
-    names: Names,
+    names: RegionMapper,
 }
 
 impl Turns {
@@ -57,19 +57,19 @@ impl Turns {
         };
         let seeds = (Now::read(), Rng::with_seed(2));
         let driver =
-            MediaDriver::new(settings, &dir, &FileNames, seeds, Box::new(|_| false)).unwrap();
+            MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
         let mut invoker = Invoker::new(
             vec![
                 Box::new(driver.sender),
                 Box::new(driver.receiver),
                 Box::new(driver.conductor),
             ],
-            Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None))),
+            Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None))),
             Rng::with_seed(3),
             Halt::new(),
             Box::new(|agent, fault| panic!("{agent}: {fault}")),
         );
-        let names = Names::of_files();
+        let names = RegionMapper::of_files();
         let mut connect =
             Connect::new(Context::new(&dir), Handlers::default(), Now::read()).unwrap();
         for _ in 0..TURNS_MAX {

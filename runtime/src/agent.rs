@@ -1,6 +1,7 @@
 //! The `Agent` trait, for non-blocking components that do their work in duty cycles, and the result
 //! and error types of a duty cycle.
 
+pub use crate::compat::agent::*;
 use std::{error::Error, fmt};
 
 use crate::cycle::Cycle;
@@ -25,15 +26,15 @@ pub trait Agent: Send {
     ///
     /// # Errors
     /// A [`Fault`], whose class says whether the agent goes on.
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault>;
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault>;
 
-    /// One turn after the agent was asked to stop, in place of [`Self::do_work`], until it answers [`Turn::Finished`].
+    /// One turn after the agent was asked to stop, in place of [`Self::do_work`], until it answers [`WorkStatus::Finished`].
     /// The agents before it on its thread go on working meanwhile.
     ///
     /// # Errors
     /// Any fault ends the agent.
-    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
-        Ok(Turn::Finished)
+    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        Ok(WorkStatus::Finished)
     }
 
     /// Called once at the end, on the thread of all turns, also when the start failed. What it stages is submitted, but no
@@ -47,7 +48,7 @@ pub trait Agent: Send {
     }
 
     /// Whether a turn may last for as long as others like: a callback that does not return, a disk that does not answer. Then this thread's signs of life are
-    /// given in its place ([`crate::pulse`]), and an end does not wait for it for ever.
+    /// given in its place ([`crate::heartbeat`]), and an end does not wait for it for ever.
     fn may_be_held_up(&self) -> bool {
         self.may_idle()
     }
@@ -59,7 +60,7 @@ pub trait Agent: Send {
     }
 
     /// Whether nothing brings it work but its own wake-ups and what other agents ask through their backends, as chores and flushes
-    /// are. A thread that has only such agents is not woken by what others do ([`crate::bells`]).
+    /// are. A thread that has only such agents is not woken by what others do ([`crate::wakers`]).
     fn only_serves(&self) -> bool {
         false
     }
@@ -79,14 +80,14 @@ pub trait Agent: Send {
 
 /// What a turn came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum WorkStatus {
     /// That much was done; 0 lets the thread's idle strategy act.
     Worked(usize),
     /// The agent is at its end: its [`Agent::on_close`] is called and its turns are over.
     Finished,
 }
 
-impl Turn {
+impl WorkStatus {
     /// The work done.
     pub fn work(self) -> usize {
         match self {

@@ -35,7 +35,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        mem::{FileNames, NameSource as _, Pages},
+        mem::{FileRegions, Pages, RegionSource as _},
         testing::FreshDir,
     };
 
@@ -44,7 +44,7 @@ mod tests {
     fn child_without_room() {
         let directory = FreshDir::on_disk("bus-error");
         let path = directory.join("file");
-        let region = FileNames.create(&path, 4096, Pages::Sparse).unwrap();
+        let region = FileRegions.create(&path, 4096, Pages::Sparse).unwrap();
         fs::OpenOptions::new()
             .write(true)
             .open(&path)

@@ -2,11 +2,11 @@
 //! receives completions.
 
 use crate::{
-    bells::Household,
     clock::Now,
-    io::{Chores, FileOps, Mail, NetOut, Wake},
-    mem::Names,
-    pulse::Pulse,
+    heartbeat::Heartbeats,
+    io::{BlockingOps, CompletionQueue, FileOps, NetOut, Wake},
+    mem::RegionMapper,
+    wakers::WakerRegistry,
 };
 
 /// The world as an agent sees it in one turn: built anew for each turn, with public fields so that borrows are disjoint.
@@ -17,23 +17,29 @@ pub struct Cycle<'a> {
     /// The clocks, read once.
     pub now: Now,
     /// Datagrams and completions since the last turn.
-    pub mail: &'a mut Mail,
+    pub mail: &'a mut CompletionQueue,
     /// Sends.
     pub net: &'a mut NetOut,
     /// Reads, writes and syncs of durable files.
     pub files: &'a mut FileOps,
     /// Shared memory by name.
-    pub names: &'a Names,
+    pub names: &'a RegionMapper,
     /// What may block.
-    pub chores: &'a mut Chores,
+    pub chores: &'a mut BlockingOps,
     /// The thread's random numbers.
     pub rng: &'a mut Rng,
     /// When the next turn is wanted at the latest.
     pub wake: &'a mut Wake,
     /// Who writes into shared memory and wakes this thread.
-    pub household: &'a Household,
+    pub waker_registry: &'a WakerRegistry,
     /// Who gives this thread's signs of life while it is held up.
-    pub pulse: &'a Pulse,
+    pub heartbeats: &'a Heartbeats,
+    #[doc(hidden)]
+    #[deprecated(note = "use `waker_registry`")]
+    pub household: &'a WakerRegistry,
+    #[doc(hidden)]
+    #[deprecated(note = "use `heartbeats`")]
+    pub pulse: &'a Heartbeats,
     pub(crate) peers: Option<&'a mut dyn PeerTurns>,
 }
 

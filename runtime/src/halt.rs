@@ -3,14 +3,14 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::{bells::Bells, pulse::Pulse};
+use crate::{heartbeat::Heartbeats, wakers::Wakers};
 
 /// The request to stop, shared by the threads of one node (and by nothing else: two nodes in one process have two).
 #[derive(Clone, Debug, Default)]
 pub struct Halt {
     reason: Arc<OnceLock<HaltReason>>,
-    bells: Bells,
-    pulse: Pulse,
+    wakers: Wakers,
+    heartbeats: Heartbeats,
 }
 
 /// Who asked first, and why.
@@ -29,29 +29,29 @@ impl Halt {
     }
 
     /// The same for threads that wake each other, and those of other halts with the same bells.
-    pub fn with_bells(bells: &Bells) -> Self {
+    pub fn with_wakers(wakers: &Wakers) -> Self {
         Self {
             reason: Arc::default(),
-            bells: bells.clone(),
-            pulse: Pulse::default(),
+            wakers: wakers.clone(),
+            heartbeats: Heartbeats::default(),
         }
     }
 
     /// The same for threads whose signs of life somebody gives while they are held up.
     #[must_use]
-    pub fn with_pulse(self, pulse: &Pulse) -> Self {
-        let pulse = pulse.clone();
-        Self { pulse, ..self }
+    pub fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self {
+        let heartbeats = heartbeats.clone();
+        Self { heartbeats, ..self }
     }
 
     /// Who gives its threads' signs of life while they are held up.
-    pub fn pulse(&self) -> &Pulse {
-        &self.pulse
+    pub fn heartbeats(&self) -> &Heartbeats {
+        &self.heartbeats
     }
 
     /// What its threads wake each other by.
-    pub fn bells(&self) -> &Bells {
-        &self.bells
+    pub fn wakers(&self) -> &Wakers {
+        &self.wakers
     }
 
     /// Asks all threads to close their agents, and wakes them. Only the first reason is kept.
@@ -61,7 +61,7 @@ impl Halt {
             by: by.to_owned(),
             why: why.to_owned(),
         });
-        self.bells.ring_all();
+        self.wakers.wake_all();
     }
 
     /// Whether somebody asked.

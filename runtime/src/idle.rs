@@ -5,7 +5,7 @@
 
 use std::{hint, mem, thread, time::Duration};
 
-use crate::invoker::Cycled;
+use crate::invoker::CycleStatus;
 
 /// What to do before the next cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,7 +162,7 @@ impl Backoff {
 ///
 /// A thread that meets such messages loses its patience: as long as they keep coming, waits begin short and grow, as with Aeron.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Patience {
+pub(crate) struct WaitPolicy {
     next: Next,
     /// How long the next wait is at least.
     grown_ns: u64,
@@ -204,7 +204,7 @@ const TRIES: u32 = 20;
 /// Long waits in vain after which nobody is expected any more who does not ring.
 const FORGOTTEN_AFTER: u32 = 100;
 
-impl Patience {
+impl WaitPolicy {
     /// Whether it is time for a wait.
     pub(crate) fn may_wait(&self) -> bool {
         self.next == Next::Wait
@@ -220,9 +220,9 @@ impl Patience {
     }
 
     /// What a cycle came to. Returns whether it found work when a wait had ended by itself.
-    pub(crate) fn note(&mut self, cycled: Cycled) -> bool {
+    pub(crate) fn note(&mut self, cycled: CycleStatus) -> bool {
         let ran_out = mem::take(&mut self.ran_out);
-        let has_worked = cycled != Cycled::Worked(0);
+        let has_worked = cycled != CycleStatus::Worked(0);
         if has_worked {
             self.next = Next::Cycle;
             self.grown_ns = 0;
@@ -274,70 +274,73 @@ mod tests {
     const LONGEST_NS: u64 = 20_000;
 
     /// The next wait, which ends by itself.
-    fn wait(patience: &mut Patience) -> u64 {
-        patience.note(Cycled::Worked(0));
-        assert!(patience.may_wait());
-        let ns = patience.next_wait(LONGEST_NS, LONGEST_NS);
-        patience.waited(ns, Woken::Late, ns.cast_signed());
+    fn wait(wait_policy: &mut WaitPolicy) -> u64 {
+        wait_policy.note(CycleStatus::Worked(0));
+        assert!(wait_policy.may_wait());
+        let ns = wait_policy.next_wait(LONGEST_NS, LONGEST_NS);
+        wait_policy.waited(ns, Woken::Late, ns.cast_signed());
         ns
     }
 
     #[test]
     fn a_thread_waits_long_until_it_meets_work_that_nobody_rings_for() {
-        let mut patience = Patience::default();
-        assert!(!patience.note(Cycled::Worked(3)));
-        assert!(!patience.may_wait(), "there may be more");
-        assert_eq!([(); 2].map(|()| wait(&mut patience)), [LONGEST_NS; 2]);
-        assert!(patience.note(Cycled::Worked(1)), "nobody rang");
-        patience.lose();
-        let waits = [(); 4].map(|()| wait(&mut patience));
+        let mut wait_policy = WaitPolicy::default();
+        assert!(!wait_policy.note(CycleStatus::Worked(3)));
+        assert!(!wait_policy.may_wait(), "there may be more");
+        assert_eq!([(); 2].map(|()| wait(&mut wait_policy)), [LONGEST_NS; 2]);
+        assert!(wait_policy.note(CycleStatus::Worked(1)), "nobody rang");
+        wait_policy.lose();
+        let waits = [(); 4].map(|()| wait(&mut wait_policy));
         assert_eq!(waits, [SHORT_NS, 2 * SHORT_NS, LONGEST_NS, LONGEST_NS]);
         for _ in 0..FORGOTTEN_AFTER {
-            wait(&mut patience);
+            wait(&mut wait_policy);
         }
-        patience.note(Cycled::Worked(1));
-        assert_eq!(wait(&mut patience), LONGEST_NS);
+        wait_policy.note(CycleStatus::Worked(1));
+        assert_eq!(wait(&mut wait_policy), LONGEST_NS);
     }
 
     #[test]
     fn who_is_rung_looks_for_work_before_it_announces_that_it_waits() {
-        let mut patience = Patience::default();
+        let mut wait_policy = WaitPolicy::default();
         for (woken, may_wait) in [
             (Woken::Rung, false),
             (Woken::Due, true),
             (Woken::Late, true),
         ] {
-            patience.note(Cycled::Worked(0));
-            patience.waited(LONGEST_NS, woken, BRISK_NS);
-            assert_eq!(patience.may_wait(), may_wait, "{woken:?}");
+            wait_policy.note(CycleStatus::Worked(0));
+            wait_policy.waited(LONGEST_NS, woken, BRISK_NS);
+            assert_eq!(wait_policy.may_wait(), may_wait, "{woken:?}");
         }
-        patience.waited(LONGEST_NS, Woken::Due, BRISK_NS);
-        assert!(!patience.note(Cycled::Worked(1)), "an agent had asked");
+        wait_policy.waited(LONGEST_NS, Woken::Due, BRISK_NS);
+        assert!(
+            !wait_policy.note(CycleStatus::Worked(1)),
+            "an agent had asked"
+        );
     }
 
     #[test]
     fn who_is_rung_soon_looks_some_more_times_before_the_next_wait() {
-        let mut patience = Patience::default();
+        let mut wait_policy = WaitPolicy::default();
         for (took_ns, tries) in [(BRISK_NS - 1, TRIES), (BRISK_NS, 0)] {
-            patience.waited(LONGEST_NS, Woken::Rung, took_ns);
-            patience.note(Cycled::Worked(1));
+            wait_policy.waited(LONGEST_NS, Woken::Rung, took_ns);
+            wait_policy.note(CycleStatus::Worked(1));
             for _ in 0..tries {
-                patience.note(Cycled::Worked(0));
-                assert!(!patience.may_wait());
+                wait_policy.note(CycleStatus::Worked(0));
+                assert!(!wait_policy.may_wait());
             }
-            patience.note(Cycled::Worked(0));
-            assert!(patience.may_wait());
+            wait_policy.note(CycleStatus::Worked(0));
+            assert!(wait_policy.may_wait());
         }
     }
 
     #[test]
     fn who_expects_no_more_spares_the_cycle_before_its_look_unless_it_is_rung_soon() {
         for (took_ns, may_wait) in [(BRISK_NS - 1, false), (BRISK_NS, true)] {
-            let mut patience = Patience::default();
-            patience.waited(LONGEST_NS, Woken::Rung, took_ns);
-            patience.note(Cycled::Worked(1));
-            patience.expect_no_more();
-            assert_eq!(patience.may_wait(), may_wait);
+            let mut wait_policy = WaitPolicy::default();
+            wait_policy.waited(LONGEST_NS, Woken::Rung, took_ns);
+            wait_policy.note(CycleStatus::Worked(1));
+            wait_policy.expect_no_more();
+            assert_eq!(wait_policy.may_wait(), may_wait);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The `Invoker`, which runs a set of agents on one thread, in a loop that the caller drives.
 
+pub use crate::compat::invoker::*;
 use std::{
     mem,
     thread::{self, Thread},
@@ -7,13 +8,13 @@ use std::{
 
 use crate::{
     agent::{Agent, Fault},
-    bells::Listener,
-    crew::{Crew, Looked, Turns},
     cycle::Rng,
+    group::{AgentGroup, Looked, Turns},
     halt::Halt,
+    heartbeat::{HeartbeatWriter, TurnClock},
     io::{Backend, IoWork},
-    pulse::{SignOfLife, TurnClock},
     thread_bound::ThreadBound,
+    wakers::Listener,
 };
 
 /// Makes a thread's backend on that thread.
@@ -36,7 +37,7 @@ pub struct Invoker {
 
 enum State {
     Unbound(Unbound),
-    Bound(ThreadBound<Box<Crew>>),
+    Bound(ThreadBound<Box<AgentGroup>>),
     Ended,
 }
 
@@ -44,7 +45,7 @@ struct Unbound {
     agents: Vec<Box<dyn Agent>>,
     backend: BackendMaker,
     rng: Rng,
-    signs: Vec<Box<dyn SignOfLife>>,
+    signs: Vec<Box<dyn HeartbeatWriter>>,
 }
 
 /// Refused: an invoker's turns all happen on one thread.
@@ -59,7 +60,7 @@ pub struct WrongThread {
 
 /// What a cycle came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cycled {
+pub enum CycleStatus {
     /// Work done by all agents together; 0 means: idle.
     Worked(usize),
     /// All agents are at their end.
@@ -88,9 +89,9 @@ impl Invoker {
         }
     }
 
-    /// Has a sign of life of one of its agents given while its thread is held up ([`crate::pulse`]), for an agent that does not see to that itself. Before its
+    /// Has a sign of life of one of its agents given while its thread is held up ([`crate::heartbeat`]), for an agent that does not see to that itself. Before its
     /// first turn.
-    pub fn keep(&mut self, sign: Box<dyn SignOfLife>) {
+    pub fn keep(&mut self, sign: Box<dyn HeartbeatWriter>) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.signs.push(sign);
         }
@@ -106,29 +107,29 @@ impl Invoker {
     ///
     /// # Errors
     /// [`WrongThread`] when another thread made the first call.
-    pub fn cycle(&mut self) -> Result<Cycled, WrongThread> {
-        self.with_crew(|crew, halt, on_fault| {
+    pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| {
             // The caller may have done something for others since its last call.
-            crew.ring_others();
-            crew.cycle(Turns::All, halt, on_fault)
+            group.wake_others();
+            group.cycle(Turns::All, halt, on_fault)
         })
     }
 
     /// As [`Self::cycle`], for a loop that does nothing else.
-    pub(crate) fn go_round(&mut self) -> Result<Cycled, WrongThread> {
-        self.with_crew(|crew, halt, on_fault| crew.cycle(Turns::All, halt, on_fault))
+    pub(crate) fn go_round(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| group.cycle(Turns::All, halt, on_fault))
     }
 
     /// As [`Self::cycle`], but while an agent of another invoker idles on this thread (the simulator's world runs on one):
     /// agents that may idle themselves have no turn, so that one that could go on is never held up beneath another.
-    pub(crate) fn cycle_nested(&mut self) -> Result<Cycled, WrongThread> {
-        self.with_crew(|crew, halt, on_fault| crew.cycle(Turns::NoIdlers, halt, on_fault))
+    pub(crate) fn cycle_nested(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| group.cycle(Turns::NoIdlers, halt, on_fault))
     }
 
     /// Waits until something comes in or an agent's wake-up is due, for at most `max_ns`; at most a millisecond while agents await
     /// chores or, without bells, read sockets.
     ///
-    /// Where the node's threads wake each other ([`Halt::with_bells`]), work that one of them does for these agents ends the wait, too.
+    /// Where the node's threads wake each other ([`Halt::with_wakers`]), work that one of them does for these agents ends the wait, too.
     /// So that none is missed, each agent has one more turn before, and there is no wait if that brings work.
     ///
     /// # Errors
@@ -137,25 +138,25 @@ impl Invoker {
         if let State::Unbound(_) = self.state {
             return Ok(());
         }
-        let parked = self.with_crew(|crew, halt, on_fault| {
-            crew.ring_others();
-            crew.park(max_ns, halt, on_fault)
+        let parked = self.with_group(|group, halt, on_fault| {
+            group.wake_others();
+            group.park(max_ns, halt, on_fault)
         });
         parked.map(|_| ())
     }
 
     /// One step in the life of a thread that others wake: a cycle, and a wait if there was nothing to do for a while.
-    pub(crate) fn go_on(&mut self) -> Result<Cycled, WrongThread> {
-        self.with_crew(|crew, halt, on_fault| crew.go_on(halt, on_fault))
+    pub(crate) fn go_on(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| group.go_on(halt, on_fault))
     }
 
     /// The last cycle before a wait, which is the caller's to do. It ends with [`Self::wake`].
     pub(crate) fn look(&mut self) -> Result<Looked, WrongThread> {
         let mut may_wait = false;
-        let cycled = self.with_crew(|crew, halt, on_fault| {
-            let looked = crew.look(halt, on_fault);
+        let cycled = self.with_group(|group, halt, on_fault| {
+            let looked = group.look(halt, on_fault);
             // The simulator's threads don't wait in doubt.
-            may_wait = looked.may_wait && !crew.has_stirred();
+            may_wait = looked.may_wait && !group.has_stirred();
             looked.cycled
         })?;
         Ok(Looked { cycled, may_wait })
@@ -163,74 +164,74 @@ impl Invoker {
 
     /// The thread does not wait any more.
     pub(crate) fn wake(&self) {
-        if let Some(crew) = self.crew() {
-            crew.wake();
+        if let Some(group) = self.group() {
+            group.wake();
         }
     }
 
     /// Whether the thread, which waits, has a reason not to: it was rung, or something came in.
     pub(crate) fn is_woken(&self) -> bool {
-        let crew = self.crew();
-        crew.is_some_and(|crew| crew.is_rung() || crew.backend.has_mail())
+        let group = self.group();
+        group.is_some_and(|group| group.is_woken() || group.backend.has_mail())
     }
 
     /// Waits as long as told, unless something comes in or a wake-up is due. No ring ends it.
     pub(crate) fn sleep(&mut self, ns: u64) {
         if let State::Bound(bound) = &mut self.state
-            && let Some(crew) = bound.get()
+            && let Some(group) = bound.get()
         {
-            crew.sleep(ns);
+            group.sleep(ns);
         }
     }
 
     /// What wakes its thread, once it has had a cycle; `None` if nobody does.
     pub(crate) fn listens(&self) -> Option<Listener> {
-        self.crew()?.listens()
+        self.group()?.listens()
     }
 
     /// Does something with the crew that may end it.
-    fn with_crew(
+    fn with_group(
         &mut self,
-        act: impl FnOnce(&mut Crew, &Halt, &mut FaultHandler) -> Cycled,
-    ) -> Result<Cycled, WrongThread> {
+        act: impl FnOnce(&mut AgentGroup, &Halt, &mut FaultHandler) -> CycleStatus,
+    ) -> Result<CycleStatus, WrongThread> {
         if let State::Unbound(_) = self.state {
             self.bind();
         }
         let State::Bound(bound) = &mut self.state else {
-            return Ok(Cycled::Ended);
+            return Ok(CycleStatus::Ended);
         };
         let cycled = act(here(bound)?, &self.halt, &mut self.on_fault);
-        if cycled == Cycled::Ended {
+        if cycled == CycleStatus::Ended {
             self.state = State::Ended;
         }
         Ok(cycled)
     }
 
-    fn crew(&self) -> Option<&Crew> {
+    fn group(&self) -> Option<&AgentGroup> {
         match &self.state {
-            State::Bound(bound) => bound.peek().map(|crew| &**crew),
+            State::Bound(bound) => bound.peek().map(|group| &**group),
             State::Unbound(_) | State::Ended => None,
         }
     }
 
     /// What the backend asked of the system so far, and the rings of other threads' bells; `None` before the first turn and after the end.
     pub fn io_work(&self) -> Option<(&'static str, IoWork)> {
-        let crew = self.crew()?;
-        Some((crew.backend.kind(), crew.work()))
+        let group = self.group()?;
+        Some((group.backend.kind(), group.work()))
     }
 
     /// When an agent wants its next turn at the latest, in monotonic nanoseconds.
     pub fn next_wake_ns(&self) -> Option<i64> {
-        self.crew()?.next_wake_ns()
+        self.group()?.next_wake_ns()
     }
 
     /// After a panic on its thread: drops everything without closing it, the agents first, so that whoever waits for one learns
     /// that it is gone.
     pub(crate) fn abandon(mut self) {
         if let State::Bound(bound) = &mut self.state
-            && let Some(crew) = bound.get()
+            && let Some(group) = bound.get()
         {
-            crew.abandon_agents();
+            group.abandon_agents();
         }
     }
 
@@ -252,17 +253,20 @@ impl Invoker {
             return;
         };
         let clock = self.clock.clone();
-        let mut crew = Crew::new(unbound.agents, (unbound.backend)(), unbound.rng, clock);
-        crew.hang_bell(self.halt.bells());
-        let pulse = self.halt.pulse();
-        crew.take_pulse(pulse);
-        unbound.signs.into_iter().for_each(|sign| pulse.keep(sign));
-        self.state = State::Bound(ThreadBound::new(Box::new(crew)));
+        let mut group = AgentGroup::new(unbound.agents, (unbound.backend)(), unbound.rng, clock);
+        group.register_waker(self.halt.wakers());
+        let heartbeats = self.halt.heartbeats();
+        group.take_heartbeats(heartbeats);
+        unbound
+            .signs
+            .into_iter()
+            .for_each(|sign| heartbeats.keep(sign));
+        self.state = State::Bound(ThreadBound::new(Box::new(group)));
     }
 }
 
 /// The crew, on its own thread.
-fn here(bound: &mut ThreadBound<Box<Crew>>) -> Result<&mut Crew, WrongThread> {
+fn here(bound: &mut ThreadBound<Box<AgentGroup>>) -> Result<&mut AgentGroup, WrongThread> {
     if !bound.is_here() {
         let (owner, caller) = (name_of(bound.owner()), name_of(&thread::current()));
         return Err(WrongThread { owner, caller });

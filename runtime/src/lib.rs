@@ -13,33 +13,33 @@
 //! I/O operations through its [`cycle`] context and receives their completions in a later duty
 //! cycle. Read [`agent`] first, then [`cycle`], [`invoker`] and [`io`]. The other main modules are:
 //!
-//! - [`bells`]: wakers for parked threads.
-//! - [`pulse`]: heartbeats on behalf of stalled threads.
-//! - [`pacer`]: retry backoff.
-//! - [`said`]: rate limiting for log messages.
+//! - [`wakers`]: wakers for parked threads.
+//! - [`heartbeat`]: heartbeats on behalf of stalled threads.
+//! - [`retry_backoff`]: retry backoff.
+//! - [`log_limiter`]: rate limiting for log messages.
 //! - [`mem`]: data structures in memory that is shared with other processes.
 //! - [`config`]: settings tables.
 //! - [`sim`]: a deterministic simulator that runs agents from a seed.
 
 pub mod agent;
-pub mod bells;
 pub mod bus_error;
 pub mod clock;
+mod compat;
 pub mod config;
-mod crew;
 pub mod cycle;
+mod group;
 pub mod halt;
+pub mod heartbeat;
 pub mod idle;
 pub mod idmap;
 pub mod invoker;
 pub mod io;
 pub mod layout;
+pub mod log_limiter;
 pub mod mem;
-pub mod pacer;
 pub mod pin;
-pub mod pulse;
+pub mod retry_backoff;
 pub mod runner;
-pub mod said;
 pub mod sbe;
 pub mod signals;
 pub mod sim;
@@ -47,3 +47,6 @@ pub mod testing;
 mod thread_bound;
 pub mod timer_wheel;
 pub mod user;
+pub mod wakers;
+
+pub use compat::root::*;

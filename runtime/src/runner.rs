@@ -10,13 +10,13 @@ use std::{
 };
 
 use crate::{
-    bells::Listener,
     clock::Now,
     halt::{Halt, HaltReason},
+    heartbeat::TurnClock,
     idle::{IdleStrategy, Pause},
-    invoker::{Cycled, Invoker},
+    invoker::{CycleStatus, Invoker},
     pin::{self, Core},
-    pulse::TurnClock,
+    wakers::Listener,
 };
 
 /// A thread to start: its name, its core, and how it idles.
@@ -234,17 +234,17 @@ fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
 
 fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
     // The thread owns the invoker, so it can't be refused.
-    let Ok(Cycled::Worked(_)) = invoker.go_round() else {
+    let Ok(CycleStatus::Worked(_)) = invoker.go_round() else {
         return;
     };
     if matches!(
         (invoker.listens(), idle),
         (Some(Listener::Helper), _) | (Some(_), IdleStrategy::Backoff(_))
     ) {
-        while let Ok(Cycled::Worked(_)) = invoker.go_on() {}
+        while let Ok(CycleStatus::Worked(_)) = invoker.go_on() {}
         return;
     }
-    while let Ok(Cycled::Worked(work)) = invoker.go_round() {
+    while let Ok(CycleStatus::Worked(work)) = invoker.go_round() {
         match idle.idle(work) {
             Pause::None => {}
             Pause::Spin => hint::spin_loop(),

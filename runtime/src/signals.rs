@@ -19,7 +19,7 @@ use signal_hook::{
 };
 
 use crate::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     halt::Halt,
@@ -189,12 +189,12 @@ impl Agent for SignalAgent {
         Self::NAME
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Some(signal) = self.signals.raised() {
             self.halt.request(Self::NAME, signal);
         }
         cycle.wake.at(cycle.now.mono_ns + LOOK_AGAIN_NS);
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 
     /// Nobody's work brings a signal.
@@ -209,7 +209,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        cycle::Rng, invoker::Invoker, io::plain::PlainBackend, mem::Names, testing::wait_for,
+        cycle::Rng, invoker::Invoker, io::plain::PlainBackend, mem::RegionMapper, testing::wait_for,
     };
 
     /// Of a child that lived on.
@@ -234,7 +234,7 @@ mod tests {
         let agent = Box::new(SignalAgent::new(halt.clone()).unwrap());
         raise(SIGTERM).unwrap();
         raise(SIGTERM).unwrap();
-        let backend = Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None)) as _);
+        let backend = Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None)) as _);
         let on_fault = Box::new(|_: &str, _: &_| {});
         let mut invoker = Invoker::new(vec![agent], backend, Rng::new(), halt.clone(), on_fault);
         invoker.cycle().unwrap();

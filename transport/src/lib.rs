@@ -15,6 +15,7 @@
 pub mod client;
 pub mod cnc;
 pub mod command;
+mod compat;
 pub mod counters;
 pub mod driver;
 pub mod frame;

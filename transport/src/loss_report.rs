@@ -8,7 +8,7 @@
 
 use std::{io, path::Path};
 
-use taranis_runtime::mem::{Names, OutOfRegion, Region};
+use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
 
 use crate::tools::{date, printable};
 
@@ -71,7 +71,7 @@ impl LossEntry {
 ///
 /// # Errors
 /// The system's, and [`io::ErrorKind::InvalidData`] for an entry that does not end inside the file.
-pub fn read(names: &Names, aeron_dir: &Path) -> io::Result<Vec<LossEntry>> {
+pub fn read(names: &RegionMapper, aeron_dir: &Path) -> io::Result<Vec<LossEntry>> {
     let report = names.open(&aeron_dir.join(LOSS_REPORT_FILE))?;
     let (mut entries, mut at) = (Vec::new(), 0);
     while (report.word64(at + COUNT)).is_ok_and(|count| count.load_acquire() > 0) {

@@ -9,8 +9,8 @@ use std::{
 
 use taranis_runtime::{
     io::{
-        Chore, Chores, Completion, Durability, File, FileAccess, FileOps, FileToken, Full,
-        IoFailure, Opening, Outcome, Ticket,
+        BlockingOp, BlockingOps, Completion, Durability, File, FileAccess, FileOps, FileToken,
+        Full, IoFailure, Opening, Outcome, Ticket,
     },
     mem::Region,
 };
@@ -290,7 +290,7 @@ impl CatalogFile {
     pub fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<usize, CatalogWriteFailed> {
         match &mut self.state {
             State::Failed(failed) => return Err(*failed),
@@ -318,7 +318,7 @@ impl CatalogFile {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         if self.ticket() != Some(completion.ticket) {
             return Some(completion);
@@ -341,7 +341,7 @@ impl CatalogFile {
         }
     }
 
-    fn begin(&mut self, files: &mut FileOps, chores: &mut Chores) -> usize {
+    fn begin(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
         self.state = match self.queue.pop_front() {
             Some(Step::Write {
                 at,
@@ -371,7 +371,7 @@ impl CatalogFile {
                         files.release(file);
                     }
                     let path = self.directory.join(REWRITTEN_NAME);
-                    match chores.ask(Chore::Unlink { path }) {
+                    match chores.ask(BlockingOp::Unlink { path }) {
                         Ok(ticket) => State::Clearing(ticket, length),
                         Err(_) => self.refuse(room, TOO_MANY_FILES),
                     }
@@ -403,7 +403,7 @@ impl CatalogFile {
         state: State,
         outcome: Outcome,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> State {
         match (state, outcome) {
             (State::Writing(mut writing), Outcome::Moved(count)) => match writing.moved(count) {
@@ -461,13 +461,13 @@ impl CatalogFile {
         }
     }
 
-    fn create(&mut self, length: u64, chores: &mut Chores) -> State {
-        let chore = Chore::OpenFile {
+    fn create(&mut self, length: u64, chores: &mut BlockingOps) -> State {
+        let blocking_op = BlockingOp::OpenFile {
             path: self.directory.join(REWRITTEN_NAME),
             access: FileAccess::Buffered,
             opening: Opening::New { len: length },
         };
-        match chores.ask(chore) {
+        match chores.ask(blocking_op) {
             Ok(ticket) => State::Creating(ticket, length),
             Err(_) => self.refuse(Room::NewFile { length }, TOO_MANY_FILES),
         }
@@ -491,8 +491,8 @@ impl State {
     }
 }
 
-fn rename_in(directory: &Path) -> Chore {
-    Chore::Rename {
+fn rename_in(directory: &Path) -> BlockingOp {
+    BlockingOp::Rename {
         from: directory.join(REWRITTEN_NAME),
         to: directory.join(FILE_NAME),
     }

@@ -6,12 +6,12 @@ use taranis_runtime::{
     clock::Now,
     cycle::{Cycle, Rng},
     idmap::IdMap,
-    mem::Names,
-    said::Said,
+    log_limiter::LogLimiter,
+    mem::RegionMapper,
 };
 use taranis_transport::{
     client::{Aeron, Subscription},
-    security::Guards,
+    security::AccessControl,
 };
 
 use super::{
@@ -66,7 +66,7 @@ pub(super) struct Core {
     pub(super) unanswered: VecDeque<(Mark, Asked, i64)>,
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
-    pub(super) guards: Guards,
+    pub(super) guards: AccessControl,
     pub(super) control: Vec<Subscription>,
     pub(super) sessions: IdMap<ControlSession>,
     /// By registration id.
@@ -89,10 +89,10 @@ pub(super) struct Core {
     pub(super) tokens: Tokens,
     pub(super) counters: Counters,
     pub(super) events: Option<Events>,
-    pub(super) names: Names,
+    pub(super) names: RegionMapper,
     pub(super) next_replay: i64,
     pub(super) now: Now,
-    said: Said,
+    said: LogLimiter,
 }
 
 impl Core {
@@ -158,7 +158,7 @@ impl Core {
             names,
             next_replay: 1,
             now,
-            said: Said::default(),
+            said: LogLimiter::default(),
             aeron,
         }
     }
@@ -316,7 +316,7 @@ impl Core {
 
     /// Logs a message at a limited rate, because clients may repeat a request many times.
     fn log(&mut self, text: &str) {
-        if let Some(again) = self.said.hear(text, self.now.mono_ns) {
+        if let Some(again) = self.said.admit(text, self.now.mono_ns) {
             tracing::warn!("{text}{again}");
         }
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Chore, Completion, Entry, File, FileAccess, Opening, Outcome, Ticket},
+    io::{BlockingOp, Completion, Entry, File, FileAccess, Opening, Outcome, Ticket},
 };
 
 use super::{
@@ -56,7 +56,7 @@ enum Step {
     Open(SegmentName),
     Sync(File),
     Note,
-    Do(Chore),
+    Do(BlockingOp),
     Enter,
 }
 
@@ -181,17 +181,17 @@ impl Core {
     ) -> Result<(), Refusal> {
         let (directory, access) = (&self.context.dir, FileAccess::Buffered);
         let asked = match &migration.steps[0] {
-            Step::List => cycle.chores.ask(Chore::ReadDirectory {
+            Step::List => cycle.chores.ask(BlockingOp::ReadDirectory {
                 path: directory.clone(),
             }),
             Step::Open(name) => cycle.chores.ask(name.open_in(directory, access)),
             Step::Sync(file) => cycle.files.sync(*file),
-            Step::Note => cycle.chores.ask(Chore::OpenFile {
+            Step::Note => cycle.chores.ask(BlockingOp::OpenFile {
                 path: migration.what.note_in(directory),
                 access,
                 opening: Opening::New { len: 0 },
             }),
-            Step::Do(chore) => cycle.chores.ask(chore.clone()),
+            Step::Do(blocking_op) => cycle.chores.ask(blocking_op.clone()),
             Step::Enter => {
                 for changes in migration.what.entered(&mut self.catalog)? {
                     migration.known = self.stage(changes);
@@ -227,7 +227,7 @@ impl Core {
             (Step::Sync(_) | Step::Do(_), Outcome::Done) => {}
             (step, outcome) => {
                 let what = match step {
-                    Step::Do(Chore::Rename { from, to }) => {
+                    Step::Do(BlockingOp::Rename { from, to }) => {
                         format!("rename {} to {}", from.display(), to.display())
                     }
                     _ => format!("migrate segments of recording {}", migration.what.src),
@@ -257,7 +257,7 @@ impl Core {
         steps.extend(unsynced.map(|&base| Step::Open(SegmentName { recording_id, base })));
         steps.push_back(Step::Note);
         let leftovers = what.leftovers(directory, entries).into_iter();
-        steps.extend(leftovers.map(|path| Step::Do(Chore::Unlink { path })));
+        steps.extend(leftovers.map(|path| Step::Do(BlockingOp::Unlink { path })));
         for base in what.bases(self.recording(what.src)?) {
             let (from, to) = what.paths(directory, base);
             if !of_src.contains(&base) {
@@ -272,18 +272,18 @@ impl Core {
                     to.display()
                 )));
             }
-            steps.push_back(Step::Do(Chore::Rename { from, to }));
+            steps.push_back(Step::Do(BlockingOp::Rename { from, to }));
             migration.moved += 1;
         }
         let path = directory.join(SPENT_NOTE);
-        let spend = Chore::Rename {
+        let spend = BlockingOp::Rename {
             from: what.note_in(directory),
             to: path.clone(),
         };
         steps.extend([
             Step::Enter,
             Step::Do(spend),
-            Step::Do(Chore::Unlink { path }),
+            Step::Do(BlockingOp::Unlink { path }),
         ]);
         Ok(())
     }

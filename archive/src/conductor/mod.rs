@@ -43,7 +43,7 @@ pub use threading::ArchiveThreadingMode;
 pub use crate::mark::ArchiveMarkError;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
 };
 use taranis_transport::client::ClientConductor;
@@ -82,7 +82,7 @@ impl Agent for ArchiveConductor {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Phase::Starting(starting) = &self.phase {
-            starting.keep_up(cycle.pulse);
+            starting.keep_up(cycle.heartbeats);
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Agent for ArchiveConductor {
         true
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.phase {
             Phase::Starting(starting) => {
                 let started = starting.turn(cycle).map_err(Fault::stop)?;
@@ -100,7 +100,7 @@ impl Agent for ArchiveConductor {
                 if let Some((client, core)) = started {
                     self.phase = Phase::Running { client, core };
                 }
-                Ok(Turn::Worked(work))
+                Ok(WorkStatus::Worked(work))
             }
             Phase::Running { client, core } => {
                 let work = client.do_work(cycle)?.work();
@@ -111,12 +111,12 @@ impl Agent for ArchiveConductor {
                     .turn(cycle)
                     .inspect_err(|error| core.count_error(&error.to_string()));
                 let work = work + turned.map_err(Fault::stop)?;
-                Ok(Turn::Worked(work))
+                Ok(WorkStatus::Worked(work))
             }
         }
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.phase {
             Phase::Running { client, core } => {
                 client.do_work(cycle)?;
@@ -124,9 +124,9 @@ impl Agent for ArchiveConductor {
                     // Or the driver would keep the archive's streams until it misses the client.
                     return client.close_work(cycle);
                 }
-                Ok(Turn::Worked(1))
+                Ok(WorkStatus::Worked(1))
             }
-            Phase::Starting(_) => Ok(Turn::Finished),
+            Phase::Starting(_) => Ok(WorkStatus::Finished),
         }
     }
 

@@ -16,7 +16,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Chore, Chores, Completion, Durability, Entry, Outcome, Ticket};
+use taranis_runtime::io::{
+    BlockingOp, BlockingOps, Completion, Durability, Entry, Outcome, Ticket,
+};
 use taranis_transport::client::Image;
 
 use super::{
@@ -209,25 +211,25 @@ impl Removal {
     }
 
     /// `may_begin`: whether nothing is in its way.
-    fn turn(&mut self, may_begin: bool, chores: &mut Chores) -> Removing {
+    fn turn(&mut self, may_begin: bool, chores: &mut BlockingOps) -> Removing {
         match &mut self.state {
             State::Waiting if may_begin => self.state = State::Zeroing(None),
             State::Zeroing(ticket @ None) => match self.doomed.tail {
                 Some((name, at)) => {
                     let path = name.path_in(&self.directory);
                     let durability = Durability::OnDisk;
-                    let chore = Chore::ZeroFrom {
+                    let blocking_op = BlockingOp::ZeroFrom {
                         path,
                         at,
                         durability,
                     };
-                    *ticket = chores.ask(chore).ok();
+                    *ticket = chores.ask(blocking_op).ok();
                 }
                 None => self.state = State::Listing(None),
             },
             State::Listing(ticket @ None) => {
                 let path = self.directory.clone();
-                *ticket = chores.ask(Chore::ReadDirectory { path }).ok();
+                *ticket = chores.ask(BlockingOp::ReadDirectory { path }).ok();
             }
             State::Counted => {
                 self.state = State::Deleting(None);
@@ -243,16 +245,16 @@ impl Removal {
         Removing::Worked(1)
     }
 
-    fn delete_next(&mut self, chores: &mut Chores) {
+    fn delete_next(&mut self, chores: &mut BlockingOps) {
         let Some(path) = self.files.front().cloned() else {
             return;
         };
         if self.files.len() > 1 || !is_segment(&path) {
-            self.state = State::Deleting(chores.ask(Chore::Unlink { path }).ok());
+            self.state = State::Deleting(chores.ask(BlockingOp::Unlink { path }).ok());
             return;
         }
         let to = deleted_name(&path);
-        if let Ok(ticket) = chores.ask(Chore::Rename { from: path, to }) {
+        if let Ok(ticket) = chores.ask(BlockingOp::Rename { from: path, to }) {
             self.state = State::Renaming(ticket);
         }
     }
@@ -339,7 +341,7 @@ impl Core {
         Err(Refusal::generic(words))
     }
 
-    pub(super) fn turn_removals(&mut self, chores: &mut Chores) -> usize {
+    pub(super) fn turn_removals(&mut self, chores: &mut BlockingOps) -> usize {
         let mut work = 0;
         let mut at = 0;
         while at < self.removals.len() {
@@ -372,7 +374,7 @@ impl Core {
 
     /// Files go one by one, whatever they were removed for: the next segment of a recorder waits behind them. Where the fewest
     /// are left they go first, so that an extension does not wait for another recording's.
-    fn delete_next(&mut self, chores: &mut Chores) {
+    fn delete_next(&mut self, chores: &mut BlockingOps) {
         let mut removals = self.removals.iter();
         if removals.any(|one| matches!(one.state, State::Deleting(Some(_)) | State::Renaming(_))) {
             return;

@@ -13,7 +13,7 @@ use std::{
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Chore, Completion, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
 };
 
 use crate::{
@@ -209,7 +209,7 @@ impl Job {
         let asked = match self.step {
             Step::SyncDirectory => cycle
                 .chores
-                .ask(Chore::sync_name(directory.join(FILE_NAME))),
+                .ask(BlockingOp::sync_name(directory.join(FILE_NAME))),
             Step::Open => cycle
                 .chores
                 .ask(name.open_in(directory, FileAccess::Buffered)),

@@ -3,7 +3,7 @@
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Chore, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
+    io::{BlockingOp, Completion, File, FileAccess, FileOps, FileToken, Outcome, Ticket},
     mem::Region,
 };
 use taranis_transport::log::frame::FRAME_ALIGNMENT;
@@ -281,7 +281,7 @@ impl Core {
         match &mut attachment.state {
             State::List(ticket @ None) => {
                 let path = self.context.dir.clone();
-                *ticket = cycle.chores.ask(Chore::ReadDirectory { path }).ok();
+                *ticket = cycle.chores.ask(BlockingOp::ReadDirectory { path }).ok();
             }
             State::Next => {
                 if attachment.next_segment() {
@@ -294,8 +294,8 @@ impl Core {
                     recording_id: attachment.recording.id,
                     base: attachment.base,
                 };
-                let chore = name.open_in(&self.context.dir, FileAccess::Buffered);
-                *ticket = cycle.chores.ask(chore).ok();
+                let blocking_op = name.open_in(&self.context.dir, FileAccess::Buffered);
+                *ticket = cycle.chores.ask(blocking_op).ok();
             }
             State::Read(file, ticket @ None) => {
                 let span = attachment.buffer.span(0, PIECE);

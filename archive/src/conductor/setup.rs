@@ -12,7 +12,7 @@ use taranis_runtime::{
     config::{Bytes, Nanos},
     io::{Disk, Durability},
     mem::{
-        NameSource, Names,
+        RegionMapper, RegionSource,
         dir_lock::{Owner, Predecessors},
         mark_file::MarkRelay,
     },
@@ -20,7 +20,7 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client,
-    security::Guards,
+    security::AccessControl,
     uri::{ChannelUri, UdpNames, keys},
 };
 
@@ -125,8 +125,8 @@ pub struct ArchiveSetup {
     /// The ids of the recordings that recovery has stopped.
     pub(super) repaired: Vec<i64>,
     pub(super) mark: ArchiveMark,
-    pub(super) guards: Guards,
-    pub(super) names: Names,
+    pub(super) guards: AccessControl,
+    pub(super) names: RegionMapper,
     pub(super) recorder: Link<RecordingSession>,
     pub(super) replayer: Link<ReplaySession>,
     pub(super) token_key: Option<tokens::Key>,
@@ -170,7 +170,7 @@ impl ArchiveSetup {
         (context, settings): (Context, ArchiveSettings),
         client: client::Context,
         disk: &mut dyn Disk,
-        names: &Arc<dyn NameSource>,
+        names: &Arc<dyn RegionSource>,
         now: Now,
         owners: (Owner, Predecessors),
     ) -> Result<Self, SetupError> {
@@ -197,8 +197,8 @@ impl ArchiveSetup {
                 progress,
                 repaired,
                 mark,
-                guards: Guards::default(),
-                names: Names::new(Arc::clone(names)),
+                guards: AccessControl::default(),
+                names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
                 replayer: Link::shared(),
                 token_key: tokens::system_key(disk),
@@ -214,7 +214,7 @@ impl ArchiveSetup {
 impl ArchiveSetup {
     /// Has clients prove who they are, and looks at what they may do. Those in the same node, too, and other archives.
     #[must_use]
-    pub fn guarded_by(mut self, guards: Guards) -> Self {
+    pub fn guarded_by(mut self, guards: AccessControl) -> Self {
         self.guards = guards;
         self
     }
@@ -229,7 +229,7 @@ impl ArchiveSetup {
 fn recover(
     context: &Context,
     disk: &mut dyn Disk,
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
     now: Now,
 ) -> Result<(Catalog, Progress, Vec<i64>), SetupError> {
     let (directory, checksum) = (context.dir.clone(), context.record_checksum);

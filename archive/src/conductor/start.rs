@@ -4,8 +4,8 @@
 use taranis_runtime::agent::Agent;
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Chore, FileAccess, Opening, Outcome, Ticket},
-    pulse::Pulse,
+    heartbeat::Heartbeats,
+    io::{BlockingOp, FileAccess, Opening, Outcome, Ticket},
 };
 use taranis_transport::client::{
     Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, Pending, Subscription,
@@ -156,8 +156,8 @@ impl Starting {
     }
 
     /// Has the archive's signs of life given while its thread is held up.
-    pub(super) fn keep_up(&self, pulse: &Pulse) {
-        self.setup().mark.keep_up(pulse);
+    pub(super) fn keep_up(&self, heartbeats: &Heartbeats) {
+        self.setup().mark.keep_up(heartbeats);
     }
 
     /// The archive ends before it has started.
@@ -187,15 +187,18 @@ impl Starting {
         cycle: &mut Cycle<'_>,
     ) -> Result<Step, StartFailed> {
         let path = self.setup().context.dir.join(FILE_NAME);
-        let chore = Chore::OpenFile {
+        let blocking_op = BlockingOp::OpenFile {
             path,
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        let ticket = cycle.chores.ask(chore).map_err(|full| StartFailed::Step {
-            what: FILE_NAME,
-            problem: full.to_string(),
-        })?;
+        let ticket = cycle
+            .chores
+            .ask(blocking_op)
+            .map_err(|full| StartFailed::Step {
+                what: FILE_NAME,
+                problem: full.to_string(),
+            })?;
         Ok(Step::Open {
             client,
             aeron,

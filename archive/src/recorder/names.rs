@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use taranis_runtime::io::{Chore, Chores, IoFailure, Outcome, Ticket};
+use taranis_runtime::io::{BlockingOp, BlockingOps, IoFailure, Outcome, Ticket};
 
 use crate::io_failure::failure_of;
 
@@ -30,11 +30,15 @@ impl Names {
     }
 
     /// Asks for the sync that is wanted, with the name of the newest file. Returns the work done.
-    pub(super) fn work(&mut self, newest: impl FnOnce() -> PathBuf, chores: &mut Chores) -> usize {
+    pub(super) fn work(
+        &mut self,
+        newest: impl FnOnce() -> PathBuf,
+        chores: &mut BlockingOps,
+    ) -> usize {
         if self.unsynced == 0 || self.under_way.is_some() {
             return 0;
         }
-        let asked = chores.ask(Chore::sync_name(newest()));
+        let asked = chores.ask(BlockingOp::sync_name(newest()));
         self.under_way = asked.ok().map(|ticket| (ticket, self.unsynced));
         usize::from(self.under_way.is_some())
     }

@@ -4,7 +4,7 @@
 use std::{io::ErrorKind, path::Path};
 
 use taranis_runtime::io::{
-    Chores, Durability, File, FileAccess, FileOps, FileToken, IoFailure, Outcome, Ticket,
+    BlockingOps, Durability, File, FileAccess, FileOps, FileToken, IoFailure, Outcome, Ticket,
 };
 
 use super::names::Names;
@@ -124,7 +124,7 @@ impl SegmentOpener {
     }
 
     /// Asks for the file that is to be opened, if that was not done, and has the names of new ones synced. Returns the work done.
-    pub(super) fn work(&mut self, directory: &Path, chores: &mut Chores) -> usize {
+    pub(super) fn work(&mut self, directory: &Path, chores: &mut BlockingOps) -> usize {
         let name = |base| SegmentName {
             recording_id: self.recording_id,
             base,
@@ -136,13 +136,13 @@ impl SegmentOpener {
                 ticket: ticket @ None,
             } => {
                 let name = name(*base);
-                let chore = match opening {
+                let blocking_op = match opening {
                     Opening::New => {
                         name.create_in(directory, &self.geometry, self.access, self.durability)
                     }
                     Opening::Existing { .. } => name.open_in(directory, self.access),
                 };
-                *ticket = chores.ask(chore).ok();
+                *ticket = chores.ask(blocking_op).ok();
                 usize::from(ticket.is_some())
             }
             State::Open(open) => {

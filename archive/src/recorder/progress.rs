@@ -25,13 +25,13 @@
 //! a power failure, which recovery detects by the page cache id.
 //!
 //! On file systems where a store to a mapping could need space on a full disk
-//! ([`NameSource::open_own`]), the file holds no positions, only the id. Those file systems report
+//! ([`RegionSource::open_own`]), the file holds no positions, only the id. Those file systems report
 //! which ranges of a segment file were written, so recovery can still judge the last frame
 //! reliably.
 
 use std::{collections::BTreeMap, io, path::Path};
 
-use taranis_runtime::mem::{NameSource, OutOfRegion, Region, Word64};
+use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 
 use super::Recorded;
 
@@ -79,7 +79,11 @@ impl Progress {
     ///
     /// # Errors
     /// As the system reports it.
-    pub fn create(names: &dyn NameSource, path: &Path, boot_id: Option<u128>) -> io::Result<Self> {
+    pub fn create(
+        names: &dyn RegionSource,
+        path: &Path,
+        boot_id: Option<u128>,
+    ) -> io::Result<Self> {
         let region = match names.create_own(path, LENGTH) {
             Ok(region) => region,
             Err(refused) => emptied(names, path).ok_or(refused)?,
@@ -125,7 +129,7 @@ impl Progress {
 }
 
 /// The file of the archive before, which has its pages, with nothing in it.
-fn emptied(names: &dyn NameSource, path: &Path) -> Option<Region> {
+fn emptied(names: &dyn RegionSource, path: &Path) -> Option<Region> {
     let region = names.open_own(path).ok()?;
     if region.len() != LENGTH {
         return None;
@@ -167,7 +171,7 @@ impl Evidence {
     ///
     /// # Errors
     /// As the system reports it.
-    pub fn read(names: &dyn NameSource, path: &Path, boot_id: Option<u128>) -> io::Result<Self> {
+    pub fn read(names: &dyn RegionSource, path: &Path, boot_id: Option<u128>) -> io::Result<Self> {
         match names.open(path) {
             Ok(region) => Ok(Self::of(&region, boot_id).unwrap_or_default()),
             // Missing, or cut short when it was made.
@@ -186,7 +190,7 @@ impl Evidence {
     /// Reads the file if it was written through the page cache with that id. Earlier releases
     /// stored the boot id in its place, which is accepted too.
     pub(crate) fn read_either(
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         path: &Path,
         page_cache_id: Option<u128>,
         boot_id: Option<u128>,

@@ -4,7 +4,9 @@
 use std::collections::VecDeque;
 
 use taranis_runtime::{
-    io::{Chores, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket},
+    io::{
+        BlockingOps, Completion, Durability, File, FileAccess, FileOps, IoFailure, Outcome, Ticket,
+    },
     mem::Span,
 };
 
@@ -271,7 +273,7 @@ impl Writer {
     }
 
     /// Opens files, and writes the page that is not whole when nothing else is under way. Once per turn, at its end.
-    pub fn work(&mut self, files: &mut FileOps, chores: &mut Chores) -> usize {
+    pub fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
         if self.failed.is_some() {
             return 0;
         }

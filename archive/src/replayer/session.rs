@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     cycle::Cycle,
-    io::{Chores, Completion, File, FileAccess, FileOps, Outcome, Ticket},
+    io::{BlockingOps, Completion, File, FileAccess, FileOps, Outcome, Ticket},
     mem::{Region, Span},
 };
 use taranis_transport::{
@@ -278,7 +278,7 @@ impl ReplaySession {
     }
 
     /// Stages the next read, if there is room for what it brings.
-    fn read(&mut self, files: &mut FileOps, chores: &mut Chores) -> Result<usize, ReplayEnd> {
+    fn read(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> Result<usize, ReplayEnd> {
         let length = self.length_of_read();
         if length == 0 {
             return Ok(0);
@@ -288,8 +288,8 @@ impl ReplaySession {
             Segment::Closed => {
                 let recording_id = self.recording.id;
                 let name = SegmentName { recording_id, base };
-                let chore = name.open_in(&self.settings.directory, FileAccess::Buffered);
-                if let Ok(ticket) = chores.ask(chore) {
+                let blocking_op = name.open_in(&self.settings.directory, FileAccess::Buffered);
+                if let Ok(ticket) = chores.ask(blocking_op) {
                     self.segment = Segment::Opening { base, ticket };
                 }
             }

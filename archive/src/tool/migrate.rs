@@ -6,7 +6,7 @@ use std::{io, path::Path};
 use taranis_runtime::{
     io::Disk,
     mem::{
-        NameSource,
+        RegionSource,
         dir_lock::{Owner, Predecessors},
     },
     sbe::Decode as _,
@@ -38,7 +38,7 @@ impl ArchiveTool<'_> {
     /// [`ToolError::File`] for other formats than 2 and 3, and for a damaged catalog; [`ToolError::Live`].
     pub fn migrate(
         disk: &mut dyn Disk,
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         directory: &Path,
         owners: Option<(Owner, Predecessors)>,
     ) -> Result<bool, ToolError> {

@@ -27,7 +27,7 @@ use std::{
 use taranis_runtime::{
     io::Disk,
     mem::{
-        NameSource,
+        RegionSource,
         dir_lock::{Owner, Predecessors},
     },
 };
@@ -42,7 +42,7 @@ use crate::{
 /// An archive's directory. Until it is [taken over](Self::take_over) nothing is written: what would change it says what it would do.
 pub struct ArchiveTool<'a> {
     disk: &'a mut dyn Disk,
-    names: &'a dyn NameSource,
+    names: &'a dyn RegionSource,
     directory: PathBuf,
     catalog: Catalog,
     /// Entries that are valid in the file and describe no recording. No archive starts on them.
@@ -83,7 +83,7 @@ impl<'a> ArchiveTool<'a> {
     /// [`ToolError::File`].
     pub fn open(
         disk: &'a mut dyn Disk,
-        names: &'a dyn NameSource,
+        names: &'a dyn RegionSource,
         directory: &Path,
     ) -> Result<Self, ToolError> {
         let path = directory.join(FILE_NAME);

@@ -2,7 +2,7 @@
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     mem::Word64,
 };
@@ -15,7 +15,7 @@ use crate::io_failure::may_be_lost_write;
 
 /// How long a closing agent leaves it to the conductor to end its sessions: a consensus module that closes before the
 /// conductor still needs its log recorded.
-const PATIENCE_NS: i64 = 10_000_000_000;
+const TIMEOUT_NS: i64 = 10_000_000_000;
 
 pub(super) struct WorkerAgent<S> {
     worker: Worker<S>,
@@ -55,9 +55,9 @@ impl<S: Session> WorkerAgent<S> {
             };
             if let Command::Show(meters) = &command {
                 // This thread has streams of that client, so clients of other processes are to wake it.
-                cycle.household.welcome(meters.client_id);
+                cycle.waker_registry.welcome(meters.client_id);
             }
-            self.worker.obey(command);
+            self.worker.handle(command);
         }
         QUEUE_LENGTH
     }
@@ -73,7 +73,7 @@ impl<S: Session> Agent for WorkerAgent<S> {
         true
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut work = self.take_commands(cycle);
         for completion in cycle.mail.take_completions() {
             let unclaimed = self.worker.ended(completion, cycle.files);
@@ -91,14 +91,14 @@ impl<S: Session> Agent for WorkerAgent<S> {
             work += send_all(&mut self.worker.over, back);
         }
         cycle.wake.tick(cycle.now);
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if self.worker.len() == 0 {
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
-        self.deadline_ns = self.deadline_ns.min(cycle.now.mono_ns + PATIENCE_NS);
+        self.deadline_ns = self.deadline_ns.min(cycle.now.mono_ns + TIMEOUT_NS);
         self.do_work(cycle)
     }
 

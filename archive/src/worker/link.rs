@@ -153,7 +153,7 @@ impl<S: Session> Link<S> {
     pub(crate) fn disconnect(&mut self) {
         if let Some(queues) = self.agent.take() {
             for command in queues.untaken.try_iter().chain(queues.unsent) {
-                self.own.obey(command);
+                self.own.handle(command);
             }
         }
     }
@@ -171,13 +171,13 @@ impl<S: Session> Link<S> {
     fn give(&mut self, command: Command<S>) {
         match &mut self.agent {
             Some(queues) => queues.unsent.push_back(command),
-            None => self.own.obey(command),
+            None => self.own.handle(command),
         }
     }
 }
 
 impl<S> Worker<S> {
-    pub(super) fn obey(&mut self, command: Command<S>) {
+    pub(super) fn handle(&mut self, command: Command<S>) {
         match command {
             Command::Show(meters) => self.meters = Some(meters),
             Command::Work(session) => self.sessions.push(session),

@@ -1,7 +1,7 @@
 //! What becomes of sessions when an agent ends before its conductor.
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     invoker::Invoker,
     sim::{Settings, Simulation},
 };
@@ -41,14 +41,14 @@ impl Agent for Scene {
         "scene"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut link = Link::shared();
         let (_, mut agent) = link.dedicate();
         link.hand_over(Box::new(Endless(false)));
         link.turn(cycle);
         agent.do_work(cycle)?;
         (self.0)(link, agent, cycle);
-        Ok(Turn::Finished)
+        Ok(WorkStatus::Finished)
     }
 }
 
@@ -75,10 +75,10 @@ fn play(scene: Scene) {
 #[test]
 fn one_that_closes_first_gives_all_back_and_the_conductor_does_its_work() {
     play(Scene(|mut link, mut agent, cycle| {
-        assert_eq!(agent.close_work(cycle).unwrap(), Turn::Worked(0));
+        assert_eq!(agent.close_work(cycle).unwrap(), WorkStatus::Worked(0));
         cycle.now.mono_ns += 10 * SECOND_NS;
         agent.close_work(cycle).unwrap();
-        assert_eq!(agent.close_work(cycle).unwrap(), Turn::Finished);
+        assert_eq!(agent.close_work(cycle).unwrap(), WorkStatus::Finished);
         link.hand_over(Box::new(Endless(true)));
         link.turn(cycle);
         agent.on_close(cycle);

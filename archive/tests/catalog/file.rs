@@ -10,15 +10,15 @@ use taranis_archive::{
     checksum::Checksum,
 };
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     io::{
-        Chore, Completion, Disk, Durability, FileAccess, IoFailure, MemoryDisk, Opening, OsDisk,
-        Outcome, Ticket, chores::CHORES_PER_AGENT,
+        BlockingOp, Completion, Disk, Durability, FileAccess, IoFailure, MemoryDisk, Opening,
+        OsDisk, Outcome, Ticket, blocking::BLOCKING_OPS_PER_AGENT,
     },
     testing::{
         dir::FreshDir,
-        held::{HeldDesk, HeldOp},
+        held::{HeldOp, HeldQueues},
     },
 };
 
@@ -85,7 +85,7 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
 fn new_entries_and_new_files_are_forced_and_stops_are_not() {
     let (mut file, mut desk) = adopted_with(Durability::Taken);
     let mut catalog = Catalog::new(1 << 16, None);
-    let mut forced = |changes: Changes, desk: &mut HeldDesk| {
+    let mut forced = |changes: Changes, desk: &mut HeldQueues| {
         let mut forced = Vec::new();
         file.stage(changes);
         file.work(&mut desk.files, &mut desk.chores).unwrap();
@@ -137,20 +137,20 @@ fn a_damaged_catalog_is_refused_by_name_and_not_touched() {
     assert_eq!(disk.read(&path).unwrap(), [1; 64]);
 }
 
-fn adopted() -> (CatalogFile, HeldDesk) {
+fn adopted() -> (CatalogFile, HeldQueues) {
     adopted_with(Durability::OnDisk)
 }
 
-fn adopted_with(durability: Durability) -> (CatalogFile, HeldDesk) {
-    let mut desk = HeldDesk::new();
-    let token = HeldDesk::token(FileAccess::Buffered, 0);
+fn adopted_with(durability: Durability) -> (CatalogFile, HeldQueues) {
+    let mut desk = HeldQueues::new();
+    let token = HeldQueues::token(FileAccess::Buffered, 0);
     let opened = (token, HEADER_LENGTH);
     let file = CatalogFile::adopt(DIRECTORY.into(), opened, durability, &mut desk.files);
     desk.take_file_ops();
     (file.unwrap(), desk)
 }
 
-fn written(desk: &mut HeldDesk) -> (Ticket, u64, Vec<u8>) {
+fn written(desk: &mut HeldQueues) -> (Ticket, u64, Vec<u8>) {
     match &desk.take_file_ops()[..] {
         [
             HeldOp::Write {
@@ -169,9 +169,9 @@ fn written(desk: &mut HeldDesk) -> (Ticket, u64, Vec<u8>) {
     }
 }
 
-fn tell(file: &mut CatalogFile, desk: &mut HeldDesk, ticket: Ticket, outcome: Outcome) {
+fn tell(file: &mut CatalogFile, desk: &mut HeldQueues, ticket: Ticket, outcome: Outcome) {
     let completion = Completion { ticket, outcome };
-    let HeldDesk { files, chores } = desk;
+    let HeldQueues { files, chores } = desk;
     assert!(file.take(completion, files, chores).is_none());
     file.work(files, chores).ok();
 }
@@ -235,9 +235,9 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
         let ticket = match room {
             Room::Here { .. } => written(&mut desk).0,
             Room::NewFile { .. } => {
-                let (unlinked, _) = desk.take_chores().remove(0);
+                let (unlinked, _) = desk.take_blocking_ops().remove(0);
                 tell(&mut file, &mut desk, unlinked, Outcome::Done);
-                desk.take_chores().remove(0).0
+                desk.take_blocking_ops().remove(0).0
             }
         };
         tell(&mut file, &mut desk, ticket, Outcome::Failed(full));
@@ -254,7 +254,7 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
 
 /// Whatever else the archive has under way, a catalog that was written whole takes the old one's place.
 #[test]
-fn a_rewrite_waits_until_there_is_room_for_a_chore() {
+fn a_rewrite_waits_until_there_is_room_for_a_blocking_op() {
     let (mut file, mut desk) = adopted_with(Durability::Taken);
     let mut catalog = Catalog::new(1 << 16, None);
     let _ = catalog.added(new_recording(0, 65_536, 1)).unwrap();
@@ -262,10 +262,10 @@ fn a_rewrite_waits_until_there_is_room_for_a_chore() {
     let room = room.unwrap();
     assert_eq!(file.has_room(room), Ok(false));
     file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (unlinked, _) = desk.take_chores().remove(0);
+    let (unlinked, _) = desk.take_blocking_ops().remove(0);
     tell(&mut file, &mut desk, unlinked, Outcome::Done);
-    let (created, _) = desk.take_chores().remove(0);
-    let token = HeldDesk::token(FileAccess::Buffered, 0);
+    let (created, _) = desk.take_blocking_ops().remove(0);
+    let token = HeldQueues::token(FileAccess::Buffered, 0);
     tell(&mut file, &mut desk, created, Outcome::File(token));
     assert_eq!(file.has_room(room), Ok(true));
     let changes = catalog.channel_updated(0, &long_channel(), "aeron:ipc");
@@ -277,15 +277,18 @@ fn a_rewrite_waits_until_there_is_room_for_a_chore() {
     let path = std::path::PathBuf::from("a segment");
     while desk
         .chores
-        .ask(Chore::Unlink { path: path.clone() })
+        .ask(BlockingOp::Unlink { path: path.clone() })
         .is_ok()
     {}
     tell(&mut file, &mut desk, filled, Outcome::Moved(image.len()));
     file.work(&mut desk.files, &mut desk.chores).unwrap();
-    assert_eq!(desk.take_chores().len(), CHORES_PER_AGENT);
+    assert_eq!(desk.take_blocking_ops().len(), BLOCKING_OPS_PER_AGENT);
     file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (renamed, chore) = desk.take_chores().remove(0);
-    assert!(matches!(chore, Chore::Rename { .. }), "{chore:?}");
+    let (renamed, blocking_op) = desk.take_blocking_ops().remove(0);
+    assert!(
+        matches!(blocking_op, BlockingOp::Rename { .. }),
+        "{blocking_op:?}"
+    );
     tell(&mut file, &mut desk, renamed, Outcome::Done);
     let released = match &desk.take_file_ops()[..] {
         [HeldOp::Release { ticket, .. }] => *ticket,
@@ -347,16 +350,16 @@ impl Agent for Editor {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        let chore = Chore::OpenFile {
+        let blocking_op = BlockingOp::OpenFile {
             path: self.directory.join(FILE_NAME),
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.asked = Some(cycle.chores.ask(chore).map_err(Fault::stop)?);
+        self.asked = Some(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let completions: Vec<_> = cycle.mail.take_completions().collect();
         for completion in completions {
             match (&mut self.file, completion.outcome) {
@@ -375,7 +378,7 @@ impl Agent for Editor {
             }
         }
         let Some(file) = &mut self.file else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         while let Some((room, edit)) = self.edits.as_slice().first()
             && file.has_room(room(&self.catalog)).unwrap()
@@ -385,9 +388,9 @@ impl Agent for Editor {
         }
         file.work(cycle.files, cycle.chores).map_err(Fault::stop)?;
         if file.is_idle() && self.edits.len() == 0 {
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }
 

@@ -14,7 +14,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     io::{Disk, MemoryDisk},
-    mem::FileNames,
+    mem::FileRegions,
     testing::dir::FreshDir,
 };
 
@@ -109,7 +109,7 @@ fn live_and_die(seed: u64) -> Vec<Outcome> {
     write_catalog(&mut scene.disk, &catalog);
     for session in 8..11 {
         let recording = catalog.get(id).unwrap().clone();
-        let mut progress = Progress::create(&FileNames, &words, BOOT).unwrap();
+        let mut progress = Progress::create(&FileRegions, &words, BOOT).unwrap();
         let acknowledged = scene.recorded();
         let tag = run_tag(&recording);
         let slot = progress.claim(id, tag, acknowledged).unwrap();
@@ -125,7 +125,7 @@ fn live_and_die(seed: u64) -> Vec<Outcome> {
         let (aeron, cut_by_aeron) = by_aerons_rule(&disk, &catalog);
         let aeron_is_whole = truth.agrees(&cut_by_aeron, &recording, aeron);
 
-        let evidence = Evidence::read(&FileNames, &words, BOOT).unwrap();
+        let evidence = Evidence::read(&FileRegions, &words, BOOT).unwrap();
         let rules = rules(TornTail::Refuse);
         let root = PathBuf::from("/archive");
         let done = repair(&mut disk, &root, &mut catalog, &evidence, rules).unwrap();
@@ -249,9 +249,9 @@ fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
 fn evidence_of_another_boot_is_none() {
     let directory = FreshDir::in_shm("boot");
     let words = directory.join(progress::FILE_NAME);
-    let mut progress = Progress::create(&FileNames, &words, BOOT).unwrap();
+    let mut progress = Progress::create(&FileRegions, &words, BOOT).unwrap();
     progress.claim(3, 4, 640).unwrap();
-    let read = |boot| Evidence::read(&FileNames, &words, boot).unwrap();
+    let read = |boot| Evidence::read(&FileRegions, &words, boot).unwrap();
     assert_eq!(read(BOOT).recorded(3, 4), Some(640));
     assert_eq!(read(Some(78)), Evidence::default());
     assert_eq!(read(None), Evidence::default());
@@ -285,9 +285,9 @@ fn a_killed_recorder_with_checksums_recovers_too() {
 
     let directory = FreshDir::in_shm("checksums");
     let words = directory.join(progress::FILE_NAME);
-    let mut progress = Progress::create(&FileNames, &words, BOOT).unwrap();
+    let mut progress = Progress::create(&FileRegions, &words, BOOT).unwrap();
     progress.claim(id, run_tag(&recording), recorded).unwrap();
-    let evidence = Evidence::read(&FileNames, &words, BOOT).unwrap();
+    let evidence = Evidence::read(&FileRegions, &words, BOOT).unwrap();
     let rules = Rules {
         checksum: Some(Checksum::Crc32),
         ..rules(TornTail::Refuse)

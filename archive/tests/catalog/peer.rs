@@ -15,7 +15,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     io::{Disk, OsDisk},
-    mem::FileNames,
+    mem::FileRegions,
     testing::{
         dir::FreshDir,
         peer::{Java, Peer},
@@ -185,7 +185,7 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     let segment = scene.disk.read(&scene.directory.join("0-0.rec")).unwrap();
     fs::write(directory.join("0-0.rec"), segment).unwrap();
     let words = directory.join(progress::FILE_NAME);
-    let mut progress = Progress::create(&FileNames, &words, OsDisk.boot_id()).unwrap();
+    let mut progress = Progress::create(&FileRegions, &words, OsDisk.boot_id()).unwrap();
     let claimed = progress.claim(0, run_tag(&recording), recorded);
     assert!(claimed.is_some());
 
@@ -194,7 +194,7 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
         "ERROR ERROR - Found potentially incomplete last fragment straddling page boundary";
     assert!(refused.starts_with(expected), "{refused}");
 
-    let evidence = Evidence::read(&FileNames, &words, OsDisk.boot_id()).unwrap();
+    let evidence = Evidence::read(&FileRegions, &words, OsDisk.boot_id()).unwrap();
     let rules = Rules {
         torn_tail: TornTail::Refuse,
         checksum: None,

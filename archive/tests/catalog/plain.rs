@@ -9,15 +9,15 @@ use taranis_archive::{
     recorder::{Piece, Writer, WriterSettings},
 };
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, Rng},
     halt::Halt,
-    invoker::{Cycled, Invoker},
+    invoker::{CycleStatus, Invoker},
     io::{
-        Chore, Disk as _, Durability, FileAccess, Opening, OsDisk, Outcome, Ticket,
+        BlockingOp, Disk as _, Durability, FileAccess, Opening, OsDisk, Outcome, Ticket,
         plain::PlainBackend,
     },
-    mem::Names,
+    mem::RegionMapper,
     testing::dir::FreshDir,
 };
 
@@ -74,13 +74,13 @@ pub(crate) fn run(agent: Box<dyn Agent>) {
     let on_fault = |name: &str, fault: &Fault| panic!("{name}: {fault}");
     let mut invoker = Invoker::new(
         vec![agent],
-        Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None))),
+        Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None))),
         Rng::with_seed(1),
         Halt::new(),
         Box::new(on_fault),
     );
     for _ in 0..5_000_000 {
-        if invoker.cycle().unwrap() == Cycled::Ended {
+        if invoker.cycle().unwrap() == CycleStatus::Ended {
             return;
         }
         // Direct writes end when the disk has them.
@@ -115,12 +115,12 @@ struct Recording {
 
 impl Recorder {
     fn start(&mut self, cycle: &mut Cycle<'_>) {
-        let chore = Chore::OpenFile {
+        let blocking_op = BlockingOp::OpenFile {
             path: self.plan.settings.directory.join(FILE_NAME),
             access: FileAccess::Buffered,
             opening: Opening::Existing,
         };
-        self.asked = Some(cycle.chores.ask(chore).unwrap());
+        self.asked = Some(cycle.chores.ask(blocking_op).unwrap());
         self.state = State::Opening;
     }
 
@@ -162,7 +162,7 @@ impl Agent for Recorder {
         "recorder"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let completions: Vec<_> = cycle.mail.take_completions().collect();
         for completion in completions {
             if self.asked == Some(completion.ticket) {
@@ -205,11 +205,11 @@ impl Agent for Recorder {
                 if self.file.as_ref().unwrap().is_idle() {
                     let told = (self.catalog.clone(), truth.clone(), *position);
                     self.tell.send(told).unwrap();
-                    return Ok(Turn::Finished);
+                    return Ok(WorkStatus::Finished);
                 }
             }
         }
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }
 

@@ -17,7 +17,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     io::{Disk, Entry, MemoryDisk},
-    mem::FileNames,
+    mem::FileRegions,
     testing::dir::FreshDir,
 };
 
@@ -82,10 +82,10 @@ impl Case {
     fn evidence(&self, recorded: i64) -> Evidence {
         let (directory, boot) = (FreshDir::in_shm("evidence"), Some(1));
         let words = directory.join(progress::FILE_NAME);
-        let mut progress = Progress::create(&FileNames, &words, boot).unwrap();
+        let mut progress = Progress::create(&FileRegions, &words, boot).unwrap();
         let tag = run_tag(self.catalog.get(0).unwrap());
         progress.claim(0, tag, recorded).unwrap();
-        Evidence::read(&FileNames, &words, boot).unwrap()
+        Evidence::read(&FileRegions, &words, boot).unwrap()
     }
 
     fn repair_by(&mut self, evidence: &Evidence, rules: Rules) -> Result<Repair, RepairError> {

@@ -13,10 +13,11 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     io::{
-        Chore, Completion, Disk, Durability, File, FileAccess, MemoryDisk, Opening, Outcome, Ticket,
+        BlockingOp, Completion, Disk, Durability, File, FileAccess, MemoryDisk, Opening, Outcome,
+        Ticket,
     },
     mem::{Region, Span},
-    testing::held::{HeldDesk, HeldOp},
+    testing::held::{HeldOp, HeldQueues},
 };
 use taranis_transport::log::{
     Appender, Cleaner, Constants, Kind, Latch, Reader, Refused, Shape, layout::log_length, testing,
@@ -95,7 +96,7 @@ impl Stream {
 pub(crate) struct Scene {
     pub(crate) directory: PathBuf,
     pub(crate) disk: MemoryDisk,
-    pub(crate) desk: HeldDesk,
+    pub(crate) desk: HeldQueues,
     pub(crate) writer: Writer,
     pub(crate) stream: Stream,
     pub(crate) pending: Vec<Pending>,
@@ -184,7 +185,7 @@ impl Scene {
         Self {
             directory,
             disk,
-            desk: HeldDesk::new(),
+            desk: HeldQueues::new(),
             writer,
             stream,
             pending: Vec::new(),
@@ -206,10 +207,10 @@ impl Scene {
             self.truth.append(&piece, block.bytes());
             self.writer.take(&piece, &mut self.desk.files);
         }
-        let HeldDesk { files, chores } = &mut self.desk;
+        let HeldQueues { files, chores } = &mut self.desk;
         self.writer.work(files, chores);
         self.hold();
-        self.do_chores();
+        self.do_blocking_ops();
     }
 
     /// Completes a held write whole.
@@ -309,20 +310,20 @@ impl Scene {
         }
     }
 
-    fn do_chores(&mut self) {
-        for (ticket, chore) in self.desk.take_chores() {
-            if let Chore::Rename { from, to } = &chore {
+    fn do_blocking_ops(&mut self) {
+        for (ticket, blocking_op) in self.desk.take_blocking_ops() {
+            if let BlockingOp::Rename { from, to } = &blocking_op {
                 assert_eq!(from, to, "the name is synced, and stays");
                 self.tell(ticket, Outcome::Done);
                 continue;
             }
-            let Chore::OpenFile {
+            let BlockingOp::OpenFile {
                 path,
                 access,
                 opening,
-            } = chore
+            } = blocking_op
             else {
-                panic!("{chore:?}");
+                panic!("{blocking_op:?}");
             };
             let made = match opening {
                 Opening::New { len } | Opening::NewUnsynced { len } => {
@@ -333,7 +334,7 @@ impl Scene {
             let outcome = match made {
                 Ok(()) => {
                     self.opened = Some(path);
-                    Outcome::File(HeldDesk::token(access, 0))
+                    Outcome::File(HeldQueues::token(access, 0))
                 }
                 Err(error) => {
                     assert_eq!(error.kind(), std::io::ErrorKind::NotFound);

@@ -9,7 +9,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     config::Nanos,
-    testing::{FreshDir, PATIENCE, peer::Peer, until},
+    testing::{FreshDir, TIMEOUT, peer::Peer, until},
 };
 use taranis_transport::{
     client::{Client, Context, Handlers},
@@ -40,7 +40,7 @@ impl JavaArchive {
     fn start_in(fresh: FreshDir, more: &[&str]) -> Option<Self> {
         let arguments = [&[fresh.path().to_str().unwrap()], more].concat();
         let mut peer = Peer::java("tests/peers/ArchivePeer.java", &arguments)?;
-        let control_channel = peer.ready(PATIENCE).unwrap();
+        let control_channel = peer.ready(TIMEOUT).unwrap();
         Some(Self {
             _peer: peer,
             control_channel,
@@ -58,7 +58,7 @@ impl JavaArchive {
             control_channel: self.control_channel.clone(),
             control_response_channel: "aeron:udp?endpoint=127.0.0.1:0".to_owned(),
             // Processes start slowly where many do.
-            message_timeout: Nanos(PATIENCE.as_nanos() as i64),
+            message_timeout: Nanos(TIMEOUT.as_nanos() as i64),
             ..ArchiveContext::default()
         }
     }

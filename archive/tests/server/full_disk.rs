@@ -10,7 +10,7 @@ use taranis_archive::{
 };
 use taranis_runtime::{
     mem::{
-        FileNames, NameSource,
+        FileRegions, RegionSource,
         mark_file::{Kind, MarkFileReader},
     },
     testing::{FreshDir, skip::left_out},
@@ -170,7 +170,7 @@ fn child_on_a_disk_that_copies() {
 /// Waits for the archive's next sign of life in its mark file, as Aeron's tools look for it.
 fn is_marked_anew(disk: &Path) {
     let activity = || {
-        let region = FileNames.open(&disk.join(MARK)).unwrap();
+        let region = FileRegions.open(&disk.join(MARK)).unwrap();
         MarkFileReader::open(region, Kind::Archive)
             .unwrap()
             .readiness()

@@ -21,7 +21,7 @@ use taranis_runtime::{
     invoker::{BackendMaker, Invoker},
     io::{OsDisk, plain::PlainBackend},
     mem::{
-        FileNames, NameSource, Names,
+        FileRegions, RegionMapper, RegionSource,
         dir_lock::{DirectoryLock, Owner},
     },
     runner::{Runners, ThreadPlan},
@@ -30,10 +30,10 @@ use taranis_runtime::{
 use taranis_transport::{
     client::{Client, Context, Handlers},
     driver::{DriverSettings, MediaDriver},
-    security::Guards,
+    security::AccessControl,
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, until};
+pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
 pub(crate) struct OurNode {
     pub(crate) driver_dir: PathBuf,
@@ -93,7 +93,7 @@ impl OurNode {
     }
 
     /// Has an archive with these guards take the place of the one that runs.
-    pub(crate) fn guard(&mut self, guards: Guards) {
+    pub(crate) fn guard(&mut self, guards: AccessControl) {
         self.stop_archive();
         let setup = set_up(&self.driver_dir, self.settings.clone()).unwrap();
         self.archive = Some(run_setup(setup.guarded_by(guards), plain()));
@@ -160,7 +160,7 @@ pub(crate) fn context_of(control_channel: &str, response_channel: &str) -> Archi
     ArchiveContext {
         control_channel: control_channel.to_owned(),
         control_response_channel: response_channel.to_owned(),
-        message_timeout: Nanos(PATIENCE.as_nanos() as i64),
+        message_timeout: Nanos(TIMEOUT.as_nanos() as i64),
         ..ArchiveContext::default()
     }
 }
@@ -199,7 +199,7 @@ pub(crate) fn run_driver(directory: &Path, settings: DriverSettings) -> Runners 
     }
     let seeds = (Now::read(), Rng::new());
     let on_terminate = Box::new(|_: &[u8]| false);
-    let driver = MediaDriver::new(settings, directory, &FileNames, seeds, on_terminate).unwrap();
+    let driver = MediaDriver::new(settings, directory, &FileRegions, seeds, on_terminate).unwrap();
     let agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.sender),
         Box::new(driver.receiver),
@@ -230,7 +230,7 @@ fn set_up(
     if let Some(mode) = system_environment("AERON_ARCHIVE_THREADING_MODE") {
         settings.1.set("threading_mode", &mode).unwrap();
     }
-    let names: Arc<dyn NameSource> = Arc::new(FileNames);
+    let names: Arc<dyn RegionSource> = Arc::new(FileRegions);
     let context = Context::new(driver_dir);
     let now = Now::read();
     let me = Owner {
@@ -244,7 +244,7 @@ fn set_up(
 }
 
 pub(crate) fn plain() -> BackendMaker {
-    Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None)))
+    Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None)))
 }
 
 fn run(

@@ -2,7 +2,7 @@
 
 use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
 
-use crate::harness::{OurNode, PATIENCE};
+use crate::harness::{OurNode, TIMEOUT};
 
 const MESSAGES: usize = 2_000;
 
@@ -30,7 +30,7 @@ fn a_java_client_records_extends_replays_cuts_and_purges_on_our_archive() {
         return;
     };
     let bytes = loop {
-        let line = peer.line(PATIENCE * 2).unwrap();
+        let line = peer.line(TIMEOUT * 2).unwrap();
         if let Some(told) = line.strip_prefix("DONE ") {
             break told.parse::<u64>().unwrap();
         }

@@ -14,7 +14,7 @@ use taranis_runtime::{
 use taranis_transport::driver::DriverSettings;
 
 use crate::{
-    harness::{OurNode, PATIENCE},
+    harness::{OurNode, TIMEOUT},
     logins::guards,
 };
 
@@ -23,7 +23,7 @@ fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSetting
     OurNode::start_with(test, |driver, archive| {
         driver.timer_interval = Nanos(20_000_000);
         driver.spies_simulate_connection = true;
-        archive.connect_timeout = Nanos(PATIENCE.as_nanos() as i64);
+        archive.connect_timeout = Nanos(TIMEOUT.as_nanos() as i64);
         change(driver, archive);
     })
 }
@@ -79,7 +79,7 @@ fn check_behaviours(program: &str, count: usize) {
     let mut peer = ports.fold(java, Java::argument).start().unwrap();
     let mut held = 0;
     loop {
-        match peer.line(PATIENCE * 2).unwrap().as_str() {
+        match peer.line(TIMEOUT * 2).unwrap().as_str() {
             "DONE" => break,
             "STOP" => main.stop_archive(),
             "START" => main.start_archive(),

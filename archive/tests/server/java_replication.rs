@@ -16,7 +16,7 @@ use taranis_runtime::{
 use taranis_transport::client::{Client, Context, Handlers};
 
 use crate::{
-    harness::{OurNode, PATIENCE, context_of, segment_bytes, until_recorded},
+    harness::{OurNode, TIMEOUT, context_of, segment_bytes, until_recorded},
     own::{CHANNEL, MESSAGES, STREAM, record},
     replication::{Heard, merge, order, record_on, short_lived},
 };
@@ -32,7 +32,7 @@ impl JavaNode {
         let fresh = FreshDir::on_disk(test);
         let directory = fresh.path().to_str().unwrap();
         let mut peer = Peer::java("tests/peers/ArchivePeer.java", &[directory])?;
-        let control_channel = peer.ready(PATIENCE).unwrap();
+        let control_channel = peer.ready(TIMEOUT).unwrap();
         Some(Self {
             peer,
             control_channel,

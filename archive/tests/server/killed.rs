@@ -19,7 +19,7 @@ use taranis_runtime::{
     cycle::Rng,
     invoker::BackendMaker,
     io::uring::{DormantRing, RingBackend, RingSizes},
-    mem::Names,
+    mem::RegionMapper,
     testing::{FreshDir, peer::Peer},
 };
 use taranis_transport::{
@@ -27,7 +27,7 @@ use taranis_transport::{
     driver::DriverSettings,
 };
 
-use crate::harness::{PATIENCE, context_of, plain, run_archive, run_driver, segment_bytes, until};
+use crate::harness::{TIMEOUT, context_of, plain, run_archive, run_driver, segment_bytes, until};
 
 /// Name directories and write mode: to the child alone.
 const DRIVER: &str = "TARANIS_TEST_DRIVER_DIR";
@@ -74,7 +74,9 @@ fn child_that_runs_a_node() {
 
 pub(crate) fn ring_or_plain() -> BackendMaker {
     match DormantRing::create(RingSizes::default()) {
-        Ok(ring) => Box::new(|| Box::new(RingBackend::new(ring, Names::of_files(), None).unwrap())),
+        Ok(ring) => {
+            Box::new(|| Box::new(RingBackend::new(ring, RegionMapper::of_files(), None).unwrap()))
+        }
         Err(_) => plain(),
     }
 }
@@ -94,7 +96,7 @@ pub(crate) fn start_at_level(driver: &Path, archive: &Path, mode: &str, level: u
         .env(MODE, mode)
         .env(LEVEL, level.to_string());
     let mut node = Peer::start("archive", command).unwrap();
-    while node.line(PATIENCE).unwrap() != "READY" {}
+    while node.line(TIMEOUT).unwrap() != "READY" {}
     node
 }
 

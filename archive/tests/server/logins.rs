@@ -10,10 +10,12 @@ use taranis_archive::{
 use taranis_runtime::{sbe::Message, testing::peer::Peer};
 use taranis_transport::{
     log::Action,
-    security::{Authenticator, AuthorisationService, CredentialsSupplier, Guards, Secret, Verdict},
+    security::{
+        AccessControl, Authenticator, AuthorisationService, CredentialsSupplier, Secret, Verdict,
+    },
 };
 
-use crate::harness::{OurNode, PATIENCE, until};
+use crate::harness::{OurNode, TIMEOUT, until};
 
 /// Knows `ann:secret`, and asks `bob` to repeat a word behind his name.
 #[derive(Default)]
@@ -59,8 +61,8 @@ impl AuthorisationService for Rights {
     }
 }
 
-pub(crate) fn guards() -> Guards {
-    Guards {
+pub(crate) fn guards() -> AccessControl {
+    AccessControl {
         authenticator: Some(Box::<Doorman>::default()),
         authorisation: Some(Box::new(Rights)),
     }
@@ -79,7 +81,7 @@ fn java_clients_are_taken_challenged_and_refused() {
     let Some(mut java) = Peer::java("tests/peers/ArchiveLoginPeer.java", &arguments) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     for (shown, told) in [
         ("ann:secret -", "unknown recording id: 7"),
         ("ann:guess -", "authentication rejected"),
@@ -87,7 +89,7 @@ fn java_clients_are_taken_challenged_and_refused() {
         ("bob eve:", "authentication rejected"),
     ] {
         java.send(shown).unwrap();
-        let line = java.line(PATIENCE).unwrap();
+        let line = java.line(TIMEOUT).unwrap();
         assert!(line.contains(told), "{shown}: {line}");
     }
 }

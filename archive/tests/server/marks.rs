@@ -5,7 +5,7 @@ use taranis_runtime::{
     clock::Now,
     io::OsDisk,
     mem::{
-        FileNames, NameSource, Pages,
+        FileRegions, Pages, RegionSource,
         dir_lock::{Owner, Predecessors},
         mark_file::{Kind, MarkFile, layout},
     },
@@ -15,11 +15,11 @@ use taranis_runtime::{
     },
 };
 
-use crate::harness::{OurNode, PATIENCE};
+use crate::harness::{OurNode, TIMEOUT};
 
 fn ask(java: &mut Peer, command: &str) -> String {
     java.send(command).unwrap();
-    java.line(PATIENCE).unwrap()
+    java.line(TIMEOUT).unwrap()
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     let Some(mut java) = program.start() else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     let mut node = OurNode::start("archive-mark");
     let directory = node.archive_dir().display().to_string();
     let (pid, start) = (format!("pid {directory}"), format!("start {directory}"));
@@ -55,7 +55,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
         pid: 1,
         start_ms: Now::read().epoch_ms(),
     };
-    let tool = ArchiveTool::open(&mut disk, &FileNames, node.archive_dir()).unwrap();
+    let tool = ArchiveTool::open(&mut disk, &FileRegions, node.archive_dir()).unwrap();
     let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
     // The first stream is recorded once more if the driver has not heard of its end when the second recording starts.
     for id in first..last {
@@ -83,7 +83,7 @@ fn a_live_archive_is_found_by_its_link() {
     node.stop_archive();
     let elsewhere = FreshDir::on_disk("archive-mark");
     let length = layout::file_len(0, 4096);
-    let region = FileNames.create(&elsewhere.join("archive-mark.dat"), length, Pages::Sparse);
+    let region = FileRegions.create(&elsewhere.join("archive-mark.dat"), length, Pages::Sparse);
     let owner = Owner {
         pid: 7,
         start_ms: 1,

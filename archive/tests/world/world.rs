@@ -16,7 +16,7 @@ use taranis_runtime::{
     invoker::Invoker,
     io::Disk,
     mem::{
-        NameSource, Names,
+        RegionMapper, RegionSource,
         dir_lock::{Owner, Predecessors},
     },
     sim::{Act, DiskFaults, HostId, ProcessId, Settings, Simulation},
@@ -29,7 +29,7 @@ use taranis_transport::{
 };
 
 /// Longest virtual time that anything here takes.
-const PATIENCE_NS: u64 = 30_000_000_000;
+const TIMEOUT_NS: u64 = 30_000_000_000;
 const AERON: &str = "/dev/shm/aeron";
 const ARCHIVE: &str = "/archive";
 pub(crate) const CONTROL: &str = "aeron:ipc?term-length=64k";
@@ -193,7 +193,7 @@ impl World {
         what: &str,
         mut condition: impl FnMut(&mut Self) -> Option<T>,
     ) -> T {
-        let deadline = self.simulation.now_ns() + PATIENCE_NS;
+        let deadline = self.simulation.now_ns() + TIMEOUT_NS;
         loop {
             if let Some(value) = condition(self) {
                 return value;
@@ -217,7 +217,7 @@ impl World {
         let mut is_over = false;
         let round = self
             .simulation
-            .run_until(PATIENCE_NS, |_| std::mem::replace(&mut is_over, true));
+            .run_until(TIMEOUT_NS, |_| std::mem::replace(&mut is_over, true));
         round.unwrap();
         let faults = self.simulation.take_faults();
         assert!(faults.is_empty(), "{faults:?}");
@@ -406,7 +406,7 @@ impl World {
     }
 
     /// The archive's host as one of its processes sees it: shared memory, and the time.
-    pub(crate) fn host_view(&self) -> (Names, Now) {
+    pub(crate) fn host_view(&self) -> (RegionMapper, Now) {
         let simulation = &self.simulation;
         (simulation.names(self.host), simulation.now_of(self.host))
     }
@@ -418,7 +418,7 @@ impl World {
     /// Runs a process that does nothing but that, with the machine's files.
     pub(crate) fn with_files<T>(
         &mut self,
-        work: impl FnOnce(&mut dyn Disk, &dyn NameSource) -> T,
+        work: impl FnOnce(&mut dyn Disk, &dyn RegionSource) -> T,
     ) -> T {
         let mut done = None;
         self.simulation.start("tool", self.host, |place| {
@@ -562,7 +562,7 @@ fn connect_client(simulation: &mut Simulation, host: HostId) -> (Aeron, ClientCo
     let now = simulation.now_of(host);
     let mut connect = client::Connect::new(context, Handlers::default(), now).unwrap();
     let mut connected = None;
-    let reached = simulation.run_until(PATIENCE_NS, |simulation| {
+    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
         let (now, names) = (simulation.now_of(host), simulation.names(host));
         connected = connect.poll(now, &names).unwrap();
         connected.is_some()
@@ -580,12 +580,12 @@ fn connect_archive(
     let context = ArchiveContext {
         control_channel: CONTROL.to_owned(),
         control_response_channel: response_channel.to_owned(),
-        message_timeout: Nanos(PATIENCE_NS as i64),
+        message_timeout: Nanos(TIMEOUT_NS as i64),
         ..ArchiveContext::default()
     };
     let mut connect = Connect::new(context, aeron, simulation.now_of(host)).unwrap();
     let mut session = None;
-    let reached = simulation.run_until(PATIENCE_NS, |simulation| {
+    let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
         let (now, names) = (simulation.now_of(host), simulation.names(host));
         conductor.turn(now, &names);
         session = connect.poll(aeron, now).unwrap();

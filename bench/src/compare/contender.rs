@@ -28,7 +28,7 @@ const C_DRIVER: &str = "target/c-driver/bin";
 /// How long a program may take to begin.
 pub(super) const START: Duration = Duration::from_secs(60);
 /// How long a measurement may take beyond its time.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A client, and the processes that it stands on.
 pub(super) struct Contender {
@@ -47,14 +47,14 @@ impl Contender {
         on_steady: &mut dyn FnMut(&str),
     ) -> Result<(Sample, Cost), BenchError> {
         self.client.send(command)?;
-        let steady = self.client.line(PATIENCE)?;
+        let steady = self.client.line(TIMEOUT)?;
         let (before, clock) = (self.used(), Stopwatch::new());
         let refused = || BenchError::Answer {
             who: self.label.to_owned(),
             line: steady.clone(),
         };
         on_steady(steady.strip_prefix("STEADY").ok_or_else(refused)?.trim());
-        let line = self.client.line(PATIENCE)?;
+        let line = self.client.line(TIMEOUT)?;
         let (after, elapsed_ns) = (self.used(), clock.ns().max(1));
         let sample = Sample::parse(self.label, &line)?;
         // One that was killed meanwhile used nothing that is known.

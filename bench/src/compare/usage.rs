@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command, time::Duration};
 use taranis_runtime::{pin, testing::peer::Peer};
 
 /// How long `perf` may take to begin, and to end.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What measurements have to share: cores, and with how many others that want to run.
 pub(super) fn machine() -> String {
@@ -39,13 +39,13 @@ impl SystemCalls {
             .args(["-p", &pids.join(",")])
             .args(["--", "sh", "-c", "echo READY; exec cat"]);
         let mut peer = Peer::start("perf", command).ok()?;
-        peer.ready(PATIENCE).ok()?;
+        peer.ready(TIMEOUT).ok()?;
         Some(Self { peer, file })
     }
 
     /// How many there were.
     pub(super) fn end(self) -> Option<u64> {
-        self.peer.finish(PATIENCE).ok()?;
+        self.peer.finish(TIMEOUT).ok()?;
         let text = fs::read_to_string(self.file).ok()?;
         let line = text.lines().find(|line| line.contains("sys_enter"))?;
         line.split(',').next()?.parse().ok()

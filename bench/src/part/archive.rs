@@ -7,7 +7,7 @@ use taranis_archive::{
     client::{Archive, ArchiveContext, Replay},
     codecs::SourceLocation,
 };
-use taranis_cluster::node::{Parts, ThreadingMode};
+use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
@@ -31,7 +31,7 @@ const BURST: u64 = 64;
 const REPLAY_BYTES: i64 = 1 << 30;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// How long nothing may move.
-const PATIENCE_NS: u64 = 20_000_000_000;
+const TIMEOUT_NS: u64 = 20_000_000_000;
 
 /// Runs a driver and an archive until the standard input ends; the archive listens on `channel` and writes into `dir`.
 pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(), BenchError> {
@@ -41,7 +41,7 @@ pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(),
     dir.clone_into(&mut settings.archive.storage.dir);
     channel.clone_into(&mut settings.archive.server.control_channel);
     "aeron:udp?endpoint=127.0.0.1:0".clone_into(&mut settings.archive.server.replication_channel);
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     let running = parts.run(&settings.process)?;
@@ -270,12 +270,12 @@ impl Keeper<'_> {
     }
 
     fn give_up_after(&self, since_ns: u64) -> Result<(), BenchError> {
-        if self.clock.ns() - since_ns < PATIENCE_NS {
+        if self.clock.ns() - since_ns < TIMEOUT_NS {
             return Ok(());
         }
         Err(BenchError::Stalled {
             side: "the archive",
-            seconds: PATIENCE_NS / 1_000_000_000,
+            seconds: TIMEOUT_NS / 1_000_000_000,
         })
     }
 }

@@ -27,7 +27,7 @@ const DATAGRAMS_MAX: usize = 64;
 const BUFFER: usize = 2 << 20;
 /// Runs on the way at most: what the buffer holds, whatever the kernel charges for them.
 const WINDOW: u64 = 12;
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Messages with headers as long as Aeron's, as many cache lines each, and so many bytes of them under way at most.
 pub(super) fn lines(pair: &Pair<'_>, plan: Timed, window: usize) -> Result<String, BenchError> {
@@ -82,8 +82,8 @@ fn measure_hops(plan: Timed) -> io::Result<Result<String, BenchError>> {
     near.connect(far.local_addr()?)?;
     far.connect(near.local_addr()?)?;
     // Where one side fails, the other one ends by itself.
-    near.set_read_timeout(Some(PATIENCE))?;
-    far.set_read_timeout(Some(PATIENCE))?;
+    near.set_read_timeout(Some(TIMEOUT))?;
+    far.set_read_timeout(Some(TIMEOUT))?;
     let clock = Stopwatch::new();
     thread::scope(|scope| {
         // An empty datagram is the last one.

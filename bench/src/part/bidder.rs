@@ -10,7 +10,7 @@ use std::{
 
 use taranis_cluster::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
-    node::{Parts, Running, ThreadingMode},
+    node::{NodeBuilder, Running, ThreadingMode},
 };
 use taranis_runtime::{
     clock::Now,
@@ -31,7 +31,7 @@ use crate::{
 
 const TERM: Bytes = Bytes(4 << 20);
 /// How long a cluster may take to be there, or to answer.
-const PATIENCE: Nanos = Nanos(60_000_000_000);
+const TIMEOUT: Nanos = Nanos(60_000_000_000);
 /// How long a session may be silent before it says that it lives.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// Messages that are sent between two looks at answers.
@@ -96,7 +96,7 @@ impl Bidder {
         settings.process.threading_mode = ThreadingMode::Shared;
         settings.driver.dir = Some(aeron_dir.to_owned());
         settings.driver.term_buffer_length = TERM;
-        let mut parts = Parts::without_signals();
+        let mut parts = NodeBuilder::without_signals();
         parts.add_driver(&settings)?;
         let driver = parts.run(&settings.process)?;
         let client = Client::launch(Context::new(settings.aeron_dir()), Handlers::default())?;
@@ -104,8 +104,8 @@ impl Bidder {
             ingress_channel: "aeron:udp?term-length=1m".to_owned(),
             ingress_endpoints: endpoints.to_owned(),
             egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
-            message_timeout: PATIENCE,
-            new_leader_timeout: Some(PATIENCE),
+            message_timeout: TIMEOUT,
+            new_leader_timeout: Some(TIMEOUT),
             client_name: "bench".to_owned(),
             ..ClusterContext::default()
         };
@@ -297,11 +297,11 @@ impl Bidder {
 
 /// Whether answers may still be waited for.
 fn give_up_after(now_ns: u64, end_ns: u64) -> Result<(), BenchError> {
-    if now_ns < end_ns + PATIENCE.0.unsigned_abs() {
+    if now_ns < end_ns + TIMEOUT.0.unsigned_abs() {
         return Ok(());
     }
     Err(BenchError::Stalled {
         side: "the cluster's answers",
-        seconds: PATIENCE.0.unsigned_abs() / 1_000_000_000,
+        seconds: TIMEOUT.0.unsigned_abs() / 1_000_000_000,
     })
 }

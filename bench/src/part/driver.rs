@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use taranis_cluster::node::{Parts, ThreadingMode};
+use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 
 use super::say;
 use crate::error::BenchError;
@@ -12,7 +12,7 @@ pub(super) fn driver(dir: &Path) -> Result<(), BenchError> {
     let mut settings = super::settings()?;
     settings.driver.dir = Some(dir.to_owned());
     settings.process.threading_mode = ThreadingMode::Shared;
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     let running = parts.run(&settings.process)?;
     say(&format!("READY {}", running.backend()))?;

@@ -3,15 +3,15 @@
 
 use std::{path::Path, sync::mpsc, time::Duration};
 
-use taranis_cluster::node::{Invoked, Parts, ThreadingMode};
-use taranis_runtime::invoker::Cycled;
+use taranis_cluster::node::{Invoked, NodeBuilder, ThreadingMode};
+use taranis_runtime::invoker::CycleStatus;
 use taranis_transport::client::{Client, Context, Handlers, ImageHandlers, Pending};
 
 use super::{command::Command, timed};
 use crate::{aeron_wire::AeronWire, error::BenchError, pair::Pair, wire::Wire};
 
 /// How long the other side may take to say where it listens.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One side: a driver, its client, and two streams.
 struct Side {
@@ -63,7 +63,7 @@ impl Side {
         let mut settings = super::settings()?;
         settings.driver.dir = Some(dir.to_owned());
         settings.process.threading_mode = ThreadingMode::Shared;
-        let mut parts = Parts::without_signals();
+        let mut parts = NodeBuilder::without_signals();
         parts.add_driver(&settings)?;
         let mut driver = parts.invoke(&settings.process, &["*"])?;
         let client = Client::launch(Context::new(dir), Handlers::default())?;
@@ -77,7 +77,7 @@ impl Side {
         // The other side fails by itself, and says why.
         let _ = tell.send(resolved);
         let channel = told
-            .recv_timeout(PATIENCE)
+            .recv_timeout(TIMEOUT)
             .map_err(|_| BenchError::GivenUp)?;
         let publication = aeron.async_add_exclusive_publication(&channel, speaks)?;
         let publication = added(&mut driver, publication)?;
@@ -98,8 +98,8 @@ impl Side {
 
 fn turn(driver: &mut Invoked) -> Result<usize, BenchError> {
     match driver.cycle() {
-        Ok(Cycled::Worked(work)) => Ok(work),
-        Ok(Cycled::Ended) | Err(_) => Err(BenchError::GivenUp),
+        Ok(CycleStatus::Worked(work)) => Ok(work),
+        Ok(CycleStatus::Ended) | Err(_) => Err(BenchError::GivenUp),
     }
 }
 

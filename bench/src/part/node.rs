@@ -3,7 +3,7 @@
 use std::{io, path::Path, time::Duration};
 
 use taranis_cluster::{
-    node::{Members, NodeSettings, Parts, ThreadingMode},
+    node::{Members, NodeBuilder, NodeSettings, ThreadingMode},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 use taranis_runtime::config::{Bytes, Nanos};
@@ -11,7 +11,7 @@ use taranis_runtime::config::{Bytes, Nanos};
 use super::say;
 use crate::error::BenchError;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TERM: Bytes = Bytes(4 << 20);
 const SEGMENT: Bytes = Bytes(64 << 20);
 
@@ -37,7 +37,7 @@ impl ClusteredService for Echo {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         if let Some(client) = session {
-            client.offer_within(cluster, PATIENCE, message)?;
+            client.offer_within(cluster, TIMEOUT, message)?;
         }
         Ok(())
     }
@@ -50,7 +50,7 @@ pub(super) fn node(
     membership: &Membership,
 ) -> Result<(), BenchError> {
     let settings = settings(aeron_dir, dir, membership)?;
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     parts.add_member(&settings, Some(Box::new(Echo)))?;

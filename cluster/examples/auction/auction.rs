@@ -21,7 +21,7 @@ use taranis_cluster::service::{
 use taranis_transport::client::Counter;
 
 /// What all wait for at most when one client does not take its answers; then it is closed.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Bids applied. With the counters below it is equal on all members that have applied the same log.
 pub(crate) const COUNT_TYPE: i32 = 1_201;
 pub(crate) const DIGEST_TYPE: i32 = 1_202;
@@ -144,7 +144,7 @@ impl ClusteredService for Auction {
         };
         answer.encode_into(&mut self.answer, message.len());
         if let Some(session) = session {
-            session.offer_within(cluster, PATIENCE, &self.answer)?;
+            session.offer_within(cluster, TIMEOUT, &self.answer)?;
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ use std::{error::Error, process::ExitCode};
 
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext},
-    node::{Flag, NodeSettings, Parts},
+    node::{Flag, NodeBuilder, NodeSettings},
 };
 use taranis_runtime::config::system_environment;
 use taranis_transport::client::{Client, Context, Handlers};
@@ -59,7 +59,7 @@ pub(crate) fn serve(aeron_dir: &str, cluster_dir: &str) -> Result<(), Box<dyn Er
         flag("cluster.dir", cluster_dir)?,
     ];
     let settings = NodeSettings::load(&[], system_environment, &flags)?;
-    let mut parts = Parts::new()?;
+    let mut parts = NodeBuilder::new()?;
     parts.add_service(&settings, Box::new(auction::Auction::new()))?;
     let reason = parts.run(&settings.process)?.wait()?;
     println!("ended by {} {}", reason.by, reason.why);

@@ -21,13 +21,13 @@ pub(crate) mod ask;
 use std::{collections::BTreeMap, error::Error, process::ExitCode, time::Duration};
 
 use taranis_cluster::{
-    node::{Flag, NodeSettings, Parts, Purpose},
+    node::{Flag, NodeBuilder, NodeSettings, ProcessRole},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
-use taranis_runtime::{clock::Now, config::system_environment, invoker::Cycled};
+use taranis_runtime::{clock::Now, config::system_environment, invoker::CycleStatus};
 
 /// What all wait for at most when one client does not take its answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Settings of the node, unless it is told others.
 const ALONE: [&str; 5] = [
     "driver.dir=/dev/shm/aeron-dictionary",
@@ -63,7 +63,7 @@ impl ClusteredService for Dictionary {
         let meaning = self.meanings.get(word).map_or("", String::as_str);
         if let Some(session) = session {
             let answer = format!("{word}={meaning}");
-            session.offer_within(cluster, PATIENCE, answer.as_bytes())?;
+            session.offer_within(cluster, TIMEOUT, answer.as_bytes())?;
         }
         Ok(())
     }
@@ -100,8 +100,8 @@ pub(crate) fn node(settings: &[&str]) -> Result<(), Box<dyn Error>> {
     let flags = ALONE.iter().chain(settings).map(|text| Flag::parse(text));
     let flags = flags.collect::<Result<Vec<_>, _>>()?;
     let settings = NodeSettings::load(&[], system_environment, &flags)?;
-    settings.check(Purpose::Node)?;
-    let mut parts = Parts::new()?;
+    settings.check(ProcessRole::Node)?;
+    let mut parts = NodeBuilder::new()?;
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     parts.add_member(&settings, Some(Box::new(Dictionary::default())))?;
@@ -109,7 +109,7 @@ pub(crate) fn node(settings: &[&str]) -> Result<(), Box<dyn Error>> {
     println!("a dictionary in {}", settings.aeron_dir().display());
 
     let (mut turns, mut longest_ns, mut before_ns) = (0_u64, 0, Now::read().mono_ns);
-    while let Cycled::Worked(work) = node.cycle()? {
+    while let CycleStatus::Worked(work) = node.cycle()? {
         // Whatever else this thread is there for has its place here. This one measures how long the module is kept waiting.
         let now_ns = Now::read().mono_ns;
         longest_ns = longest_ns.max(now_ns - before_ns);

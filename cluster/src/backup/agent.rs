@@ -3,9 +3,9 @@
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
-    said::Said,
+    log_limiter::LogLimiter,
 };
 use taranis_transport::client::Aeron;
 
@@ -36,7 +36,7 @@ pub struct ClusterBackup {
     stage: Stage,
     /// What tools see of it.
     mark: Option<ClusterMark>,
-    said: Said,
+    said: LogLimiter,
 }
 
 enum Stage {
@@ -72,7 +72,7 @@ impl ClusterBackup {
             name: contexts.name(),
             stage: Stage::Starting(Box::new(Starting::new(aeron, contexts, log))),
             mark,
-            said: Said::default(),
+            said: LogLimiter::default(),
         })
     }
 
@@ -104,7 +104,7 @@ impl ClusterBackup {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &BackupError) {
         let fault = fault.to_string();
-        if let Some(again) = self.said.hear(&fault, cycle.now.mono_ns) {
+        if let Some(again) = self.said.admit(&fault, cycle.now.mono_ns) {
             tracing::warn!("{}: {fault}{again}", self.name);
         }
         if let Some(mark) = &mut self.mark {
@@ -121,12 +121,12 @@ impl Agent for ClusterBackup {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.pulse);
+            mark.keep_up(cycle.heartbeats);
         }
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Some(mark) = &mut self.mark {
             mark.beat(cycle.now);
         }
@@ -142,31 +142,31 @@ impl Agent for ClusterBackup {
                 })
             }
             Stage::Running(backup) => backup.work(cycle),
-            Stage::Ended => return Ok(Turn::Finished),
+            Stage::Ended => return Ok(WorkStatus::Finished),
         };
         while let Stage::Running(backup) = &mut self.stage
             && let Some(fault) = backup.next_fault()
         {
             self.record(cycle, &fault);
         }
-        worked.map(Turn::Worked).map_err(|error| {
+        worked.map(WorkStatus::Worked).map_err(|error| {
             self.record(cycle, &error);
             self.stage = Stage::Ended;
             Fault::stop(error)
         })
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let is_written = match &mut self.stage {
             Stage::Running(backup) => backup.close(cycle).map_err(Fault::count)?,
             Stage::Starting(_) | Stage::Ended => true,
         };
         if is_written {
             self.stage = Stage::Ended;
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
         cycle.wake.at(cycle.now.mono_ns.saturating_add(SOON_NS));
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {

@@ -1,7 +1,7 @@
 //! Binds a backup node to the first cluster that reports an identity, so that it rejects responses
 //! from other clusters (09 §19.4 I).
 
-use taranis_runtime::io::{Chores, Completion, FileOps};
+use taranis_runtime::io::{BlockingOps, Completion, FileOps};
 
 use super::error::BackupError;
 use crate::{
@@ -54,7 +54,7 @@ impl BackupIdentity {
     pub(super) fn work(
         &mut self,
         operations: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<(), WriteFailed> {
         let Some(files) = &mut self.files else {
             return Ok(());
@@ -72,7 +72,7 @@ impl BackupIdentity {
         &mut self,
         completion: Completion,
         operations: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) {
         if let Some(files) = &mut self.files {
             files.take(completion, operations, chores);

@@ -19,13 +19,13 @@ use taranis_transport::{
 use super::{counters::BackupState, error::BackupError, start::Contexts, told::Source};
 use crate::{
     module::{
-        archive_link::{ArchiveLink, Described, END_PACER, Request},
+        archive_link::{ArchiveLink, Described, END_BACKOFF, Request},
         first_of_term,
         orders::{Kind, Order},
         recording::LogRecording,
     },
     recording_log::layout,
-    term_ladder::TermEvent,
+    term_history::TermEvent,
 };
 
 /// Fragments read in one turn: as many as a recorder takes.
@@ -72,7 +72,7 @@ enum Step {
         Box<ArchiveLink>,
         i64,
         Request,
-        taranis_runtime::pacer::Pacer,
+        taranis_runtime::retry_backoff::RetryBackoff,
     ),
     Subscribe(Box<ArchiveLink>, Begin, Pending<Subscription>),
     Record(Box<ArchiveLink>, Box<Stream>),
@@ -244,17 +244,19 @@ impl Live {
                     Ok(None) => Step::Stop(theirs, start, request),
                     // It is looked for next.
                     Ok(Some(_)) | Err(_) => {
-                        Step::LookHere(theirs, start, Request::default(), END_PACER)
+                        Step::LookHere(theirs, start, Request::default(), END_BACKOFF)
                     }
                 }
             }
-            Step::LookHere(theirs, start, request, pacer) if !pacer.is_due(hands.now.mono_ns) => {
-                Step::LookHere(theirs, start, request, pacer)
+            Step::LookHere(theirs, start, request, backoff)
+                if !backoff.is_due(hands.now.mono_ns) =>
+            {
+                Step::LookHere(theirs, start, request, backoff)
             }
-            Step::LookHere(theirs, start, mut request, mut pacer) => {
+            Step::LookHere(theirs, start, mut request, mut backoff) => {
                 let recording_id = self.wanted.recording_id.unwrap_or(-1);
                 match hands.archive.describe(&mut request, recording_id)? {
-                    None => Step::LookHere(theirs, start, request, pacer),
+                    None => Step::LookHere(theirs, start, request, backoff),
                     Some(None) => {
                         let recording_log = hands.contexts.module.dir.join(layout::FILE_NAME);
                         return Err(BackupError::LogLost {
@@ -264,8 +266,8 @@ impl Live {
                     }
                     // Its end is on its way.
                     Some(Some(log)) if log.stop_position < 0 => {
-                        pacer.failed(hands.now.mono_ns);
-                        Step::LookHere(theirs, start, Request::default(), pacer)
+                        backoff.failed(hands.now.mono_ns);
+                        Step::LookHere(theirs, start, Request::default(), backoff)
                     }
                     Some(Some(log)) => self.subscribe(theirs, start, Some(log), hands)?,
                 }

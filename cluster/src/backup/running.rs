@@ -4,7 +4,7 @@
 use std::mem;
 
 use taranis_archive::client::Signal;
-use taranis_runtime::{clock::Now, cycle::Cycle, pacer::Pacer};
+use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
 use taranis_transport::client::Aeron;
 
 use super::{
@@ -26,7 +26,7 @@ use crate::{
         retention::{Purged, Retention},
     },
     recording_log::{Part, RecordingLog, SnapshotSet, Stamp},
-    term_ladder::Change,
+    term_history::Change,
 };
 
 /// Between two looks at what is awaited, and at a log that is followed.
@@ -58,7 +58,7 @@ pub(super) struct Backup {
     doomed: Vec<i64>,
     purging: Option<Purging>,
     retention: Retention,
-    pacer: Pacer,
+    backoff: RetryBackoff,
     now: Now,
     faults: Vec<BackupError>,
 }
@@ -118,7 +118,7 @@ impl Backup {
             doomed: Vec::new(),
             purging: None,
             retention: Retention::new(),
-            pacer: Pacer::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
+            backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
             now,
             faults: Vec::new(),
         }
@@ -217,7 +217,7 @@ impl Backup {
         );
         self.faults.push(error);
         self.sources.pass_over();
-        self.pacer.failed(self.now.mono_ns);
+        self.backoff.failed(self.now.mono_ns);
         if self.live.as_ref().is_some_and(|live| !live.follows()) {
             self.leave_log();
         }
@@ -230,7 +230,7 @@ impl Backup {
     fn advance(&mut self, step: Step, cycle: &mut Cycle<'_>) -> Result<Step, BackupError> {
         let now_ns = self.now.mono_ns;
         Ok(match step {
-            Step::Pause if !self.pacer.is_due(now_ns) => Step::Pause,
+            Step::Pause if !self.backoff.is_due(now_ns) => Step::Pause,
             Step::Pause => Step::Query,
             Step::Query => match self.sources.ask(&self.aeron, &self.contexts, now_ns)? {
                 Some((told, identity)) => {
@@ -309,10 +309,10 @@ impl Backup {
         if !wanted.accepts(source.member.id, leader) {
             self.sources.pass_over();
             // Who is asked next may answer the same.
-            self.pacer.failed(self.now.mono_ns);
+            self.backoff.failed(self.now.mono_ns);
             return Ok(Step::Pause);
         }
-        let (term, copied) = (source.last_term.0, self.log.ladder().last_term());
+        let (term, copied) = (source.last_term.0, self.log.term_history().last_term());
         if term < copied && !self.is_other_log {
             return Err(BackupError::Behind {
                 member_id: source.member.id,
@@ -398,7 +398,7 @@ impl Backup {
         }
         let wanted = Wanted {
             recording_id: self.log.recording_id(),
-            last_term: (self.log.ladder().last()).map(|last| (last.term, last.base)),
+            last_term: (self.log.term_history().last()).map(|last| (last.term, last.base)),
             snapshot: self.copied.as_ref().map(|copied| copied.at.log_position),
             session_id: cycle.rng.i32(..),
         };
@@ -479,8 +479,8 @@ impl Backup {
             self.log.write(NOBODYS, change, stamp);
         }
         let is_known = |copied: &Offer| {
-            let ladder = self.log.ladder();
-            ladder.entry(copied.at.leadership_term_id).is_some()
+            let term_history = self.log.term_history();
+            term_history.entry(copied.at.leadership_term_id).is_some()
         };
         if self.copied.as_ref().is_some_and(is_known)
             && let Some(copied) = self.copied.take_if(has_come)

@@ -2,14 +2,15 @@
 //!
 //! Results go to standard output, and everything else goes to standard error. A message about
 //! invalid input names the input and the allowed values, and suggests a correction if one is known.
-//! Start with [`Voice`], which formats a command's messages and chooses its exit status.
+//! Start with [`CliOutput`], which formats a command's messages and chooses its exit status.
 
 mod figures;
 mod flags;
+mod output;
 mod result_file;
-mod voice;
 
+pub use crate::compat::command_line::*;
 pub use figures::{bytes, grouped, time};
 pub use flags::number;
+pub use output::{CliOutput, OutputError, tell};
 pub use result_file::ResultFile;
-pub use voice::{OutputError, Voice, tell};

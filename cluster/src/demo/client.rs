@@ -1,6 +1,6 @@
 //! The demo's client, which consists of an embedded media driver and a session with the cluster.
 
-use taranis_runtime::{clock::Now, halt::HaltReason, invoker::Cycled, signals::Signals};
+use taranis_runtime::{clock::Now, halt::HaltReason, invoker::CycleStatus, signals::Signals};
 use taranis_transport::client::{self, Handlers};
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     client::{ClusterContext, ClusterError, ClusterSession, Connect, Egress, State},
-    node::{Invoked, NodeSettings, Parts},
+    node::{Invoked, NodeBuilder, NodeSettings},
 };
 
 /// What of the driver has its turns between those of the client: a bid need not wait for another thread on its way out, nor an answer on its way in.
@@ -30,7 +30,7 @@ impl Client {
         settings: &NodeSettings,
         signals: Option<Signals>,
     ) -> Result<Self, DemoError> {
-        let mut parts = Parts::without_signals();
+        let mut parts = NodeBuilder::without_signals();
         parts.add_driver(settings)?;
         let driver = parts.invoke(&settings.process, &INVOKED)?;
         let context = client::Context {
@@ -47,9 +47,9 @@ impl Client {
     /// One turn of driver and client; what it came to.
     pub(super) fn turn(&mut self) -> usize {
         let driven = match self.driver.cycle() {
-            Ok(Cycled::Worked(work)) => work,
+            Ok(CycleStatus::Worked(work)) => work,
             // Why it ended is told by the next check.
-            Ok(Cycled::Ended) | Err(_) => 0,
+            Ok(CycleStatus::Ended) | Err(_) => 0,
         };
         driven + self.aeron.invoke()
     }
@@ -171,7 +171,7 @@ impl Session {
 mod tests {
     use std::{thread, time::Duration};
 
-    use taranis_runtime::{mem::Names, testing::FreshDir};
+    use taranis_runtime::{mem::RegionMapper, testing::FreshDir};
     use taranis_transport::{client::request_driver_termination, driver::TerminationRule};
 
     use super::*;
@@ -185,7 +185,7 @@ mod tests {
         settings.driver.termination_validator = TerminationRule::Allow;
         let mut client = Client::start(&settings, None).unwrap();
         client.check().unwrap();
-        request_driver_termination(&Names::of_files(), &aeron_dir, &[]).unwrap();
+        request_driver_termination(&RegionMapper::of_files(), &aeron_dir, &[]).unwrap();
         let mut looks = 0;
         let error = loop {
             client.turn();

@@ -96,7 +96,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::node::Purpose;
+    use crate::node::ProcessRole;
 
     /// What a node will read is what was meant.
     #[test]
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(members.iter().count(), NODES);
         for member in 0..NODES {
             let settings = node(&places, &members, member);
-            settings.check(Purpose::Node).unwrap();
+            settings.check(ProcessRole::Node).unwrap();
             fs::create_dir_all(places.node(member)).unwrap();
             let file = places.node(member).join("node.toml");
             fs::write(&file, settings.to_toml()).unwrap();

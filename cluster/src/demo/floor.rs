@@ -16,7 +16,7 @@ const ROUNDS: usize = 2;
 /// Between two samples, so that both threads wait in the kernel as those of an idle node do.
 const PAUSE: Duration = Duration::from_micros(200);
 /// A datagram on the loopback interface that takes longer is lost.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes of a usual bid with its headers.
 const LENGTH: usize = 256;
 
@@ -29,8 +29,8 @@ pub(super) fn four_hops(samples: usize) -> io::Result<Histogram<u64>> {
     );
     near.connect(far.local_addr()?)?;
     far.connect(near.local_addr()?)?;
-    near.set_read_timeout(Some(PATIENCE))?;
-    far.set_read_timeout(Some(PATIENCE))?;
+    near.set_read_timeout(Some(TIMEOUT))?;
+    far.set_read_timeout(Some(TIMEOUT))?;
     thread::scope(|scope| {
         let echo = scope.spawn(|| {
             let mut bytes = [0; LENGTH];
@@ -51,7 +51,7 @@ fn pass_on(socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
 
 /// With room for whatever a sample may take: what does not fit would count as the longest that does.
 fn empty() -> io::Result<Histogram<u64>> {
-    let longest_ns = PATIENCE.as_nanos() as u64 * ROUNDS as u64;
+    let longest_ns = TIMEOUT.as_nanos() as u64 * ROUNDS as u64;
     Histogram::new_with_bounds(1, longest_ns, 3).map_err(io::Error::other)
 }
 

@@ -18,7 +18,7 @@ use taranis_runtime::{
 use super::error::DemoError;
 
 /// How long nodes may take to end when asked to.
-const STOP_PATIENCE_NS: i64 = 15_000_000_000;
+const STOP_TIMEOUT_NS: i64 = 15_000_000_000;
 /// Between two looks at a process that is to end.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 /// Lines of a node's output that are shown when it failed.
@@ -159,7 +159,7 @@ impl Nodes {
                 terminate(child).map_err(DemoError::system(format!("stopping node {member}")))?;
             }
         }
-        let deadline_ns = Now::read().mono_ns + STOP_PATIENCE_NS;
+        let deadline_ns = Now::read().mono_ns + STOP_TIMEOUT_NS;
         for (member, node) in self.nodes.iter_mut().enumerate() {
             let Some(child) = &mut node.child else {
                 continue;
@@ -175,7 +175,7 @@ impl Nodes {
                 if Now::read().mono_ns > deadline_ns {
                     return Err(DemoError::Timeout {
                         waiting_for: "the end of a node that was asked to end",
-                        seconds: STOP_PATIENCE_NS / 1_000_000_000,
+                        seconds: STOP_TIMEOUT_NS / 1_000_000_000,
                         seen: format!("node {member} said:\n{}", last_lines(&node.output)),
                     });
                 }

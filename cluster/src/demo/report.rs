@@ -148,7 +148,7 @@ impl Report {
             second_leader,
             ..
         } = self;
-        let (election, failover, catchup, healing) = (
+        let (election, failover, catchup, snapshot_install) = (
             millis(self.election_ms),
             millis(self.failover_ms),
             millis(self.catchup_ms),
@@ -166,7 +166,7 @@ impl Report {
              \x20 election     {election:<8} until node {first_leader} led\n\
              \x20 fail-over    {failover:<8} from the kill of node {killed} to the first new bid, committed by node {second_leader}\n\
              \x20 catch-up     {catchup:<8} from the new start of node {killed} until it was where the leader is\n\
-             \x20 new disk     {healing:<8} until node {wiped}, which had lost its files, was there too: from {source}\n\
+             \x20 new disk     {snapshot_install:<8} until node {wiped}, which had lost its files, was there too: from {source}\n\
              \n\
              \x20 round trips      {heads}\n\
              \x20   steady leader  {steady}   bids that met no change of leader\n\

@@ -34,9 +34,9 @@ use crate::{
 };
 
 /// How long each step may take before the run is given up.
-const PATIENCE_NS: i64 = 60_000_000_000;
+const TIMEOUT_NS: i64 = 60_000_000_000;
 /// How long a snapshot may take: less than this process's driver may be silent.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(5);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it is waited for a log that may be too short to be purged.
 const PURGE_NS: i64 = 1_000_000_000;
 /// How long members may take to agree once everything is answered.
@@ -196,7 +196,7 @@ impl<'a> Stage<'a> {
         waiting_for: &'static str,
         mut poll: impl FnMut(&mut Self) -> Result<Option<T>, DemoError>,
     ) -> Result<T, DemoError> {
-        let deadline_ns = Now::read().mono_ns + PATIENCE_NS;
+        let deadline_ns = Now::read().mono_ns + TIMEOUT_NS;
         loop {
             if let Some(there) = poll(self)? {
                 return Ok(there);
@@ -247,7 +247,7 @@ impl<'a> Stage<'a> {
     fn timeout(&mut self, waiting_for: &'static str) -> DemoError {
         DemoError::Timeout {
             waiting_for,
-            seconds: PATIENCE_NS / 1_000_000_000,
+            seconds: TIMEOUT_NS / 1_000_000_000,
             seen: self.seen(),
         }
     }
@@ -468,7 +468,7 @@ impl<'a> Load<'a> {
         let view = self.stage.views.get(self.session.leader());
         let aeron_dir = view.map_or_else(|| Path::new(""), View::aeron_dir);
         let node = operator::Member::find(aeron_dir, None)?;
-        let said = node.order(Order::Snapshot, SNAPSHOT_PATIENCE)?;
+        let said = node.order(Order::Snapshot, SNAPSHOT_TIMEOUT)?;
         self.stage.tell(&said)
     }
 
@@ -507,7 +507,7 @@ impl<'a> Load<'a> {
             if self.bids.acknowledged() > progress.0 {
                 progress = (self.bids.acknowledged(), now.mono_ns);
             }
-            if now.mono_ns - progress.1 > PATIENCE_NS {
+            if now.mono_ns - progress.1 > TIMEOUT_NS {
                 return Err(self.stage.timeout(waiting_for));
             }
             if work == 0 {

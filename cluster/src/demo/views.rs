@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use taranis_runtime::mem::{
-    Names,
+    RegionMapper,
     counters::{Counter, CountersReader},
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::type_id,
 };
 
@@ -138,7 +138,8 @@ impl Shown {
 }
 
 fn open(aeron_dir: &Path, pid: u32) -> Option<CountersReader> {
-    let Ok(Glance::Found(cnc)) = glance(&Names::of_files(), &aeron_dir.join(CNC_FILE)) else {
+    let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &aeron_dir.join(CNC_FILE))
+    else {
         return None;
     };
     if cnc.pid() != i64::from(pid) {

@@ -4,16 +4,16 @@
 use super::effect::{Effect, Report};
 use super::message::{CommitPosition, Message, NewLeadershipTerm};
 use super::state::Leading;
-use super::turn::{Turn, passed};
+use super::turn::{StepContext, passed};
 use crate::quorum::{Question, Quorum, quorum};
 use crate::rules::{PROTOCOL_JAVA, Rules};
-use crate::term_ladder::Next;
+use crate::term_history::Next;
 
 /// Followers of ours are told of what is committed at most this often, unless set: they answer nobody, so under load one message says it of many
 /// bids, and nothing that is answered waits for it.
 pub(crate) const COMMIT_GAP_NS: i64 = 1_000_000;
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// A new leader of `term`: its log publication starts where its log ends.
     pub(crate) fn lead(&mut self, term: i64) -> Leading {
         let base = self.append().position();
@@ -42,7 +42,7 @@ impl Turn<'_> {
             members: &self.common.evidence,
             own: self.common.own,
             append: self.append(),
-            own_term: self.common.ladder.proof(leading.term),
+            own_term: self.common.term_history.proof(leading.term),
             term: leading.term,
             base: leading.base,
             gate_was_open: leading.gate_open,
@@ -165,11 +165,11 @@ impl Turn<'_> {
         let Some(evidence) = common.evidence[member].filter(|_| self.rules().ours()) else {
             return false;
         };
-        let needed = match common.ladder.next_after(log_term) {
+        let needed = match common.term_history.next_after(log_term) {
             Next::Entry(next) => evidence.position.min(next.base),
             Next::End => evidence.position,
             Next::Hole => {
-                let first = common.ladder.entries().first();
+                let first = common.term_history.entries().first();
                 return first.is_some_and(|first| log_term < first.term);
             }
         };
@@ -201,7 +201,7 @@ impl Turn<'_> {
         let (next_term, next_base, next_end) = if has_no_next {
             (-1, -1, -1)
         } else {
-            match self.common.ladder.next_after(log_term) {
+            match self.common.term_history.next_after(log_term) {
                 Next::Entry(entry) => (
                     entry.term,
                     entry.base,

@@ -3,16 +3,16 @@
 
 use super::edges::Code;
 use super::effect::To;
-use super::message::{Draft, Message, Proven, RequestVote, Vote};
+use super::message::{Message, Proven, RequestVote, UnsentMessage, Vote};
 use super::reason::Reason;
 use super::state::{CandidateBallot, Closed, LeaderLogReplication, Nominate, State};
 use super::transfer;
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::evidence::{Kind, Rank};
 
 pub(crate) fn request_vote(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     request: &RequestVote,
 ) -> State {
@@ -89,7 +89,12 @@ const fn may_vote(code: Code) -> bool {
 }
 
 /// §5.4: a greater term ends the term that runs; the request is answered on entering CANVASS (P 6).
-fn request_in_term(state: State, turn: &mut Turn<'_>, request: &RequestVote, keep: bool) -> State {
+fn request_in_term(
+    state: State,
+    turn: &mut StepContext<'_>,
+    request: &RequestVote,
+    keep: bool,
+) -> State {
     let ends = match turn.rules() {
         crate::rules::Rules::Aeron => request.candidate_term_id > turn.common.leadership_term_id,
         crate::rules::Rules::Mixed | crate::rules::Rules::Strict => keep,
@@ -103,7 +108,7 @@ fn request_in_term(state: State, turn: &mut Turn<'_>, request: &RequestVote, kee
     turn.enter_init(Code::Closed, Reason::VoteRequest)
 }
 
-fn vote_for(turn: &Turn<'_>, request: &RequestVote, vote: bool) -> Vote {
+fn vote_for(turn: &StepContext<'_>, request: &RequestVote, vote: bool) -> Vote {
     let rank = turn.rank();
     Vote {
         candidate_term_id: request.candidate_term_id,
@@ -115,15 +120,15 @@ fn vote_for(turn: &Turn<'_>, request: &RequestVote, vote: bool) -> Vote {
     }
 }
 
-fn persist_vote(turn: &mut Turn<'_>, request: &RequestVote, granted: bool) {
+fn persist_vote(turn: &mut StepContext<'_>, request: &RequestVote, granted: bool) {
     let vote = vote_for(turn, request, granted);
     turn.persist(Some((
         To::Member(request.candidate_member_id),
-        Draft::Vote(vote),
+        UnsentMessage::Vote(vote),
     )));
 }
 
-pub(crate) fn vote(state: State, turn: &mut Turn<'_>, member: usize, vote: &Vote) -> State {
+pub(crate) fn vote(state: State, turn: &mut StepContext<'_>, member: usize, vote: &Vote) -> State {
     if let Some(leading) = state.leading() {
         let called = turn.common.called;
         let was_called = called.is_some_and(|called| called.term == leading.term);
@@ -156,7 +161,7 @@ pub(crate) fn vote(state: State, turn: &mut Turn<'_>, member: usize, vote: &Vote
     State::CandidateBallot(ballot)
 }
 
-pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut Turn<'_>) -> State {
+pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut StepContext<'_>) -> State {
     let cast = |granted| {
         turn.common
             .members
@@ -206,7 +211,7 @@ pub(crate) fn candidate_tick(ballot: CandidateBallot, turn: &mut Turn<'_>) -> St
 
 /// Whether only the vote of the lost leader is missing, and this member is the best of those that
 /// have refused it. The others go on waiting in their ballots, where they can vote.
-fn breaks_tie(ballot: &CandidateBallot, turn: &Turn<'_>) -> bool {
+fn breaks_tie(ballot: &CandidateBallot, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let since_ns = turn.now() - turn.facts.settings.leader_heartbeat_timeout_ns;
     let vote_of = |at: usize| {
@@ -229,7 +234,7 @@ fn breaks_tie(ballot: &CandidateBallot, turn: &Turn<'_>) -> bool {
 
 /// The vote is split, so nobody can win this term. The ballot has shown where the others' logs
 /// end, so the next candidacy needs neither the timeout nor another canvass.
-fn stand_again(turn: &mut Turn<'_>) -> State {
+fn stand_again(turn: &mut StepContext<'_>) -> State {
     turn.enter_canvass(Code::CandidateBallot, Reason::Refused);
     let nominate = Nominate {
         deadline_ns: turn.now(),
@@ -243,7 +248,7 @@ fn stand_again(turn: &mut Turn<'_>) -> State {
     )
 }
 
-fn elected(ballot: CandidateBallot, turn: &mut Turn<'_>, reason: Reason) -> State {
+fn elected(ballot: CandidateBallot, turn: &mut StepContext<'_>, reason: Reason) -> State {
     let leading = turn.lead(ballot.term);
     turn.enter(
         Code::CandidateBallot,
@@ -255,7 +260,7 @@ fn elected(ballot: CandidateBallot, turn: &mut Turn<'_>, reason: Reason) -> Stat
     )
 }
 
-pub(crate) fn follower_tick(turn: &mut Turn<'_>) -> State {
+pub(crate) fn follower_tick(turn: &mut StepContext<'_>) -> State {
     if turn.since_state_change() < turn.facts.settings.election_timeout_ns {
         return State::FollowerBallot;
     }

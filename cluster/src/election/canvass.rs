@@ -5,15 +5,15 @@ use super::ballot;
 use super::common::Startup;
 use super::edges::Code;
 use super::effect::{Ticket, To};
-use super::message::{Draft, RequestVote};
+use super::message::{RequestVote, UnsentMessage};
 use super::precedence::nomination_delay;
 use super::reason::Reason;
 use super::state::{CandidateBallot, Canvass, Nominate, State};
 use super::step::Outcome;
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
 
-pub(crate) fn tick(mut canvass: Canvass, turn: &mut Turn<'_>) -> State {
+pub(crate) fn tick(mut canvass: Canvass, turn: &mut StepContext<'_>) -> State {
     if !turn.common.writes.is_empty() {
         // Nothing is said of a rank that is about to change.
         return State::Canvass(canvass);
@@ -55,7 +55,7 @@ pub(crate) fn tick(mut canvass: Canvass, turn: &mut Turn<'_>) -> State {
     }
 }
 
-fn send_positions(turn: &mut Turn<'_>) {
+fn send_positions(turn: &mut StepContext<'_>) {
     if !turn.interval_passed(turn.facts.settings.election_status_interval_ns) {
         return;
     }
@@ -72,7 +72,7 @@ fn send_positions(turn: &mut Turn<'_>) {
 }
 
 /// A member that canvasses may not have heard this one, which began before it: the next interval is far away.
-pub(crate) fn answer(turn: &mut Turn<'_>, member: usize) {
+pub(crate) fn answer(turn: &mut StepContext<'_>, member: usize) {
     let common = &*turn.common;
     let is_said = common.sent_ns.is_some() && common.writes.is_empty();
     let is_news = is_said && common.evidence[member].is_none();
@@ -81,7 +81,7 @@ pub(crate) fn answer(turn: &mut Turn<'_>, member: usize) {
     }
 }
 
-fn may_nominate(canvass: &Canvass, turn: &Turn<'_>) -> Option<Reason> {
+fn may_nominate(canvass: &Canvass, turn: &StepContext<'_>) -> Option<Reason> {
     let settings = turn.facts.settings;
     if settings
         .appointed_leader
@@ -126,14 +126,14 @@ fn may_nominate(canvass: &Canvass, turn: &Turn<'_>) -> Option<Reason> {
 
 impl Canvass {
     /// P 5: for a heartbeat time-out no leader was heard but those below the promise.
-    fn hears_only_deposed(&self, turn: &Turn<'_>) -> bool {
+    fn hears_only_deposed(&self, turn: &StepContext<'_>) -> bool {
         let patience_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
         let is_over = |since_ns: i64| turn.now() - since_ns >= patience_ns;
         turn.rules().ours() && self.deposed_since_ns.is_some_and(is_over)
     }
 }
 
-pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut Turn<'_>) -> State {
+pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut StepContext<'_>) -> State {
     if nominate.proposing.is_some() {
         return State::Nominate(nominate);
     }
@@ -166,12 +166,12 @@ pub(crate) fn nominate_tick(mut nominate: Nominate, turn: &mut Turn<'_>) -> Stat
     common.candidate_term = next;
     common.promise = next;
     let request = request(turn);
-    let ticket = turn.persist(Some((To::All, Draft::RequestVote(request))));
+    let ticket = turn.persist(Some((To::All, UnsentMessage::RequestVote(request))));
     nominate.proposing = Some((ticket, request.candidate_term_id));
     State::Nominate(nominate)
 }
 
-fn request(turn: &Turn<'_>) -> RequestVote {
+fn request(turn: &StepContext<'_>) -> RequestVote {
     let rank = turn.rank();
     RequestVote {
         log_leadership_term_id: rank.term,
@@ -187,7 +187,7 @@ fn request(turn: &Turn<'_>) -> RequestVote {
 
 pub(crate) fn nominate_done(
     nominate: Nominate,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {

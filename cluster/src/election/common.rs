@@ -8,13 +8,13 @@ use super::impaired::Impaired;
 use super::message::RequestVote;
 use super::state::{Init, Stage, State};
 use super::transfer::Called;
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 
-use crate::evidence::{Evidence, Rank};
+use crate::evidence::{FollowerProgress, Rank};
 use crate::proposed::TermProposed;
 use crate::recorded::Recorded;
 use crate::rules::Rules;
-use crate::term_ladder::Ladder;
+use crate::term_history::TermHistory;
 
 /// What the node's files say at start; read before the first step.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct Recovered {
     /// `node-state.dat`: its candidate term and our entry, if the file exists.
     pub node_state: Option<(TermProposed, NodeStateEntry)>,
     /// The TERM entries.
-    pub ladder: Ladder,
+    pub ladder: TermHistory,
     /// The log recording, if a TERM entry names one.
     pub recording_id: Option<i64>,
     /// First byte of that recording.
@@ -37,7 +37,7 @@ pub struct Recovered {
     pub doubtful_from: Option<i64>,
 }
 
-/// A member as this node knows it, beside its [`Evidence`].
+/// A member as this node knows it, beside its [`FollowerProgress`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Member {
     pub(crate) id: i32,
@@ -90,8 +90,8 @@ pub struct Common {
     pub(crate) own: usize,
     pub(crate) members: Vec<Member>,
     /// The latest report of each member since evidence was last reset.
-    pub(crate) evidence: Vec<Option<Evidence>>,
-    pub(crate) ladder: Ladder,
+    pub(crate) evidence: Vec<Option<FollowerProgress>>,
+    pub(crate) term_history: TermHistory,
     pub(crate) recording_id: Option<i64>,
     pub(crate) log_start: i64,
     /// Highest candidate term known to be on disk.
@@ -149,7 +149,7 @@ pub struct Common {
     /// The interval clock of the state's periodic send.
     pub(crate) sent_ns: Option<i64>,
     /// When a member whose last attempts failed stands or follows again. It canvasses and votes meanwhile: others may need it.
-    pub(crate) pacer: Pacer,
+    pub(crate) backoff: RetryBackoff,
     /// Ladder writes under way.
     pub(crate) writes: Vec<Ticket>,
     next_ticket: u32,
@@ -231,10 +231,10 @@ impl Common {
             startup: Startup::Canvassing,
             since_ns: now_ns,
             sent_ns: None,
-            pacer: pacer(settings),
+            backoff: backoff(settings),
             writes: Vec::with_capacity(8),
             next_ticket: 0,
-            ladder: recovered.ladder,
+            term_history: recovered.ladder,
         };
         (common, State::Init(Init::new(Stage::Flag, cut)))
     }
@@ -264,8 +264,8 @@ impl Common {
 
     /// The TERM entries on disk.
     #[must_use]
-    pub const fn ladder(&self) -> &Ladder {
-        &self.ladder
+    pub const fn term_history(&self) -> &TermHistory {
+        &self.term_history
     }
 
     /// Whether this node has lost what it may have promised (§19.4 D).
@@ -295,12 +295,14 @@ impl Common {
         if from < 0 {
             return 0;
         }
-        self.ladder.proven_base(from).unwrap_or(0)
+        self.term_history.proven_base(from).unwrap_or(0)
     }
 
     /// A seed counts as a term without bytes: who has it ranks above who has nothing.
     pub(crate) fn log_term(&self) -> i64 {
-        self.ladder.last_term().max(self.seed_term.unwrap_or(-1))
+        self.term_history
+            .last_term()
+            .max(self.seed_term.unwrap_or(-1))
     }
 
     pub(crate) fn rank(&self, append: Recorded) -> Rank {
@@ -315,7 +317,7 @@ impl Common {
     }
 
     /// What a member said of its log last, since evidence was last reset.
-    pub(crate) fn evidence_of(&self, id: i32) -> Option<Evidence> {
+    pub(crate) fn evidence_of(&self, id: i32) -> Option<FollowerProgress> {
         *self.evidence.get(self.index_of(id)?)?
     }
 
@@ -349,11 +351,11 @@ impl Common {
 const LONGEST_PAUSE_NS: i64 = 5_000_000_000;
 
 /// A member alone has nobody to wait for it.
-const fn pacer(settings: &Settings) -> Pacer {
+const fn backoff(settings: &Settings) -> RetryBackoff {
     let first_ns = settings.election_status_interval_ns;
     match settings.members.len() {
-        1 => Pacer::new(first_ns, LONGEST_PAUSE_NS),
-        _ => Pacer::forgiving(first_ns, LONGEST_PAUSE_NS),
+        1 => RetryBackoff::new(first_ns, LONGEST_PAUSE_NS),
+        _ => RetryBackoff::forgiving(first_ns, LONGEST_PAUSE_NS),
     }
 }
 

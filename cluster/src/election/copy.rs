@@ -12,11 +12,11 @@ use super::reason::Reason;
 use super::restore;
 use super::state::{Copying, FollowerLogReplication, State};
 use super::step::Outcome;
-use super::turn::{Opening, Turn, passed};
+use super::turn::{Opening, StepContext, passed};
 use crate::rules::Rules;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
-pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     report(&mut state, turn);
     // Twice the time that a live log has: the own archive first connects to the leader's.
     let patience_ns = 2 * turn.facts.settings.leader_heartbeat_timeout_ns;
@@ -37,10 +37,10 @@ pub(crate) fn tick(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> St
     }
 }
 
-fn report(state: &mut FollowerLogReplication, turn: &mut Turn<'_>) {
+fn report(state: &mut FollowerLogReplication, turn: &mut StepContext<'_>) {
     let term = match turn.rules() {
         Rules::Aeron => state.following.term,
-        Rules::Mixed | Rules::Strict => turn.common.ladder.last_term(),
+        Rules::Mixed | Rules::Strict => turn.common.term_history.last_term(),
     };
     let position = turn.append().position();
     let grew = position > state.following.reported;
@@ -61,11 +61,11 @@ fn report(state: &mut FollowerLogReplication, turn: &mut Turn<'_>) {
     }
 }
 
-fn begin(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+fn begin(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if state.opening.is_some() {
         return State::FollowerLogReplication(state);
     }
-    let has_entry = state.base.is_none() || turn.common.ladder.proof(state.term).is_some();
+    let has_entry = state.base.is_none() || turn.common.term_history.proof(state.term).is_some();
     let has_recording = turn.common.recording_id.is_some();
     if turn.rules().ours() && has_recording && !has_entry {
         return open(state, turn);
@@ -87,7 +87,7 @@ fn begin(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
     State::FollowerLogReplication(state)
 }
 
-fn open(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+fn open(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if let Some(base) = state.base {
         state.opening = Some(turn.open_term(Change::Term {
             term: state.term,
@@ -97,11 +97,11 @@ fn open(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
     State::FollowerLogReplication(state)
 }
 
-fn close(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+fn close(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     match turn.rules() {
         // Applying waits for the leader's commit; copying does not.
         Rules::Mixed | Rules::Strict if state.opening.is_none() => {
-            state.copy = Copying::Closing(turn.write_ladder(Change::End {
+            state.copy = Copying::Closing(turn.write_term_history(Change::End {
                 term: state.term,
                 end: state.stop,
             }));
@@ -112,7 +112,7 @@ fn close(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
                 || turn.append().position() == 0 =>
         {
             let base = state.base.unwrap_or(0);
-            state.copy = Copying::Closing(turn.write_ladder(Change::AeronTerm {
+            state.copy = Copying::Closing(turn.write_term_history(Change::AeronTerm {
                 term: state.term,
                 base,
                 end: Some(state.stop),
@@ -128,7 +128,7 @@ fn close(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
 
 pub(crate) fn done(
     mut state: FollowerLogReplication,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: Outcome,
 ) -> State {
@@ -170,8 +170,8 @@ pub(crate) fn done(
                 State::FollowerLogReplication(state)
             }
         },
-        (Copying::Checking(own), Outcome::LadderChecked(ladder)) if own == ticket => {
-            turn.common.ladder = ladder;
+        (Copying::Checking(own), Outcome::LadderChecked(term_history)) if own == ticket => {
+            turn.common.term_history = term_history;
             turn.enter_canvass(Code::FollowerLogReplication, Reason::Copied)
         }
         (Copying::Promising(own), Outcome::Proposed(_)) if own == ticket => {
@@ -199,7 +199,7 @@ pub(crate) fn done(
 }
 
 /// By INIT, which checks the ladder too.
-fn fail(state: &FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+fn fail(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if matches!(state.copy, Copying::Running(_)) {
         turn.out.push(Effect::StopReplication);
     }

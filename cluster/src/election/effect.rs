@@ -4,10 +4,10 @@
 //! decisions.
 
 use super::edges::Code;
-use super::message::{Draft, Message};
+use super::message::{Message, UnsentMessage};
 use super::reason::Reason;
 use crate::quorum::Committed;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
 /// Names an effect whose completion comes back as [`super::Input::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,7 +137,7 @@ pub enum Effect {
         /// What.
         message: Message,
     },
-    /// Write `candidate_term` to `node-state.dat` (only upwards), force it, make the proof, [`Draft::seal`] the message, send. In this order: the draft can't
+    /// Write `candidate_term` to `node-state.dat` (only upwards), force it, make the proof, [`UnsentMessage::seal`] the message, send. In this order: the draft can't
     /// be sent otherwise. Done with [`super::Outcome::Proposed`].
     PersistThenSend {
         /// Whose completion.
@@ -145,7 +145,7 @@ pub enum Effect {
         /// The term to persist.
         candidate_term: i64,
         /// The message, if one waits.
-        then: Option<(To, Draft)>,
+        then: Option<(To, UnsentMessage)>,
     },
     /// Write our entry of `node-state.dat` and force it. Done with [`super::Outcome::Written`].
     WriteNodeState {
@@ -207,7 +207,7 @@ pub enum Effect {
         /// Its base.
         base: i64,
     },
-    /// Replay the own recording to consensus module and services (§13.3). Done with [`super::Outcome::Done`]; `Facts::applied` then is `to`.
+    /// Replay the own recording to consensus module and services (§13.3). Done with [`super::Outcome::Done`]; `StepInputs::applied` then is `to`.
     Replay {
         /// Whose completion.
         ticket: Ticket,

@@ -6,14 +6,14 @@ use super::effect::Effect;
 use super::facts::Settings;
 use super::reason::Reason;
 use super::state::{Closed, Following, Leading, State};
-use super::turn::{Turn, passed};
+use super::turn::{StepContext, passed};
 use crate::rules::Rules;
 
 /// A commit position is stored at most this often, for rule X after a restart.
 const STORE_INTERVAL_NS: i64 = 1_000_000_000;
 
 /// FOLLOWER_READY: the leader hears the position, the election is over. A report that is not sent is sent again in CLOSED.
-pub(crate) fn ready_tick(mut following: Following, turn: &mut Turn<'_>) -> State {
+pub(crate) fn ready_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
     following.reported_ns = None;
     turn.report(&mut following, 0);
     following.heard_ns = turn.now();
@@ -26,7 +26,7 @@ pub(crate) fn ready_tick(mut following: Following, turn: &mut Turn<'_>) -> State
     )
 }
 
-pub(crate) fn follower_tick(mut following: Following, turn: &mut Turn<'_>) -> State {
+pub(crate) fn follower_tick(mut following: Following, turn: &mut StepContext<'_>) -> State {
     turn.report(&mut following, 0);
     turn.consume();
     if let Some(told) = following.told {
@@ -51,7 +51,7 @@ pub(crate) fn follower_tick(mut following: Following, turn: &mut Turn<'_>) -> St
     State::Closed(Closed::Follower(following))
 }
 
-pub(crate) fn leader_tick(mut leading: Leading, turn: &mut Turn<'_>) -> State {
+pub(crate) fn leader_tick(mut leading: Leading, turn: &mut StepContext<'_>) -> State {
     if let Some(reason) = turn.must_step_down(&leading) {
         return turn.enter_init(Code::Closed, reason);
     }
@@ -80,7 +80,7 @@ impl Following {
     }
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// Whether enough members report to this leader to commit anything. That they are heard is not enough: who canvasses hears no leader.
     fn is_acknowledged(&self) -> bool {
         let since_ns = self.now() - self.facts.settings.leader_heartbeat_timeout_ns;
@@ -92,7 +92,7 @@ impl Turn<'_> {
     }
 }
 
-fn store_commit(turn: &mut Turn<'_>) {
+fn store_commit(turn: &mut StepContext<'_>) {
     let commit = turn.common.commit;
     if !turn.rules().ours() || commit <= turn.common.entry.commit {
         return;

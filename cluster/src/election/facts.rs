@@ -77,7 +77,7 @@ pub struct Image {
 
 /// Read once per turn by the executor.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
+pub struct StepInputs<'a> {
     /// The settings.
     pub settings: &'a Settings,
     /// Monotonic time.

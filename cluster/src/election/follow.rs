@@ -10,11 +10,11 @@ use super::reason::Reason;
 use super::state::{
     Canvass, Closed, Copying, FollowerLogReplication, FollowerReplay, Following, State,
 };
-use super::turn::Turn;
+use super::turn::StepContext;
 use super::{init, restore};
 use crate::evidence::Rank;
 use crate::rules::Rules;
-use crate::term_ladder::{Change, TermEvent};
+use crate::term_history::{Change, TermEvent};
 
 /// What a NewLeadershipTerm asks of a node whose log ends at its rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub(crate) fn decide(own: Rank, message: &NewLeadershipTerm, rules: Rules) -> De
 
 pub(crate) fn new_leadership_term(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     leader: usize,
     message: &NewLeadershipTerm,
 ) -> State {
@@ -146,12 +146,12 @@ pub(crate) fn new_leadership_term(
     }
 }
 
-const fn is_below_promise(turn: &Turn<'_>, term: i64) -> bool {
+const fn is_below_promise(turn: &StepContext<'_>, term: i64) -> bool {
     turn.rules().ours() && term < turn.common.promise
 }
 
 /// P 1: dropped, but P 5 counts how long nothing better is heard.
-fn drop_deposed(state: State, turn: &Turn<'_>) -> State {
+fn drop_deposed(state: State, turn: &StepContext<'_>) -> State {
     let State::Canvass(canvass) = state else {
         return state;
     };
@@ -159,7 +159,7 @@ fn drop_deposed(state: State, turn: &Turn<'_>) -> State {
     State::Canvass(Canvass { deposed_since_ns })
 }
 
-fn leave_term(turn: &mut Turn<'_>, term: i64) -> State {
+fn leave_term(turn: &mut StepContext<'_>, term: i64) -> State {
     if turn.rules().ours() {
         turn.common.candidate_term = turn.common.candidate_term.max(term);
     }
@@ -167,7 +167,13 @@ fn leave_term(turn: &mut Turn<'_>, term: i64) -> State {
 }
 
 /// The known leader's commit position, and a sign of life.
-fn told(mut state: State, turn: &mut Turn<'_>, leader: usize, term: i64, commit: i64) -> State {
+fn told(
+    mut state: State,
+    turn: &mut StepContext<'_>,
+    leader: usize,
+    term: i64,
+    commit: i64,
+) -> State {
     let now = turn.now();
     let extension_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
     let rules = turn.rules();
@@ -189,7 +195,7 @@ fn told(mut state: State, turn: &mut Turn<'_>, leader: usize, term: i64, commit:
 
 pub(crate) fn commit_position(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     leader: usize,
     message: &CommitPosition,
 ) -> State {
@@ -227,7 +233,7 @@ pub(crate) fn commit_position(
 
 fn consider(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     leader: usize,
     message: &NewLeadershipTerm,
 ) -> State {
@@ -259,7 +265,7 @@ fn consider(
         }
         Decision::CopyRest { stop } => {
             let following = adopt(turn, leader, message);
-            let term = turn.common.ladder.last_term();
+            let term = turn.common.term_history.last_term();
             copy_term(code, turn, following, (term, None, stop))
         }
         Decision::CopyNext { term, base, stop } => {
@@ -296,7 +302,7 @@ const fn has_log_before(message: &NewLeadershipTerm, seed_term: i64) -> bool {
 
 fn copy_term(
     code: Code,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     following: Following,
     (term, base, stop): (i64, Option<i64>, i64),
 ) -> State {
@@ -319,7 +325,7 @@ fn copy_term(
 }
 
 /// The leader becomes this node's; its term this node's promise.
-fn adopt(turn: &mut Turn<'_>, leader: usize, message: &NewLeadershipTerm) -> Following {
+fn adopt(turn: &mut StepContext<'_>, leader: usize, message: &NewLeadershipTerm) -> Following {
     let term = message.leadership_term_id;
     turn.common.leadership_term_id = term;
     if turn.rules().ours() {
@@ -344,12 +350,12 @@ fn adopt(turn: &mut Turn<'_>, leader: usize, message: &NewLeadershipTerm) -> Fol
 }
 
 /// Java writes a term's entry when it consumes its event; ours finds it there (§13.6, §19.4 F).
-pub(crate) fn term_event(state: State, turn: &mut Turn<'_>, event: TermEvent) -> State {
+pub(crate) fn term_event(state: State, turn: &mut StepContext<'_>, event: TermEvent) -> State {
     turn.common.consumed_term = event.term;
     match turn.rules() {
         Rules::Aeron => {
-            if turn.common.ladder.last_term() < event.term {
-                turn.write_ladder(Change::AeronTerm {
+            if turn.common.term_history.last_term() < event.term {
+                turn.write_term_history(Change::AeronTerm {
                     term: event.term,
                     base: event.base,
                     end: None,
@@ -359,7 +365,7 @@ pub(crate) fn term_event(state: State, turn: &mut Turn<'_>, event: TermEvent) ->
         Rules::Mixed | Rules::Strict => {
             let is_there = turn
                 .common
-                .ladder
+                .term_history
                 .entry(event.term)
                 .is_some_and(|entry| entry.base == event.base);
             if !is_there && event.base >= turn.common.log_start {
@@ -371,7 +377,7 @@ pub(crate) fn term_event(state: State, turn: &mut Turn<'_>, event: TermEvent) ->
                     },
                 );
             }
-            turn.common.ladder.event_seen(event.term);
+            turn.common.term_history.event_seen(event.term);
         }
     }
     state

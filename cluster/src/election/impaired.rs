@@ -9,7 +9,7 @@ use super::effect::{Effect, NodeStateEntry, Report, Ticket, Truncation};
 use super::facts::Settings;
 use super::message::{Message, NewLeadershipTerm, Proven, Vote};
 use super::step::Outcome;
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::evidence::Rank;
 use crate::rules::PROTOCOL_TARANIS;
 
@@ -18,14 +18,14 @@ use crate::rules::PROTOCOL_TARANIS;
 pub(crate) struct Impaired {
     start_ns: i64,
     /// TERM entries lie above the recorded bytes, or those that are to stay: they go, after the flag.
-    pub(crate) ladder_above_log: bool,
+    pub(crate) term_history_above_log: bool,
     /// Bytes of the log from here on may not be what they were.
     doubtful_from: Option<i64>,
     /// The leader and term for which silent members were given up.
     given_up: Option<(usize, i64)>,
     /// A term, and the first commit position that its leader has told: under load the last one is always ahead of a disk that is slower than others.
     goal: Option<(i64, i64)>,
-    healing: Option<Ticket>,
+    snapshot_install: Option<Ticket>,
     is_reported: bool,
 }
 
@@ -57,17 +57,17 @@ impl Impaired {
         let is_impaired = entry.impaired || forgot_files || lost_bytes;
         is_impaired.then_some(Self {
             start_ns: now_ns,
-            ladder_above_log: above,
+            term_history_above_log: above,
             doubtful_from: recovered.doubtful_from,
             given_up: None,
             goal: None,
-            healing: None,
+            snapshot_install: None,
             is_reported: false,
         })
     }
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// D 1: may this node follow that leader yet?
     pub(crate) fn may_follow(&self, leader: usize, term: i64) -> bool {
         let Some(impaired) = self.common.impaired else {
@@ -133,7 +133,7 @@ impl Turn<'_> {
             return None;
         }
         // Clamped, they would say that their terms begin here.
-        impaired.ladder_above_log = true;
+        impaired.term_history_above_log = true;
         let term = own.term;
         Some(Truncation { to, term })
     }
@@ -170,10 +170,10 @@ impl Turn<'_> {
         let Some(impaired) = self.common.impaired else {
             return;
         };
-        let Some(proof) = self.common.ladder.proof(term) else {
+        let Some(proof) = self.common.term_history.proof(term) else {
             return;
         };
-        if impaired.healing.is_some() || told <= proof.base() {
+        if impaired.snapshot_install.is_some() || told <= proof.base() {
             return;
         }
         let goal = impaired.goal.filter(|(of, _)| *of == term);
@@ -188,7 +188,7 @@ impl Turn<'_> {
         let ticket = self.common.next_ticket();
         self.common.entry.impaired = false;
         self.common.impaired = Some(Impaired {
-            healing: Some(ticket),
+            snapshot_install: Some(ticket),
             ..impaired
         });
         self.out.push(Effect::WriteNodeState {
@@ -241,17 +241,17 @@ impl Turn<'_> {
 }
 
 /// The cleared flag is on disk: the node is whole. A write that failed is tried again.
-pub(crate) fn written(turn: &mut Turn<'_>, ticket: Ticket, outcome: &Outcome) {
+pub(crate) fn written(turn: &mut StepContext<'_>, ticket: Ticket, outcome: &Outcome) {
     let Some(impaired) = turn
         .common
         .impaired
-        .filter(|impaired| impaired.healing == Some(ticket))
+        .filter(|impaired| impaired.snapshot_install == Some(ticket))
     else {
         return;
     };
     let is_written = matches!(outcome, Outcome::Written(_));
     turn.common.impaired = (!is_written).then_some(Impaired {
-        healing: None,
+        snapshot_install: None,
         ..impaired
     });
     turn.common.entry.impaired = !is_written;

@@ -10,11 +10,11 @@ use super::effect::{Effect, Ticket};
 use super::reason::Reason;
 use super::state::{Init, LeaderLogReplication, Stage, State};
 use super::step::Outcome;
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::rules::Rules;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
-pub(crate) fn tick(mut init: Init, turn: &mut Turn<'_>) -> State {
+pub(crate) fn tick(mut init: Init, turn: &mut StepContext<'_>) -> State {
     // Writes of the last attempt have to be over: what they leave is part of this node's rank.
     let is_writing = init.stage != Stage::Prepare && !turn.common.writes.is_empty();
     let is_too_early = init.has_failed && !turn.may_try();
@@ -48,7 +48,7 @@ const fn following(stage: Stage) -> Option<Stage> {
 }
 
 /// Asks for what the stage needs; none if it needs nothing.
-fn begin(init: &Init, turn: &mut Turn<'_>) -> Option<Ticket> {
+fn begin(init: &Init, turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     match init.stage {
         Stage::Prepare => {
@@ -64,10 +64,10 @@ fn begin(init: &Init, turn: &mut Turn<'_>) -> Option<Ticket> {
             let above = turn
                 .common
                 .impaired
-                .is_some_and(|impaired| impaired.ladder_above_log);
+                .is_some_and(|impaired| impaired.term_history_above_log);
             let append = turn.append().position();
             let end = init.cut.map_or(append, |cut| cut.to.min(append));
-            above.then(|| turn.write_ladder(Change::Invalidate { above: end }))
+            above.then(|| turn.write_term_history(Change::Invalidate { above: end }))
         }
         Stage::Intent => {
             if !ours || init.cut.is_none() {
@@ -84,7 +84,7 @@ fn begin(init: &Init, turn: &mut Turn<'_>) -> Option<Ticket> {
         }
         Stage::Clamp => {
             let cut = init.cut?;
-            Some(turn.write_ladder(if ours {
+            Some(turn.write_term_history(if ours {
                 Change::Clamp { to: cut.to }
             } else {
                 Change::End {
@@ -98,7 +98,7 @@ fn begin(init: &Init, turn: &mut Turn<'_>) -> Option<Ticket> {
             write_entry(turn)
         }
         Stage::Check => {
-            if !ours || turn.common.ladder.last().is_none() {
+            if !ours || turn.common.term_history.last().is_none() {
                 return None;
             }
             let ticket = turn.common.next_ticket();
@@ -110,7 +110,7 @@ fn begin(init: &Init, turn: &mut Turn<'_>) -> Option<Ticket> {
 }
 
 /// Writes our node-state entry if the disk holds another; Aeron's rules have none.
-fn write_entry(turn: &mut Turn<'_>) -> Option<Ticket> {
+fn write_entry(turn: &mut StepContext<'_>) -> Option<Ticket> {
     if !turn.rules().ours() || turn.common.entry_on_disk == Some(turn.common.entry) {
         return None;
     }
@@ -123,13 +123,13 @@ fn write_entry(turn: &mut Turn<'_>) -> Option<Ticket> {
 }
 
 /// The terms this election starts from; one member elects itself.
-fn propose(turn: &mut Turn<'_>) -> Option<Ticket> {
+fn propose(turn: &mut StepContext<'_>) -> Option<Ticket> {
     let ours = turn.rules().ours();
     let common = &mut *turn.common;
     common.notified = 0;
     common.candidate_term = common.candidate_term.max(common.leadership_term_id);
     if ours {
-        common.raise_promise(common.ladder.last_term());
+        common.raise_promise(common.term_history.last_term());
     }
     if turn.facts.settings.members.len() > 1 {
         return None;
@@ -139,7 +139,12 @@ fn propose(turn: &mut Turn<'_>) -> Option<Ticket> {
     Some(turn.persist(None))
 }
 
-pub(crate) fn done(mut init: Init, turn: &mut Turn<'_>, ticket: Ticket, outcome: Outcome) -> State {
+pub(crate) fn done(
+    mut init: Init,
+    turn: &mut StepContext<'_>,
+    ticket: Ticket,
+    outcome: Outcome,
+) -> State {
     if init.waiting != Some(ticket) {
         return State::Init(init);
     }
@@ -148,10 +153,10 @@ pub(crate) fn done(mut init: Init, turn: &mut Turn<'_>, ticket: Ticket, outcome:
         // Nothing may be skipped here: it is tried again, but not in every turn.
         Outcome::Failed => {
             init.has_failed = true;
-            turn.common.pacer.failed(turn.now());
+            turn.common.backoff.failed(turn.now());
             return State::Init(init);
         }
-        Outcome::LadderChecked(ladder) => turn.common.ladder = ladder,
+        Outcome::LadderChecked(term_history) => turn.common.term_history = term_history,
         Outcome::Done
         | Outcome::Proposed(_)
         | Outcome::Written(_)
@@ -163,7 +168,7 @@ pub(crate) fn done(mut init: Init, turn: &mut Turn<'_>, ticket: Ticket, outcome:
     if init.stage == Stage::Invalidate
         && let Some(impaired) = &mut turn.common.impaired
     {
-        impaired.ladder_above_log = false;
+        impaired.term_history_above_log = false;
     }
     match following(init.stage) {
         Some(stage) => {
@@ -174,7 +179,7 @@ pub(crate) fn done(mut init: Init, turn: &mut Turn<'_>, ticket: Ticket, outcome:
     }
 }
 
-fn elect_self(turn: &mut Turn<'_>) -> State {
+fn elect_self(turn: &mut StepContext<'_>) -> State {
     let leading = turn.lead(turn.common.candidate_term);
     turn.enter(
         Code::Init,
@@ -192,7 +197,7 @@ pub(crate) const fn truncating(cut: super::Truncation) -> State {
 }
 
 /// Under Aeron's rules nothing guards what is known to be committed (A4).
-pub(crate) fn refuses_truncation(turn: &Turn<'_>, to: i64) -> Option<super::Fatal> {
+pub(crate) fn refuses_truncation(turn: &StepContext<'_>, to: i64) -> Option<super::Fatal> {
     let committed = match turn.rules() {
         Rules::Aeron => return None,
         Rules::Mixed | Rules::Strict => turn.common.protected(),

@@ -6,10 +6,10 @@
 
 use super::effect::{Effect, Report};
 use super::message::{CanvassPosition, CommitPosition, Message};
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::rules::{PROTOCOL_JAVA, PROTOCOL_TARANIS, Rules};
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// An elected leader without a quorum leads for ever, and refuses whoever has a worse log, which vetoes all candidates. No promise moves it, but the word of a
     /// later term does: a canvass before its first byte, a commit position after that. Neither says more than that the term has been promised: of no byte.
     pub(crate) fn depose_java(&mut self) {

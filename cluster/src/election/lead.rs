@@ -14,13 +14,16 @@ use super::state::{
     Closed, LeaderInit, LeaderLogReplication, LeaderReady, LeaderReplay, Leading, State,
 };
 use super::step::Outcome;
-use super::turn::{Opening, Turn};
+use super::turn::{Opening, StepContext};
 use crate::evidence::{Kind, Rank};
 use crate::quorum::Quorum;
 use crate::rules::Rules;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
-pub(crate) fn replication_tick(mut state: LeaderLogReplication, turn: &mut Turn<'_>) -> State {
+pub(crate) fn replication_tick(
+    mut state: LeaderLogReplication,
+    turn: &mut StepContext<'_>,
+) -> State {
     if let Some(reason) = turn.must_step_down(&state.leading) {
         return turn.enter_init(Code::LeaderLogReplication, reason);
     }
@@ -47,7 +50,7 @@ pub(crate) fn replication_tick(mut state: LeaderLogReplication, turn: &mut Turn<
                 return to_replay(state.leading, turn, Reason::GateOpen);
             }
             // The own TERM entry comes last: a leader that fails alone leaves no rank behind.
-            let is_on_disk = turn.common.ladder.proof(state.leading.term).is_some();
+            let is_on_disk = turn.common.term_history.proof(state.leading.term).is_some();
             if !is_on_disk && state.writing.is_none() && count.adopted + 1 >= turn.needed() {
                 state.writing = Some(turn.open_term(Change::Term {
                     term: state.leading.term,
@@ -61,7 +64,7 @@ pub(crate) fn replication_tick(mut state: LeaderLogReplication, turn: &mut Turn<
 
 pub(crate) fn replication_done(
     mut state: LeaderLogReplication,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -94,7 +97,7 @@ fn published(leading: &mut Leading, ticket: Ticket, outcome: &Outcome) -> bool {
 }
 
 /// The log publication could not be created: there is nothing to lead with.
-fn failed_opening(state: State, turn: &mut Turn<'_>, ticket: Ticket) -> State {
+fn failed_opening(state: State, turn: &mut StepContext<'_>, ticket: Ticket) -> State {
     let is_opening = state
         .leading()
         .is_some_and(|leading| leading.opening == ticket);
@@ -105,7 +108,7 @@ fn failed_opening(state: State, turn: &mut Turn<'_>, ticket: Ticket) -> State {
     }
 }
 
-fn to_replay(leading: Leading, turn: &mut Turn<'_>, reason: Reason) -> State {
+fn to_replay(leading: Leading, turn: &mut StepContext<'_>, reason: Reason) -> State {
     turn.enter(
         Code::LeaderLogReplication,
         State::LeaderReplay(LeaderReplay {
@@ -116,7 +119,7 @@ fn to_replay(leading: Leading, turn: &mut Turn<'_>, reason: Reason) -> State {
     )
 }
 
-pub(crate) fn replay_tick(mut state: LeaderReplay, turn: &mut Turn<'_>) -> State {
+pub(crate) fn replay_tick(mut state: LeaderReplay, turn: &mut StepContext<'_>) -> State {
     if let Some(reason) = turn.watch(&mut state.leading) {
         return turn.enter_init(Code::LeaderReplay, reason);
     }
@@ -152,7 +155,7 @@ pub(crate) fn replay_tick(mut state: LeaderReplay, turn: &mut Turn<'_>) -> State
 
 pub(crate) fn replay_done(
     mut state: LeaderReplay,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -165,7 +168,7 @@ pub(crate) fn replay_done(
     State::LeaderReplay(state)
 }
 
-pub(crate) fn init_tick(mut state: LeaderInit, turn: &mut Turn<'_>) -> State {
+pub(crate) fn init_tick(mut state: LeaderInit, turn: &mut StepContext<'_>) -> State {
     if let Some(reason) = turn.watch(&mut state.leading) {
         return turn.enter_init(Code::LeaderInit, reason);
     }
@@ -174,7 +177,7 @@ pub(crate) fn init_tick(mut state: LeaderInit, turn: &mut Turn<'_>) -> State {
 
 pub(crate) fn init_done(
     mut state: LeaderInit,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -196,7 +199,7 @@ pub(crate) fn init_done(
         return turn.enter_init(Code::LeaderInit, Reason::Failed);
     }
     let (term, base) = (state.leading.term, state.leading.base);
-    if turn.common.ladder.proof(term).is_some() {
+    if turn.common.term_history.proof(term).is_some() {
         return to_ready(state.leading, turn);
     }
     state.writing = Some(turn.open_term(match turn.rules() {
@@ -210,7 +213,7 @@ pub(crate) fn init_done(
     State::LeaderInit(state)
 }
 
-fn to_ready(leading: Leading, turn: &mut Turn<'_>) -> State {
+fn to_ready(leading: Leading, turn: &mut StepContext<'_>) -> State {
     turn.common.consumed_term = leading.term;
     turn.enter(
         Code::LeaderInit,
@@ -222,7 +225,7 @@ fn to_ready(leading: Leading, turn: &mut Turn<'_>) -> State {
     )
 }
 
-pub(crate) fn ready_tick(mut state: LeaderReady, turn: &mut Turn<'_>) -> State {
+pub(crate) fn ready_tick(mut state: LeaderReady, turn: &mut StepContext<'_>) -> State {
     if let Some(reason) = turn.watch(&mut state.leading) {
         return turn.enter_init(Code::LeaderReady, reason);
     }
@@ -242,7 +245,7 @@ pub(crate) fn ready_tick(mut state: LeaderReady, turn: &mut Turn<'_>) -> State {
 
 pub(crate) fn ready_done(
     mut state: LeaderReady,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -255,7 +258,7 @@ pub(crate) fn ready_done(
     }
     let mut leading = state.leading;
     leading.committed_ns = None;
-    turn.common.ladder.event_seen(leading.term);
+    turn.common.term_history.event_seen(leading.term);
     turn.completed(turn.common.own, leading.term, leading.base);
     turn.enter(
         Code::LeaderReady,
@@ -264,7 +267,7 @@ pub(crate) fn ready_done(
     )
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// After the gate of LEADER_LOG_REPLICATION: step down if one must, else count, commit and tell.
     fn watch(&mut self, leading: &mut Leading) -> Option<Reason> {
         if let Some(reason) = self.must_step_down(leading) {
@@ -343,7 +346,7 @@ impl Turn<'_> {
 
 pub(crate) fn canvass_position(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     message: &CanvassPosition,
 ) -> State {
@@ -393,7 +396,7 @@ pub(crate) fn canvass_position(
 
 fn greater_promise(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     leading: &Leading,
     promise: i64,
@@ -415,7 +418,7 @@ fn greater_promise(
 
 pub(crate) fn append_position(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     message: &AppendPosition,
 ) -> State {
@@ -467,7 +470,7 @@ pub(crate) fn append_position(
 
 pub(crate) fn catchup_position(
     state: &State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     message: &CatchupPosition,
 ) {

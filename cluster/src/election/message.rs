@@ -6,7 +6,7 @@
 use crate::proposed::TermProposed;
 use crate::recorded::Recorded;
 use crate::rules::FromMemory;
-use crate::term_ladder::TermOnDisk;
+use crate::term_history::TermOnDisk;
 
 /// 50: where a member's log ends; its promise travels in `leadership_term_id` (spec 09 §19.4 P 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ pub struct StopCatchup {
 /// A message that may leave: it was built from the proofs it needs.
 ///
 /// ```
-/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_ladder::TermOnDisk};
+/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: TermOnDisk, recorded: Recorded) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
@@ -157,23 +157,23 @@ pub struct StopCatchup {
 /// ```
 /// A term and a position that were only received are numbers, and numbers are no proofs; nor is a vote that only has its fields:
 /// ```compile_fail
-/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_ladder::TermOnDisk};
+/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: i64, recorded: Recorded) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_ladder::TermOnDisk};
+/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn report(term: TermOnDisk, recorded: i64) -> Message {
 ///     Message::AppendPosition(Proven::append_position(term, recorded, 1, 0))
 /// }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_ladder::TermOnDisk};
+/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn answer(vote: Vote) -> Message { Message::Vote(vote) }
 /// ```
 /// ```compile_fail
-/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_ladder::TermOnDisk};
+/// # use taranis_cluster::{election::{AppendPosition, Message, Proven, Vote}, recorded::Recorded, term_history::TermOnDisk};
 /// fn answer(vote: Vote) -> Message { Message::Vote(Proven(vote)) }
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,14 +233,14 @@ impl Proven<Vote> {
 
 /// A message that waits for its candidate term to be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Draft {
+pub enum UnsentMessage {
     /// The candidate's own.
     RequestVote(RequestVote),
     /// The voter's.
     Vote(Vote),
 }
 
-impl Draft {
+impl UnsentMessage {
     /// The term that has to be on disk.
     #[must_use]
     pub const fn candidate_term(&self) -> i64 {

@@ -51,16 +51,17 @@ mod step;
 mod transfer;
 mod turn;
 
+pub use crate::compat::election::*;
 pub(crate) use common::Catchup;
 pub use common::{Common, Recovered};
 pub use edges::Code;
 pub use effect::{
     Effect, Effects, Fatal, NodeStateEntry, Report, Role, Source, Ticket, To, Truncation,
 };
-pub use facts::{Facts, Image, Settings};
+pub use facts::{Image, Settings, StepInputs};
 pub use message::{
     APPEND_POSITION_FLAG_CATCHUP, AppendPosition, CanvassPosition, CatchupPosition, CommitPosition,
-    Draft, Message, NewLeadershipTerm, Proven, RequestVote, StopCatchup, Vote,
+    Message, NewLeadershipTerm, Proven, RequestVote, StopCatchup, UnsentMessage, Vote,
 };
 pub(crate) use packet::Packet;
 pub use reason::Reason;

@@ -9,7 +9,7 @@ use super::common::Common;
 use super::edges::Code;
 use super::reason::Reason;
 use super::state::State;
-use super::turn::Turn;
+use super::turn::StepContext;
 
 /// How many heartbeat intervals a resumed leader keeps a joining member waiting.
 const CONFIRMATION_INTERVALS: i64 = 2;
@@ -25,7 +25,7 @@ impl Common {
 }
 
 /// Whether this established leader has lost its quorum if its pauses are counted.
-pub(crate) fn is_unconfirmed(state: &State, turn: &Turn<'_>) -> bool {
+pub(crate) fn is_unconfirmed(state: &State, turn: &StepContext<'_>) -> bool {
     let common = &*turn.common;
     let has_paused = common.resumed_ns >= Some(common.since_ns);
     if !has_paused || state.code() != Code::Closed || !turn.rules().ours() {
@@ -41,7 +41,7 @@ pub(crate) fn is_unconfirmed(state: &State, turn: &Turn<'_>) -> bool {
 
 /// An unconfirmed leader drops the message of a joining member. If its followers have had time to
 /// report, it steps down, because an election is the only way in for that member.
-pub(crate) fn turn_away(state: State, turn: &mut Turn<'_>) -> State {
+pub(crate) fn turn_away(state: State, turn: &mut StepContext<'_>) -> State {
     let wait_ns = CONFIRMATION_INTERVALS * turn.facts.settings.leader_heartbeat_interval_ns;
     if turn.common.resumed_ns > Some(turn.now() - wait_ns) {
         return state;

@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 
 use super::message::CanvassPosition;
 use super::state::Nominate;
-use super::turn::Turn;
+use super::turn::StepContext;
 
 /// Aeron's delay is uniform in [0, electionTimeout / 2). Under rule M the members stand in the
 /// order of their logs. The best draws from the first tenth of that range, or stands at once if it
 /// has heard all but a silent leader. The rest of the range has one slot for each further place.
-pub(crate) fn nomination_delay(turn: &Turn<'_>) -> i64 {
+pub(crate) fn nomination_delay(turn: &StepContext<'_>) -> i64 {
     let half = turn.facts.settings.election_timeout_ns / 2;
     let first = turn.facts.settings.election_timeout_ns / 20;
     if !turn.majority_wins() {
@@ -37,7 +37,7 @@ pub(crate) fn nomination_delay(turn: &Turn<'_>) -> i64 {
 }
 
 /// A member that is first heard during the nomination delay may change this one's place.
-pub(crate) fn reconsider(nominate: &mut Nominate, turn: &Turn<'_>) {
+pub(crate) fn reconsider(nominate: &mut Nominate, turn: &StepContext<'_>) {
     if turn.majority_wins() && nominate.called.is_none() {
         nominate.deadline_ns = turn.common.since_ns + nomination_delay(turn);
     }
@@ -45,7 +45,7 @@ pub(crate) fn reconsider(nominate: &mut Nominate, turn: &Turn<'_>) {
 
 /// Whether a member is expected to stand before this one. A leader that has stepped down is not,
 /// but it can complete the quorum of two followers at once, before they have heard each other.
-fn goes_first(turn: &Turn<'_>, member: usize) -> bool {
+fn goes_first(turn: &StepContext<'_>, member: usize) -> bool {
     let is_unheard = turn.common.evidence[member].is_none();
     match turn.common.abdicated {
         Some(leader) => member != leader && (is_unheard || turn.is_outranked_by(member)),
@@ -53,7 +53,7 @@ fn goes_first(turn: &Turn<'_>, member: usize) -> bool {
     }
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// A member whose messages went unanswered does not stand for an election timeout, because its
     /// own links may be at fault. With the best log it would otherwise stand first again and again,
     /// and each time tie up the voters that it reaches for a whole ballot.

@@ -9,11 +9,11 @@ use super::state::{
     FollowerCatchup, FollowerLogInit, FollowerReplay, Following, Joining, State, Subscribing,
 };
 use super::step::Outcome;
-use super::turn::{Opening, Turn, passed};
+use super::turn::{Opening, StepContext, passed};
 use crate::rules::Rules;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
-pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut Turn<'_>) -> State {
+pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>) -> State {
     if state.writing.is_some() {
         return State::FollowerReplay(state);
     }
@@ -21,7 +21,7 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut Turn<'_>) -> Sta
         Rules::Aeron => aeron_replay_tick(state, turn),
         Rules::Mixed | Rules::Strict => {
             let has_log = turn.common.recording_id.is_some();
-            if has_log && turn.common.ladder.last_term() < state.following.term {
+            if has_log && turn.common.term_history.last_term() < state.following.term {
                 state.writing = Some(turn.open_term(Change::Term {
                     term: state.following.term,
                     base: state.following.base,
@@ -48,7 +48,7 @@ pub(crate) fn replay_tick(mut state: FollowerReplay, turn: &mut Turn<'_>) -> Sta
 }
 
 /// A replay may take longer than the cluster can wait for this member's vote. INIT ends one that runs, and keeps what it has applied.
-fn leave_silent_leader(state: &FollowerReplay, turn: &mut Turn<'_>) -> State {
+fn leave_silent_leader(state: &FollowerReplay, turn: &mut StepContext<'_>) -> State {
     if state.replay.is_some() {
         turn.enter_init(Code::FollowerReplay, Reason::LeaderSilent)
     } else {
@@ -56,7 +56,7 @@ fn leave_silent_leader(state: &FollowerReplay, turn: &mut Turn<'_>) -> State {
     }
 }
 
-fn aeron_replay_tick(mut state: FollowerReplay, turn: &mut Turn<'_>) -> State {
+fn aeron_replay_tick(mut state: FollowerReplay, turn: &mut StepContext<'_>) -> State {
     let (applied, append) = (turn.facts.applied, turn.append().position());
     if state.replay.is_some() {
         return State::FollowerReplay(state);
@@ -78,14 +78,14 @@ fn aeron_replay_tick(mut state: FollowerReplay, turn: &mut Turn<'_>) -> State {
     State::FollowerReplay(state)
 }
 
-fn replay(turn: &mut Turn<'_>, from: i64, to: i64) -> Ticket {
+fn replay(turn: &mut StepContext<'_>, from: i64, to: i64) -> Ticket {
     turn.consume();
     let ticket = turn.common.next_ticket();
     turn.out.push(Effect::Replay { ticket, from, to });
     ticket
 }
 
-fn to_log(following: Following, turn: &mut Turn<'_>) -> State {
+fn to_log(following: Following, turn: &mut StepContext<'_>) -> State {
     if following.join.is_none() {
         let state = FollowerLogInit {
             following,
@@ -113,7 +113,7 @@ fn to_log(following: Following, turn: &mut Turn<'_>) -> State {
 
 pub(crate) fn replay_done(
     mut state: FollowerReplay,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -135,7 +135,7 @@ pub(crate) fn replay_done(
     State::FollowerReplay(state)
 }
 
-pub(crate) fn catchup_init_tick(state: Subscribing, turn: &mut Turn<'_>) -> State {
+pub(crate) fn catchup_init_tick(state: Subscribing, turn: &mut StepContext<'_>) -> State {
     if turn.since_state_change() >= turn.facts.settings.leader_heartbeat_timeout_ns {
         return turn.enter_init(Code::FollowerCatchupInit, Reason::Timeout);
     }
@@ -144,7 +144,7 @@ pub(crate) fn catchup_init_tick(state: Subscribing, turn: &mut Turn<'_>) -> Stat
 
 pub(crate) fn catchup_init_done(
     state: Subscribing,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -170,7 +170,7 @@ pub(crate) fn catchup_init_done(
     )
 }
 
-fn join(following: Following, turn: &mut Turn<'_>) -> Joining {
+fn join(following: Following, turn: &mut StepContext<'_>) -> Joining {
     let ticket = turn.common.next_ticket();
     turn.out.push(Effect::JoinLog {
         ticket,
@@ -184,7 +184,7 @@ fn join(following: Following, turn: &mut Turn<'_>) -> Joining {
     }
 }
 
-pub(crate) fn await_tick(code: Code, state: Joining, turn: &mut Turn<'_>) -> State {
+pub(crate) fn await_tick(code: Code, state: Joining, turn: &mut StepContext<'_>) -> State {
     if state.writing.is_none()
         && turn.since_state_change() >= turn.facts.settings.leader_heartbeat_timeout_ns
     {
@@ -204,7 +204,7 @@ fn again(code: Code, state: Joining) -> State {
 pub(crate) fn await_done(
     code: Code,
     mut state: Joining,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -226,7 +226,7 @@ pub(crate) fn await_done(
         return turn.enter_init(code, Reason::Failed);
     }
     let (term, base) = (state.following.term, state.following.base);
-    let missing = turn.common.ladder.proof(term).is_none();
+    let missing = turn.common.term_history.proof(term).is_none();
     match turn.rules() {
         Rules::Mixed | Rules::Strict if missing => {
             state.writing = Some(turn.open_term(Change::Term { term, base }))
@@ -243,7 +243,7 @@ pub(crate) fn await_done(
     again(code, state)
 }
 
-fn joined(code: Code, following: Following, turn: &mut Turn<'_>) -> State {
+fn joined(code: Code, following: Following, turn: &mut StepContext<'_>) -> State {
     if code != Code::FollowerCatchupAwait {
         return turn.enter(code, State::FollowerReady(following), Reason::Joined);
     }
@@ -257,7 +257,7 @@ fn joined(code: Code, following: Following, turn: &mut Turn<'_>) -> State {
     turn.enter(code, State::FollowerCatchup(state), Reason::Joined)
 }
 
-pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut Turn<'_>) -> State {
+pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut StepContext<'_>) -> State {
     let patience_ns = turn.facts.settings.leader_heartbeat_timeout_ns;
     if state
         .progress
@@ -297,13 +297,17 @@ pub(crate) fn catchup_tick(mut state: FollowerCatchup, turn: &mut Turn<'_>) -> S
 
 impl FollowerCatchup {
     /// Where the leader is, as far as it has told.
-    fn target(&self, turn: &Turn<'_>) -> i64 {
+    fn target(&self, turn: &StepContext<'_>) -> i64 {
         self.following.join.unwrap_or(0).max(turn.common.notified)
     }
 }
 
 /// The leader has ended its replay. Accepted with the term last reported (§19.4 F; Java: the module's own).
-pub(crate) fn stop_catchup(state: State, turn: &mut Turn<'_>, message: &StopCatchup) -> State {
+pub(crate) fn stop_catchup(
+    state: State,
+    turn: &mut StepContext<'_>,
+    message: &StopCatchup,
+) -> State {
     let State::FollowerCatchup(mut catchup) = state else {
         return state;
     };
@@ -321,7 +325,7 @@ pub(crate) fn stop_catchup(state: State, turn: &mut Turn<'_>, message: &StopCatc
     State::FollowerCatchup(catchup)
 }
 
-pub(crate) fn log_init_tick(mut state: FollowerLogInit, turn: &mut Turn<'_>) -> State {
+pub(crate) fn log_init_tick(mut state: FollowerLogInit, turn: &mut StepContext<'_>) -> State {
     if state.subscribed {
         return turn.enter(
             Code::FollowerLogInit,
@@ -343,7 +347,7 @@ pub(crate) fn log_init_tick(mut state: FollowerLogInit, turn: &mut Turn<'_>) -> 
 
 pub(crate) fn log_init_done(
     state: FollowerLogInit,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     ticket: Ticket,
     outcome: &Outcome,
 ) -> State {
@@ -361,12 +365,12 @@ pub(crate) fn log_init_done(
     )
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// The term a follower says: in catch-up Java's is that of the log consumed, whose TERM it writes as it consumes the event (§5.3).
     pub(crate) fn report_term(&self, following: &Following, flags: u8) -> i64 {
         match self.rules() {
             Rules::Aeron if flags == APPEND_POSITION_FLAG_CATCHUP => {
-                (self.common.consumed_term).min(self.common.ladder.last_term())
+                (self.common.consumed_term).min(self.common.term_history.last_term())
             }
             Rules::Aeron | Rules::Mixed | Rules::Strict => following.term,
         }

@@ -9,9 +9,9 @@ use super::edges::Code;
 use super::effect::Effect;
 use super::reason::Reason;
 use super::state::{Copying, FollowerLogReplication, Following, State};
-use super::turn::Turn;
+use super::turn::StepContext;
 
-pub(crate) fn begin(code: Code, turn: &mut Turn<'_>, following: Following) -> State {
+pub(crate) fn begin(code: Code, turn: &mut StepContext<'_>, following: Following) -> State {
     let is_promised = turn
         .common
         .proposed
@@ -19,7 +19,7 @@ pub(crate) fn begin(code: Code, turn: &mut Turn<'_>, following: Following) -> St
     let deadline_ns = turn.now() + turn.facts.settings.leader_heartbeat_timeout_ns;
     let mut state = FollowerLogReplication {
         following,
-        term: turn.common.ladder.last_term(),
+        term: turn.common.term_history.last_term(),
         base: None,
         stop: turn.append().position(),
         deadline_ns,
@@ -38,20 +38,20 @@ pub(crate) fn begin(code: Code, turn: &mut Turn<'_>, following: Following) -> St
 }
 
 /// What was promised is on disk.
-pub(crate) fn ask(mut state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+pub(crate) fn ask(mut state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     state.copy = restoring(&state, turn);
     State::FollowerLogReplication(state)
 }
 
 /// A leader that falls silent can't be waited for: others may need this member's vote.
-pub(crate) fn tick(state: FollowerLogReplication, turn: &mut Turn<'_>) -> State {
+pub(crate) fn tick(state: FollowerLogReplication, turn: &mut StepContext<'_>) -> State {
     if turn.now() >= state.deadline_ns {
         return turn.enter_init(Code::FollowerLogReplication, Reason::LeaderSilent);
     }
     State::FollowerLogReplication(state)
 }
 
-fn restoring(state: &FollowerLogReplication, turn: &mut Turn<'_>) -> Copying {
+fn restoring(state: &FollowerLogReplication, turn: &mut StepContext<'_>) -> Copying {
     let ticket = turn.common.next_ticket();
     turn.out.push(Effect::TakeSnapshot {
         ticket,

@@ -3,7 +3,7 @@
 use super::edges::Code;
 use super::effect::{Fatal, Ticket, Truncation};
 use super::transfer::Called;
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
 /// An election, or the term it led to. By value: a step consumes it, so nothing stale survives a change.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,18 +4,18 @@
 use super::common::Common;
 use super::edges::Code;
 use super::effect::{Effect, Effects, NodeStateEntry, Report, Ticket};
-use super::facts::Facts;
+use super::facts::StepInputs;
 use super::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     RequestVote, StopCatchup, Vote,
 };
 use super::reason::Reason;
 use super::state::{Closed, State};
-use super::turn::Turn;
+use super::turn::StepContext;
 use super::{ballot, canvass, copy, established, follow, init, lead, precedence, rejoin, transfer};
 use crate::evidence::{Kind, Rank};
 use crate::proposed::TermProposed;
-use crate::term_ladder::{GAP_MAX, Ladder, LadderWritten, TermEvent};
+use crate::term_history::{GAP_MAX, TermEvent, TermHistory, TermHistoryWritten};
 
 /// What happened. Messages are those of other members, decoded; the executor has checked an appVersion before.
 #[derive(Clone, Debug)]
@@ -67,9 +67,9 @@ pub enum Outcome {
     /// The node-state entry is on disk.
     Written(NodeStateEntry),
     /// The TERM entries are on disk.
-    LadderWritten(LadderWritten),
+    LadderWritten(TermHistoryWritten),
     /// The ladder agrees with the log now: as it is on disk.
-    LadderChecked(Ladder),
+    LadderChecked(TermHistory),
     /// The log publication exists.
     Published {
         /// Its session.
@@ -115,7 +115,7 @@ impl Input<'_> {
     }
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// Whether no cluster can have come to that term from where this node is; says so once, unless it hears of greater ones.
     fn is_out_of_reach(&mut self, term: i64) -> bool {
         let common = &mut *self.common;
@@ -138,11 +138,11 @@ impl Turn<'_> {
 pub fn step(
     state: State,
     common: &mut Common,
-    facts: &Facts<'_>,
+    facts: &StepInputs<'_>,
     input: Input<'_>,
     out: &mut Effects,
 ) -> State {
-    let mut turn = Turn { common, facts, out };
+    let mut turn = StepContext { common, facts, out };
     let turn = &mut turn;
     if input.term().is_some_and(|term| turn.is_out_of_reach(term)) {
         return state;
@@ -237,7 +237,7 @@ pub fn step(
 }
 
 /// A member that records nothing counts for nothing, and can commit nothing: it starts anew (09 §3.4).
-fn recording_stopped(state: State, turn: &mut Turn<'_>) -> State {
+fn recording_stopped(state: State, turn: &mut StepContext<'_>) -> State {
     if matches!(
         state,
         State::Closed(Closed::Leader(_) | Closed::Follower(_))
@@ -250,9 +250,9 @@ fn recording_stopped(state: State, turn: &mut Turn<'_>) -> State {
 /// Messages of unknown members, of this one, and whatever comes in INIT or after a stop, are dropped (§11.2).
 fn heard<'a>(
     state: State,
-    turn: &mut Turn<'a>,
+    turn: &mut StepContext<'a>,
     id: i32,
-    handle: impl FnOnce(State, &mut Turn<'a>, usize) -> State,
+    handle: impl FnOnce(State, &mut StepContext<'a>, usize) -> State,
 ) -> State {
     let Some(member) = turn
         .common
@@ -268,7 +268,7 @@ fn heard<'a>(
     handle(state, turn, member)
 }
 
-fn tick(state: State, turn: &mut Turn<'_>) -> State {
+fn tick(state: State, turn: &mut StepContext<'_>) -> State {
     let mut state = state;
     let code = state.code();
     // An impaired node's promise may rise under it: it no longer reports to this leader (§19.4 P 1).
@@ -306,7 +306,7 @@ fn tick(state: State, turn: &mut Turn<'_>) -> State {
 
 fn canvass_position(
     mut state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     message: &CanvassPosition,
 ) -> State {
@@ -339,7 +339,7 @@ fn canvass_position(
 
 fn append_position(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     member: usize,
     message: &AppendPosition,
 ) -> State {
@@ -362,7 +362,7 @@ fn append_position(
     state
 }
 
-fn done(state: State, turn: &mut Turn<'_>, ticket: Ticket, outcome: Outcome) -> State {
+fn done(state: State, turn: &mut StepContext<'_>, ticket: Ticket, outcome: Outcome) -> State {
     // What a write left on disk is true whatever the state has become.
     turn.common.writes.retain(|&write| write != ticket);
     match outcome {
@@ -370,7 +370,7 @@ fn done(state: State, turn: &mut Turn<'_>, ticket: Ticket, outcome: Outcome) -> 
             turn.common.proposed = turn.common.proposed.max(Some(proposed))
         }
         Outcome::Written(entry) => turn.common.entry_on_disk = Some(entry),
-        Outcome::LadderWritten(written) => _ = turn.common.ladder.complete(written),
+        Outcome::LadderWritten(written) => _ = turn.common.term_history.complete(written),
         Outcome::Joined { recording_id } => turn.common.recording_id = Some(recording_id),
         Outcome::Done
         | Outcome::Failed

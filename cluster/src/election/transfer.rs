@@ -17,10 +17,10 @@
 use super::common::Common;
 use super::edges::Code;
 use super::effect::To;
-use super::message::{CommitPosition, Draft, Message, Vote};
+use super::message::{CommitPosition, Message, UnsentMessage, Vote};
 use super::reason::Reason;
 use super::state::{Closed, Leading, State};
-use super::turn::Turn;
+use super::turn::StepContext;
 use crate::evidence::{Kind, Rank};
 use crate::rules::PROTOCOL_JAVA;
 
@@ -36,7 +36,7 @@ pub(crate) struct Called {
 /// A leader is to lead no more: steps aside once a successor has its whole log, which ends at `log_position`.
 pub(crate) fn hand_over(
     state: State,
-    turn: &mut Turn<'_>,
+    turn: &mut StepContext<'_>,
     to: Option<i32>,
     log_position: i64,
 ) -> State {
@@ -66,7 +66,12 @@ pub(crate) fn hand_over(
 }
 
 /// A vote outside a ballot of this member's: nobody asked for it.
-pub(crate) fn on_vote(state: State, turn: &mut Turn<'_>, member: usize, vote: &Vote) -> State {
+pub(crate) fn on_vote(
+    state: State,
+    turn: &mut StepContext<'_>,
+    member: usize,
+    vote: &Vote,
+) -> State {
     let is_of_its_leader = match &state {
         State::Closed(Closed::Follower(following)) => {
             following.leader == member && following.term == vote.log_leadership_term_id
@@ -112,7 +117,7 @@ impl Called {
     }
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     /// Whether its leader has called this follower, which has consumed all that leader had.
     pub(crate) fn is_called(&self) -> bool {
         let called = self.common.called.as_ref();
@@ -170,6 +175,9 @@ impl Turn<'_> {
             follower_member_id: self.own_id(),
             vote: true,
         };
-        self.persist(Some((To::Member(candidate_member_id), Draft::Vote(vote))));
+        self.persist(Some((
+            To::Member(candidate_member_id),
+            UnsentMessage::Vote(vote),
+        )));
     }
 }

@@ -1,26 +1,26 @@
-//! The context of one election step (`Turn`): the shared state, the read-only inputs and the list
+//! The context of one election step (`StepContext`): the shared state, the read-only inputs and the list
 //! of effects, with the operations that all states use.
 
 use super::common::{Catchup, Common, Startup};
 use super::edges::Code;
 use super::effect::{Effect, Effects, Role, Ticket, To};
-use super::facts::Facts;
+use super::facts::StepInputs;
 use super::message::{AppendPosition, CanvassPosition, Message, Proven};
 use super::reason::Reason;
 use super::state::{Canvass, Init, Progress, Stage, State, TermWrite};
 use super::{Fatal, Outcome};
-use crate::evidence::{Evidence, Kind, Rank};
+use crate::evidence::{FollowerProgress, Kind, Rank};
 use crate::recorded::Recorded;
 use crate::rules::{PROTOCOL_TARANIS, Rules};
-use crate::term_ladder::Change;
+use crate::term_history::Change;
 
-pub(crate) struct Turn<'a> {
+pub(crate) struct StepContext<'a> {
     pub(crate) common: &'a mut Common,
-    pub(crate) facts: &'a Facts<'a>,
+    pub(crate) facts: &'a StepInputs<'a>,
     pub(crate) out: &'a mut Effects,
 }
 
-impl Turn<'_> {
+impl StepContext<'_> {
     pub(crate) const fn now(&self) -> i64 {
         self.facts.now_ns
     }
@@ -104,7 +104,7 @@ impl Turn<'_> {
             code.name()
         );
         if reason.is_failure() {
-            self.common.pacer.failed(self.now());
+            self.common.backoff.failed(self.now());
         }
         self.common.since_ns = self.now();
         self.common.sent_ns = None;
@@ -157,7 +157,7 @@ impl Turn<'_> {
 
     /// Whether another attempt may begin, after those that failed.
     pub(crate) const fn may_try(&self) -> bool {
-        self.common.pacer.is_due(self.now())
+        self.common.backoff.is_due(self.now())
     }
 
     pub(crate) fn stop(&mut self, from: Code, fatal: Fatal) -> State {
@@ -183,7 +183,7 @@ impl Turn<'_> {
     pub(crate) fn report_of(&mut self, member: usize, kind: Kind, rank: Rank, promise: i64) {
         let protocol_version = self.common.members[member].protocol_version;
         let at_ns = self.now();
-        self.common.evidence[member] = Some(Evidence {
+        self.common.evidence[member] = Some(FollowerProgress {
             kind,
             term: rank.term,
             position: rank.position,
@@ -219,7 +219,7 @@ impl Turn<'_> {
                 flags,
             ));
         }
-        let proof = self.common.ladder.proof(term)?;
+        let proof = self.common.term_history.proof(term)?;
         Some(Proven::append_position(
             proof,
             self.append(),
@@ -228,14 +228,14 @@ impl Turn<'_> {
         ))
     }
 
-    pub(crate) fn write_ladder(&mut self, change: Change) -> Ticket {
+    pub(crate) fn write_term_history(&mut self, change: Change) -> Ticket {
         let ticket = self.common.next_ticket();
         self.common.writes.push(ticket);
         self.out.push(Effect::WriteLadder { ticket, change });
         ticket
     }
 
-    pub(crate) fn persist(&mut self, then: Option<(To, super::Draft)>) -> Ticket {
+    pub(crate) fn persist(&mut self, then: Option<(To, super::UnsentMessage)>) -> Ticket {
         let ticket = self.common.next_ticket();
         self.out.push(Effect::PersistThenSend {
             ticket,
@@ -254,7 +254,7 @@ impl Turn<'_> {
         if self.common.impaired.is_some() && !promised {
             return TermWrite::Promise(self.persist(None), change);
         }
-        TermWrite::Entry(self.write_ladder(change))
+        TermWrite::Entry(self.write_term_history(change))
     }
 }
 
@@ -271,7 +271,12 @@ pub(crate) enum Opening {
 }
 
 impl TermWrite {
-    pub(crate) fn done(self, ticket: Ticket, outcome: &Outcome, turn: &mut Turn<'_>) -> Opening {
+    pub(crate) fn done(
+        self,
+        ticket: Ticket,
+        outcome: &Outcome,
+        turn: &mut StepContext<'_>,
+    ) -> Opening {
         match (self, outcome) {
             (Self::Promise(own, _) | Self::Entry(own), _) if own != ticket => Opening::NotMine,
             (Self::Promise(_, change), Outcome::Proposed(_)) => {

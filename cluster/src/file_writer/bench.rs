@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::{
     io::{
-        Chore, Chores, Completion, Disk as _, FileAccess, FileOps, MemoryDisk, Opening, Outcome,
-        Ticket,
+        BlockingOp, BlockingOps, Completion, Disk as _, FileAccess, FileOps, MemoryDisk, Opening,
+        Outcome, Ticket,
     },
-    testing::held::{HeldDesk, HeldOp},
+    testing::held::{HeldOp, HeldQueues},
 };
 
 use super::{FileWriter, WriteFailed};
@@ -19,17 +19,22 @@ const SECTOR: u64 = 512;
 
 /// A file that is written by turns.
 pub(crate) trait Written {
-    fn work(&mut self, files: &mut FileOps, chores: &mut Chores) -> Result<usize, WriteFailed>;
+    fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps)
+    -> Result<usize, WriteFailed>;
     fn take(
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion>;
 }
 
 impl<D> Written for FileWriter<D> {
-    fn work(&mut self, files: &mut FileOps, chores: &mut Chores) -> Result<usize, WriteFailed> {
+    fn work(
+        &mut self,
+        files: &mut FileOps,
+        chores: &mut BlockingOps,
+    ) -> Result<usize, WriteFailed> {
         self.work(files, chores)
     }
 
@@ -37,7 +42,7 @@ impl<D> Written for FileWriter<D> {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         self.take(completion, files, chores)
     }
@@ -53,7 +58,7 @@ pub(crate) struct Death {
 /// Carries out operations one by one.
 pub(crate) struct Bench {
     pub(crate) disk: MemoryDisk,
-    desk: HeldDesk,
+    desk: HeldQueues,
     /// What a write goes to: the file, or its replacement from its making to its renaming.
     target: PathBuf,
 }
@@ -62,7 +67,7 @@ impl Bench {
     pub(crate) fn new(disk: MemoryDisk, name: &str) -> Self {
         Self {
             disk,
-            desk: HeldDesk::new(),
+            desk: HeldQueues::new(),
             target: Path::new(DIRECTORY).join(name),
         }
     }
@@ -82,7 +87,7 @@ impl Bench {
         loop {
             file.work(&mut self.desk.files, &mut self.desk.chores)
                 .unwrap();
-            let mut chores = self.desk.take_chores();
+            let mut chores = self.desk.take_blocking_ops();
             let mut ops = self.desk.take_file_ops();
             ops.retain(|op| !matches!(op, HeldOp::Adopt { .. }));
             assert!(chores.len() + ops.len() <= 1, "one thing after the other");
@@ -93,11 +98,11 @@ impl Bench {
                 return Some(ops.pop().map_or(0, |op| self.tear(&op, death.torn)));
             }
             let (ticket, outcome) = match (chores.pop(), ops.pop()) {
-                (Some((ticket, chore)), _) => (ticket, self.chore(chore)),
+                (Some((ticket, blocking_op)), _) => (ticket, self.blocking_op(blocking_op)),
                 (_, Some(op)) => self.whole(&op),
                 (None, None) => return None,
             };
-            let HeldDesk { files, chores } = &mut self.desk;
+            let HeldQueues { files, chores } = &mut self.desk;
             let completion = Completion { ticket, outcome };
             assert!(file.take(completion, files, chores).is_none());
             told += 1;
@@ -139,21 +144,21 @@ impl Bench {
         bytes.len()
     }
 
-    fn chore(&mut self, chore: Chore) -> Outcome {
-        match chore {
-            Chore::OpenFile { path, opening, .. } => {
+    fn blocking_op(&mut self, blocking_op: BlockingOp) -> Outcome {
+        match blocking_op {
+            BlockingOp::OpenFile { path, opening, .. } => {
                 if let Opening::New { len } = opening {
                     self.disk.create(&path, &[], len).unwrap();
                     self.target.clone_from(&path);
                 }
                 let len = self.disk.read(&path).unwrap().len() as u64;
-                Outcome::File(HeldDesk::token(FileAccess::Buffered, len))
+                Outcome::File(HeldQueues::token(FileAccess::Buffered, len))
             }
-            Chore::Unlink { path } => {
+            BlockingOp::Unlink { path } => {
                 self.disk.remove(&path).unwrap();
                 Outcome::Done
             }
-            Chore::Rename { from, to } => {
+            BlockingOp::Rename { from, to } => {
                 let bytes = self.disk.read(&from).unwrap();
                 self.disk.remove(&from).unwrap();
                 self.disk.remove(&to).unwrap();

@@ -14,8 +14,8 @@ use std::{
 
 use taranis_runtime::{
     io::{
-        Chore, Chores, Completion, Disk, Durability, File, FileAccess, FileOps, IoFailure, Opening,
-        Outcome, Ticket,
+        BlockingOp, BlockingOps, Completion, Disk, Durability, File, FileAccess, FileOps,
+        IoFailure, Opening, Outcome, Ticket,
     },
     mem::Region,
 };
@@ -144,7 +144,7 @@ impl<D> FileWriter<D> {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         match mem::replace(&mut self.state, State::Idle) {
             State::Failed(failed) => {
@@ -168,7 +168,7 @@ impl<D> FileWriter<D> {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         match mem::replace(&mut self.state, State::Idle) {
             State::Busy(doing, Some(ticket)) if ticket == completion.ticket => {
@@ -186,30 +186,30 @@ impl<D> FileWriter<D> {
         }
     }
 
-    fn go(&mut self, doing: Doing, files: &mut FileOps, chores: &mut Chores) -> usize {
+    fn go(&mut self, doing: Doing, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
         let ticket = self.ask(&doing, files, chores);
         self.state = State::Busy(doing, ticket);
         usize::from(ticket.is_some())
     }
 
-    fn ask(&self, doing: &Doing, files: &mut FileOps, chores: &mut Chores) -> Option<Ticket> {
-        let chore = match doing {
+    fn ask(&self, doing: &Doing, files: &mut FileOps, chores: &mut BlockingOps) -> Option<Ticket> {
+        let blocking_op = match doing {
             Doing::Write(transfer) | Doing::Fill(transfer) => return transfer.stage(files),
             Doing::Close(file) => return Some(files.release(*file)),
             Doing::Open => opening(self.path.clone(), Opening::Existing),
-            Doing::Clear(_) => Chore::Unlink {
+            Doing::Clear(_) => BlockingOp::Unlink {
                 path: self.replacement(),
             },
             Doing::Create(image) => {
                 let len = image.len() as u64;
                 opening(self.replacement(), Opening::New { len })
             }
-            Doing::Rename(_) => Chore::Rename {
+            Doing::Rename(_) => BlockingOp::Rename {
                 from: self.replacement(),
                 to: self.path.clone(),
             },
         };
-        chores.ask(chore).ok()
+        chores.ask(blocking_op).ok()
     }
 
     fn replacement(&self) -> PathBuf {
@@ -286,7 +286,7 @@ impl<D> FileWriter<D> {
         })
     }
 
-    fn step_done(&mut self, files: &mut FileOps, chores: &mut Chores) {
+    fn step_done(&mut self, files: &mut FileOps, chores: &mut BlockingOps) {
         self.say_finished();
         if let Some(doing) = self.next_step() {
             self.go(doing, files, chores);
@@ -351,8 +351,8 @@ impl Transfer {
     }
 }
 
-fn opening(path: PathBuf, opening: Opening) -> Chore {
-    Chore::OpenFile {
+fn opening(path: PathBuf, opening: Opening) -> BlockingOp {
+    BlockingOp::OpenFile {
         path,
         access: FileAccess::Buffered,
         opening,

@@ -11,7 +11,7 @@
 
 use std::{collections::VecDeque, io, path::Path};
 
-use taranis_runtime::io::{Chores, Completion, Disk, FileOps};
+use taranis_runtime::io::{BlockingOps, Completion, Disk, FileOps};
 
 use super::{Claim, Identity};
 use crate::{
@@ -113,7 +113,7 @@ impl IdentityFiles {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         let mut work = 0;
         for (at, copy) in self.copies.iter_mut().enumerate() {
@@ -141,7 +141,7 @@ impl IdentityFiles {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         let mut copies = self.copies.iter_mut();
         copies.try_fold(completion, |it, copy| copy.writer.take(it, files, chores))

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     halt::Halt,
-    said::Said,
+    log_limiter::LogLimiter,
 };
-use taranis_transport::{client::Aeron, security::Guards};
+use taranis_transport::{client::Aeron, security::AccessControl};
 
 use crate::{login::Credentials, mark::ClusterMark};
 
@@ -23,8 +23,8 @@ use super::{
     start::Starting,
 };
 
-/// Why a node ends that has taken its leader's snapshot, and is to be started again on its directories: [`begins_anew`](crate::node::begins_anew).
-pub(crate) const BEGINS_ANEW: &str =
+/// Why a node ends that has taken its leader's snapshot, and is to be started again on its directories: [`needs_restart`](crate::node::needs_restart).
+pub(crate) const NEEDS_RESTART: &str =
     "has taken its leader's snapshot, and begins anew from that: its node is to be started again";
 
 /// A consensus module: makes its node a member of a cluster.
@@ -55,7 +55,7 @@ pub struct ConsensusModule {
     stage: Stage,
     /// What tools see of it.
     mark: Option<ClusterMark>,
-    said: Said,
+    said: LogLimiter,
     on_termination: Option<Halt>,
     leaving: Leaving,
 }
@@ -90,7 +90,7 @@ impl ConsensusModule {
                 files,
             ))),
             mark,
-            said: Said::default(),
+            said: LogLimiter::default(),
             on_termination: None,
             leaving: Leaving::default(),
         })
@@ -120,7 +120,7 @@ impl ConsensusModule {
 
     /// Has clients prove who they are, and looks at what they may do.
     #[must_use]
-    pub fn guarded_by(mut self, guards: Guards) -> Self {
+    pub fn guarded_by(mut self, guards: AccessControl) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.guards = guards;
         }
@@ -147,9 +147,9 @@ impl ConsensusModule {
     }
 
     /// The cluster has ended: what is known is written, and the node told.
-    fn terminate(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn terminate(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.close_work(cycle)?;
-        if turn == Turn::Finished
+        if turn == WorkStatus::Finished
             && let Some(halt) = &self.on_termination
         {
             halt.request(&self.name, "ended with its cluster, as an operator wanted");
@@ -158,7 +158,7 @@ impl ConsensusModule {
     }
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
-        if let Some(again) = self.said.hear(fault, cycle.now.mono_ns) {
+        if let Some(again) = self.said.admit(fault, cycle.now.mono_ns) {
             // The line already shows its level.
             let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
@@ -188,12 +188,12 @@ impl Agent for ConsensusModule {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.pulse);
+            mark.keep_up(cycle.heartbeats);
         }
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let worked = match &mut self.stage {
             Stage::Starting(starting) => match starting.work(cycle) {
                 Ok(Some(mut member)) => {
@@ -206,19 +206,19 @@ impl Agent for ConsensusModule {
             },
             Stage::Member(member) => self.leaving.work(member, cycle),
             Stage::Closing(_) => return self.terminate(cycle),
-            Stage::Ended => return Ok(Turn::Finished),
+            Stage::Ended => return Ok(WorkStatus::Finished),
         };
-        if matches!(&self.stage, Stage::Member(member) if member.begins_anew())
+        if matches!(&self.stage, Stage::Member(member) if member.needs_restart())
             && let Some(halt) = &self.on_termination
         {
             // Before services are told to end, and say why.
-            halt.request(&self.name, BEGINS_ANEW);
+            halt.request(&self.name, NEEDS_RESTART);
         }
         if matches!(&self.stage, Stage::Member(member) if member.has_ended)
             && let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended)
         {
             self.stage = Stage::Closing(Box::new(member.close(true)));
-            return Ok(Turn::Worked(1));
+            return Ok(WorkStatus::Worked(1));
         }
         match &self.stage {
             Stage::Member(member) => member.ask_for_turn(cycle),
@@ -228,7 +228,7 @@ impl Agent for ConsensusModule {
         if let Err(error) = &worked {
             self.record(cycle, &error.to_string());
         }
-        worked.map(Turn::Worked).map_err(|error| {
+        worked.map(WorkStatus::Worked).map_err(|error| {
             if let Stage::Member(member) = std::mem::replace(&mut self.stage, Stage::Ended) {
                 member.close(false);
             }
@@ -236,25 +236,25 @@ impl Agent for ConsensusModule {
         })
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let mut files = match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Member(mut member) => {
                 if member.is_leaving(cycle) {
                     member.ask_for_turn(cycle);
                     self.stage = Stage::Member(member);
-                    return Ok(Turn::Worked(0));
+                    return Ok(WorkStatus::Worked(0));
                 }
                 Box::new(member.close(true))
             }
             Stage::Closing(files) => files,
-            Stage::Starting(_) | Stage::Ended => return Ok(Turn::Finished),
+            Stage::Starting(_) | Stage::Ended => return Ok(WorkStatus::Finished),
         };
         files.work(cycle).map_err(Fault::count)?;
         if files.is_idle() {
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
         self.stage = Stage::Closing(files);
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {

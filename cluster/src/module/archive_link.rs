@@ -9,7 +9,7 @@ use taranis_archive::{
     recorder::UNSYNCED_SEGMENTS,
     segment::Geometry,
 };
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 use taranis_transport::log::Shape;
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
 /// Answers kept for who has not come for them; those of tasks that were given up go first.
 const ANSWERS_MAX: usize = 64;
 /// Of questions where a recording ends that is being stopped: a disk may take its time.
-pub(crate) const END_PACER: Pacer = Pacer::forgiving(1_000_000, 100_000_000);
+pub(crate) const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
 /// What every channel contains.
 const ANY_CHANNEL: &str = "aeron";
 

@@ -4,7 +4,7 @@
 use super::context::ModuleContext;
 
 /// Until those that are missing are named at the latest, and until they are again.
-const PATIENCE_NS: i64 = 10_000_000_000;
+const TIMEOUT_NS: i64 = 10_000_000_000;
 /// The same in heartbeat time-outs, where these are short. A node gives services of Aeron's up after three at the earliest.
 const TIMEOUTS: i64 = 2;
 
@@ -49,7 +49,7 @@ struct Since {
 /// How long services may keep a node waiting without being named.
 pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
     let timeouts_ns = context.leader_heartbeat_timeout.0.saturating_mul(TIMEOUTS);
-    timeouts_ns.min(PATIENCE_NS)
+    timeouts_ns.min(TIMEOUT_NS)
 }
 
 impl Awaited {
@@ -76,7 +76,7 @@ impl Awaited {
         if now_ns < since.next_ns {
             return None;
         }
-        since.next_ns = now_ns.saturating_add(PATIENCE_NS);
+        since.next_ns = now_ns.saturating_add(TIMEOUT_NS);
         let waited_ms = now_ns.saturating_sub(since.began_ns) / 1_000_000;
         let (step, log_position) = place;
         Some((step, log_position, waited_ms))
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn services_are_named_before_their_node_gives_them_up() {
         let mut context = ModuleContext::default();
-        assert_eq!(patience_ns(&context), PATIENCE_NS);
+        assert_eq!(patience_ns(&context), TIMEOUT_NS);
         context.leader_heartbeat_timeout.0 = SECOND_NS;
         assert_eq!(patience_ns(&context), 2 * SECOND_NS);
     }

@@ -11,14 +11,14 @@ use crate::{
     codecs::backup::{BackupResponse, Snapshot},
     election::State,
     recording_log::{RecordingLog, SnapshotSet},
-    term_ladder::Ladder,
+    term_history::TermHistory,
 };
 
 /// All that is told, to be read.
 pub(super) struct WhatIsHere<'a> {
     node: &'a Node,
     log: &'a RecordingLog,
-    ladder: &'a Ladder,
+    term_history: &'a TermHistory,
     leader: i32,
 }
 
@@ -27,7 +27,7 @@ impl Member {
         WhatIsHere {
             node: &self.node,
             log: &self.files.log,
-            ladder: self.common.ladder(),
+            term_history: self.common.term_history(),
             leader: self.leader(),
         }
     }
@@ -35,14 +35,14 @@ impl Member {
     /// One step for each backup node that asks: outside elections, and once there is a log.
     pub(super) fn answer_backups(&mut self, time: Time) -> usize {
         let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
-        if !is_settled || self.common.ladder().last().is_none() {
+        if !is_settled || self.common.term_history().last().is_none() {
             return 0;
         }
         let here = WhatIsHere {
             leader: self.leader(),
             node: &self.node,
             log: &self.files.log,
-            ladder: self.common.ladder(),
+            term_history: self.common.term_history(),
         };
         let trailer = self.peers.introductions.trailer();
         self.sessions.answer_backups(time, |correlation_id, up_to| {
@@ -59,7 +59,7 @@ impl WhatIsHere<'_> {
         let sets = self.log.snapshots(self.node.context.service_count);
         let wanted = sets.iter().find(|set| set.at.log_position <= up_to);
         let snapshots = wanted.or_else(|| sets.last()).map(|set| self.entries(set));
-        let last = self.ladder.last();
+        let last = self.term_history.last();
         let (last_term, last_base) = last.map_or((-1, -1), |last| (last.term, last.base));
         let mut counters = self.node.aeron.counters().iter();
         let commit = counters.find(|counter| {
@@ -85,7 +85,7 @@ impl WhatIsHere<'_> {
     /// Aeron's order: services from the highest down, and the consensus module.
     fn entries(&self, set: &SnapshotSet) -> Vec<Snapshot> {
         let at = set.at;
-        let term = self.ladder.entry(at.leadership_term_id);
+        let term = self.term_history.entry(at.leadership_term_id);
         // A seed is there before any term.
         let base = term.map_or(if at.log_position == 0 { 0 } else { -1 }, |term| term.base);
         let (module, services) = match set.parts.split_last() {

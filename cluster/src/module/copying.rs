@@ -2,10 +2,10 @@
 //! stalls, and can resume an earlier attempt.
 
 use taranis_archive::{client::Signal, codecs::RecordingSignal};
-use taranis_runtime::{mem::counters::CountersReader, pacer::Pacer};
+use taranis_runtime::{mem::counters::CountersReader, retry_backoff::RetryBackoff};
 
 use super::{
-    archive_link::{ArchiveLink, END_PACER, Request},
+    archive_link::{ArchiveLink, END_BACKOFF, Request},
     error::ModuleError,
     node::Node,
     orders::{Kind, Order},
@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Times of a heartbeat time-out in which nothing may be copied.
-const PATIENCE: i64 = 2;
+const TIMEOUT: i64 = 2;
 
 /// A copy under way.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Copy {
     order: Order,
     recording: LogRecording,
     /// While it is not known where an earlier attempt has left the recording.
-    looking: Option<(Request, Pacer)>,
+    looking: Option<(Request, RetryBackoff)>,
     /// Where that was.
     resumed_at: Option<i64>,
     has_ended: bool,
@@ -69,14 +69,14 @@ impl Copy {
 
     /// The same into a member's archive.
     pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
-        let patience_ns = PATIENCE * node.context.leader_heartbeat_timeout.0;
+        let patience_ns = TIMEOUT * node.context.leader_heartbeat_timeout.0;
         Self::new(node.archive.archive_id(), origin, wanted, patience_ns)
     }
 
     /// Goes on behind what an earlier attempt has copied of the very same recording.
     pub(super) fn resume(&mut self, archive_id: i64, own: i64) {
         self.recording = LogRecording::stopped(archive_id, Some(own), 0);
-        self.looking = Some((Request::Unsent, END_PACER));
+        self.looking = Some((Request::Unsent, END_BACKOFF));
     }
 
     /// Whether this attempt has brought anything.
@@ -86,11 +86,12 @@ impl Copy {
 
     /// Whether the recording here can be added to.
     fn look(&mut self, archive: &mut ArchiveLink, now_ns: i64) -> Result<bool, ModuleError> {
-        let (Some((request, pacer)), Some(recording_id)) = (&mut self.looking, self.recording.id())
+        let (Some((request, backoff)), Some(recording_id)) =
+            (&mut self.looking, self.recording.id())
         else {
             return Ok(true);
         };
-        if !pacer.is_due(now_ns) {
+        if !backoff.is_due(now_ns) {
             return Ok(false);
         }
         let Some(own) = archive.describe(request, recording_id)? else {
@@ -99,7 +100,7 @@ impl Copy {
         let own = own.ok_or(ModuleError::UnknownRecording { recording_id })?;
         if own.stop_position < 0 {
             *request = Request::Unsent;
-            pacer.failed(now_ns);
+            backoff.failed(now_ns);
             return Ok(false);
         }
         self.recording.stopped_at(own.stop_position);

@@ -8,14 +8,14 @@ use taranis_runtime::{
     io::{Disk, Durability},
 };
 
-use super::{error::ModuleError, healing::NoteFile, sessions::Entropy};
+use super::{error::ModuleError, sessions::Entropy, snapshot_install::NoteFile};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     identity::IdentityFiles,
     node_state::{self, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
-    term_ladder::{Change, Planned},
+    term_history::{Change, Planned},
 };
 
 /// The files, open.
@@ -26,7 +26,7 @@ use crate::{
 pub struct ModuleFiles {
     pub(super) log: RecordingLog,
     state: NodeState,
-    pub(super) healing: NoteFile,
+    pub(super) snapshot_install: NoteFile,
     pub(super) entropy: Entropy,
     pub(super) identity: IdentityFiles,
 }
@@ -76,11 +76,11 @@ impl ModuleFiles {
         // At every level: bytes of a term must not outlive a power cut without its TERM, nor an entry without those before it.
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
-        let healing = NoteFile::open(disk, directory, &log, cache.known_id());
+        let snapshot_install = NoteFile::open(disk, directory, &log, cache.known_id());
         Ok(Self {
             log,
             state,
-            healing,
+            snapshot_install,
             entropy: Entropy::read(disk),
             identity,
         })
@@ -110,7 +110,7 @@ impl ModuleFiles {
         let Self {
             log,
             state,
-            healing,
+            snapshot_install,
             identity,
             ..
         } = self;
@@ -119,13 +119,15 @@ impl ModuleFiles {
                 && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
             {
-                healing.writer.take(completion, cycle.files, cycle.chores);
+                snapshot_install
+                    .writer
+                    .take(completion, cycle.files, cycle.chores);
             }
         }
         log.work(cycle.files, cycle.chores)?;
         state.work(cycle.files, cycle.chores)?;
         identity.work(cycle.files, cycle.chores)?;
-        healing.writer.work(cycle.files, cycle.chores)?;
+        snapshot_install.writer.work(cycle.files, cycle.chores)?;
         Ok(())
     }
 
@@ -133,7 +135,7 @@ impl ModuleFiles {
     pub(super) fn is_idle(&self) -> bool {
         self.log.is_idle()
             && self.state.is_idle()
-            && self.healing.writer.is_idle()
+            && self.snapshot_install.writer.is_idle()
             && self.identity.is_idle()
     }
 
@@ -154,7 +156,7 @@ impl ModuleFiles {
         self.state.store(entry);
     }
 
-    pub(super) fn write_ladder(
+    pub(super) fn write_term_history(
         &mut self,
         ticket: Ticket,
         change: Change,
@@ -168,10 +170,10 @@ impl ModuleFiles {
         self.log.write(ticket, change, stamp);
     }
 
-    pub(super) fn replace_ladder(
+    pub(super) fn replace_term_history(
         &mut self,
         ticket: Ticket,
-        ladder: Planned,
+        term_history: Planned,
         recording_id: i64,
         timestamp: i64,
     ) {
@@ -179,6 +181,6 @@ impl ModuleFiles {
             recording_id,
             timestamp,
         };
-        self.log.replace(ticket, ladder, stamp);
+        self.log.replace(ticket, term_history, stamp);
     }
 }

@@ -48,7 +48,7 @@ impl Member {
         self.notices
             .on_retry(self.node.now.mono_ns, "listening for clients");
         self.ingress = IngressStream::Refused;
-        self.ingress_pacer.failed(self.node.now.mono_ns);
+        self.ingress_backoff.failed(self.node.now.mono_ns);
     }
 
     /// Hears clients on the leader's own driver beside the others, from the leader's election on. What the driver refuses is said once, and not tried again in this term.

@@ -21,7 +21,7 @@ use crate::{
     },
     election,
     rules::Rules,
-    term_ladder::TermEvent,
+    term_history::TermEvent,
     time_unit::Convention,
 };
 

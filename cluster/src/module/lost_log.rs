@@ -8,7 +8,7 @@ use super::files::ModuleFiles;
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     proposed::TermProposed,
-    term_ladder::Ladder,
+    term_history::TermHistory,
 };
 
 /// Nobody else writes meanwhile.
@@ -38,7 +38,7 @@ impl Forget {
         };
         // Their recordings went with the archive, which gives the same ids away again.
         files.log.forget_before(i64::MAX);
-        let last_term = files.log.ladder().last_term();
+        let last_term = files.log.term_history().last_term();
         files.write_entry(TICKET, entry);
         files.propose(TICKET, last_term, (timestamp, 0));
         Self {
@@ -57,8 +57,8 @@ impl Forget {
             match outcome {
                 Outcome::Proposed(proposed) => {
                     self.proposed = Some(proposed);
-                    let none = Ladder::default().planned();
-                    files.replace_ladder(TICKET, none, NO_RECORDING, self.timestamp);
+                    let none = TermHistory::default().planned();
+                    files.replace_term_history(TICKET, none, NO_RECORDING, self.timestamp);
                 }
                 Outcome::LadderChecked(_) => {
                     return self.proposed.map(|proposed| (proposed, self.entry));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use taranis_runtime::{clock::Now, cycle::Cycle, pacer::Pacer};
+use taranis_runtime::{clock::Now, cycle::Cycle, retry_backoff::RetryBackoff};
 use taranis_transport::client::{Pending, Subscription};
 
 use super::{
@@ -10,8 +10,6 @@ use super::{
     counters::ModuleCounters,
     error::ModuleError,
     files::ModuleFiles,
-    healing::Healings,
-    ladder_check::Check,
     log,
     node::Node,
     notices::Notices,
@@ -20,13 +18,15 @@ use super::{
     purge_hold::PurgeHolds,
     retention::Retention,
     running_clock::RunningClock,
-    sessions::{Ingress, Post, Sessions, Time},
+    sessions::{Ingress, SessionRole, Sessions, Time},
+    snapshot_install::SnapshotInstaller,
     tasks::{Catchups, Progress, Task},
+    term_history_check::Check,
 };
 use crate::{
     election::{
-        self, Closed, Common, Draft, Effect, Effects, Facts, Input, Outcome, Packet, State, Ticket,
-        To, step,
+        self, Closed, Common, Effect, Effects, Input, Outcome, Packet, State, StepInputs, Ticket,
+        To, UnsentMessage, step,
     },
     login::ArchiveLogin,
     quorum::Committed,
@@ -42,7 +42,7 @@ pub(super) const SOON_NS: i64 = 1_000_000;
 const AT_ONCE_NS: i64 = 100_000;
 const MOMENT_NS: i64 = 3_000_000;
 /// Heartbeat time-outs for which a service may neither join nor read a log, once one that it was told of is gone.
-const SERVICE_PATIENCE: i64 = 3;
+const SERVICE_TIMEOUT: i64 = 3;
 /// Pauses before an ingress stream that was refused is asked for again.
 const INGRESS_PAUSES_NS: (i64, i64) = (100_000_000, 5_000_000_000);
 
@@ -60,7 +60,7 @@ pub(super) struct Member {
     /// All members end, and this one has done its part.
     pub(super) has_ended: bool,
     pub(super) ingress: IngressStream,
-    pub(super) ingress_pacer: Pacer,
+    pub(super) ingress_backoff: RetryBackoff,
     pub(super) notices: Notices,
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
@@ -75,9 +75,9 @@ pub(super) struct Member {
     pub(super) retention: Retention,
     pub(super) purge_holds: PurgeHolds,
     pub(super) orphans: OrphanSearch,
-    pub(super) healing: Healings,
+    pub(super) snapshot_install: SnapshotInstaller,
     /// Messages that wait for a candidate term to be on disk.
-    pub(super) drafts: Vec<(Ticket, To, Draft)>,
+    pub(super) drafts: Vec<(Ticket, To, UnsentMessage)>,
     /// Where members that asked for a catch-up listen.
     pub(super) catchup_endpoints: BTreeMap<i32, String>,
     /// The log may be consumed up to here.
@@ -140,9 +140,9 @@ impl Member {
             has_settled: false,
             has_ended: false,
             ingress: IngressStream::None,
-            ingress_pacer: Pacer::new(INGRESS_PAUSES_NS.0, INGRESS_PAUSES_NS.1),
+            ingress_backoff: RetryBackoff::new(INGRESS_PAUSES_NS.0, INGRESS_PAUSES_NS.1),
             notices: Notices::new(parts.settings.member_id, &parts.settings.members, now_ns),
-            healing: Healings::new(&mut parts.files.healing),
+            snapshot_install: SnapshotInstaller::new(&mut parts.files.snapshot_install),
             files: parts.files,
             settings: parts.settings,
             common,
@@ -177,7 +177,7 @@ impl Member {
         }
         self.counters.on_turn(cycle.now.mono_ns);
         if self.has_new_files() {
-            return self.finish_healing(cycle);
+            return self.finish_snapshot_install(cycle);
         }
         let mut work = self.write_files(cycle)?;
         work += self.slow_tick(cycle)?;
@@ -244,7 +244,7 @@ impl Member {
     /// Gives the election an input and performs what it asks.
     pub(super) fn step(&mut self, cycle: &mut Cycle<'_>, input: Input<'_>) {
         let recorded = self.node.recording.recorded();
-        let facts = Facts {
+        let facts = StepInputs {
             settings: &self.settings,
             now_ns: self.node.now.mono_ns,
             timestamp: self.node.timestamp(),
@@ -343,8 +343,8 @@ impl Member {
         self.introduce(cycle)?;
         self.compare_services()?;
         self.answer_tools();
-        self.obey();
-        self.obey_node_toggle();
+        self.handle();
+        self.handle_node_toggle();
         let time = self.time();
         self.sessions.send_farewells(time);
         let mut work = self.sessions.send_answers(time) + self.answer_backups(time);
@@ -360,7 +360,7 @@ impl Member {
     }
 
     fn check_services(&mut self, now_ns: i64) -> Result<(), ModuleError> {
-        let patience_ns = SERVICE_PATIENCE * self.settings.leader_heartbeat_timeout_ns;
+        let patience_ns = SERVICE_TIMEOUT * self.settings.leader_heartbeat_timeout_ns;
         let Node {
             aeron,
             context,
@@ -432,7 +432,7 @@ impl Member {
             done += 1;
             self.step(cycle, Input::Done(ticket, outcome));
         }
-        self.check_ladder(cycle);
+        self.check_term_history(cycle);
         self.catchups.poll(&mut self.node);
         self.heal(cycle);
         self.follow_node_order();
@@ -503,7 +503,8 @@ impl Member {
                 Err(error) => self.refuse_ingress(error.into()),
             }
         }
-        if matches!(self.ingress, IngressStream::Refused) && self.ingress_pacer.is_due(time.mono_ns)
+        if matches!(self.ingress, IngressStream::Refused)
+            && self.ingress_backoff.is_due(time.mono_ns)
         {
             self.open_ingress();
         }
@@ -513,7 +514,7 @@ impl Member {
             IngressStream::There(ingress) if is_elected => {
                 let post = post(leads, &mut self.node);
                 let work = self.sessions.poll_ingress(ingress, post, time);
-                self.obey_clients();
+                self.handle_clients();
                 work
             }
             IngressStream::There(_)
@@ -573,9 +574,9 @@ impl Member {
     }
 }
 
-fn post(leads: bool, node: &mut Node) -> Post<'_> {
+fn post(leads: bool, node: &mut Node) -> SessionRole<'_> {
     match &mut node.log.publisher {
-        Some(publisher) if leads => Post::Leader(publisher),
-        Some(_) | None => Post::Follower,
+        Some(publisher) if leads => SessionRole::Leader(publisher),
+        Some(_) | None => SessionRole::Follower,
     }
 }

@@ -20,14 +20,14 @@
 //! |---|---|
 //! | `agent`, `start`, `lost_log` | The agent; its startup stages; recovery from a lost log |
 //! | `member`, `perform` | The duty cycle of a running member; execution of the election's effects |
-//! | `ladder_check` | The check of the term history against the log |
+//! | `term_history_check` | The check of the term history against the log |
 //! | `node` | The resources that tasks use: the archive, the services and the log |
 //! | `tasks/` | Effects that take more than one duty cycle, one per file |
 //! | `log`, `destinations` | Reading the log and applying its events; the destinations of the leader's log |
 //! | `sessions/`, `ingress` | Client sessions; the ingress subscriptions |
 //! | `toggles`, `control`, `snapshot/` | Admin commands; actions that all members perform at one log position; snapshots |
 //! | `node_control`, `standby` | Admin commands for one node; snapshots from standby nodes |
-//! | `retention`, `healing/`, `backups` | Log and snapshot retention; snapshot install; responses to backup queries |
+//! | `retention`, `snapshot_install/`, `backups` | Log and snapshot retention; snapshot install; responses to backup queries |
 //! | `purge_hold`, `orphans` | Members for which a leader delays a purge; recordings of interrupted snapshots |
 //! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
 //! | `termination`, `transfer`, `held_log` | Cluster shutdown; leadership transfer; transfer because a service blocks the log |
@@ -58,12 +58,10 @@ mod destinations;
 mod digests;
 mod error;
 mod files;
-mod healing;
 mod held_log;
 mod ingress;
 mod introductions;
 mod kept;
-mod ladder_check;
 mod lag;
 mod log;
 mod lost_log;
@@ -88,9 +86,11 @@ pub mod service_messages;
 mod services;
 pub mod sessions;
 mod snapshot;
+mod snapshot_install;
 mod standby;
 mod start;
 mod tasks;
+mod term_history_check;
 mod termination;
 #[cfg(test)]
 mod tests;
@@ -102,16 +102,16 @@ mod unjoined;
 mod wake;
 
 pub use crate::file_writer::WriteFailed;
-pub(crate) use agent::BEGINS_ANEW;
 pub use agent::ConsensusModule;
+pub(crate) use agent::NEEDS_RESTART;
 pub use context::ModuleContext;
 pub(crate) use context::SERVICES_MAX;
 pub(crate) use departure::Departure;
 pub use error::ModuleError;
 pub(crate) use error::is_loss_of_service;
 pub use files::ModuleFiles;
-pub(crate) use healing::{Offer, Told};
 pub(crate) use node_control::NodeToggle;
 pub(crate) use order_outcome::{ORDER_OUTCOME, OrderOutcome, VALIDATION_OUTCOME};
+pub(crate) use snapshot_install::{Offer, Told};
 pub(crate) use tasks::first_of_term;
 pub(crate) use transfer::toggle_of as transfer_toggle;

@@ -37,7 +37,7 @@ impl Member {
     }
 
     /// A look at it, outside elections.
-    pub(super) fn obey_node_toggle(&mut self) {
+    pub(super) fn handle_node_toggle(&mut self) {
         let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
         if !is_settled || self.control.node_order.is_some() {
             return;

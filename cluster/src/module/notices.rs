@@ -3,7 +3,7 @@
 
 use std::{fmt, mem};
 
-use taranis_runtime::said::Said;
+use taranis_runtime::log_limiter::LogLimiter;
 
 use crate::{
     NOTICE,
@@ -12,7 +12,7 @@ use crate::{
 
 const SECOND_NS: i64 = 1_000_000_000;
 /// An election that is over by then has waited for nobody.
-const PATIENCE_NS: i64 = 2 * SECOND_NS;
+const TIMEOUT_NS: i64 = 2 * SECOND_NS;
 /// Until the same wait is told again.
 const AGAIN_NS: i64 = 30 * SECOND_NS;
 
@@ -27,7 +27,7 @@ pub(super) struct Notices {
     /// When the election began, and when it is told of next.
     began_ns: i64,
     next_ns: i64,
-    retries: Said,
+    retries: LogLimiter,
     tell: fn(fmt::Arguments<'_>),
 }
 
@@ -40,8 +40,8 @@ impl Notices {
             state: Code::Init,
             leads: false,
             began_ns: now_ns,
-            next_ns: now_ns.saturating_add(PATIENCE_NS),
-            retries: Said::default(),
+            next_ns: now_ns.saturating_add(TIMEOUT_NS),
+            retries: LogLimiter::default(),
             tell: |line| tracing::info!(target: NOTICE, "{line}"),
         }
     }
@@ -65,7 +65,7 @@ impl Notices {
         if from == Code::Closed {
             self.leads = false;
             self.others.iter_mut().for_each(|other| other.1 = false);
-            (self.began_ns, self.next_ns) = (now_ns, now_ns.saturating_add(PATIENCE_NS));
+            (self.began_ns, self.next_ns) = (now_ns, now_ns.saturating_add(TIMEOUT_NS));
             (self.tell)(format_args!(
                 "member {own} begins an election: {}",
                 reason.text()
@@ -79,7 +79,7 @@ impl Notices {
     }
 
     pub(super) fn on_retry(&mut self, now_ns: i64, what: &str) {
-        if let Some(again) = self.retries.hear(what, now_ns) {
+        if let Some(again) = self.retries.admit(what, now_ns) {
             (self.tell)(format_args!(
                 "member {} tries again: {what}{again}",
                 self.own

@@ -9,8 +9,8 @@ use taranis_transport::{
 };
 
 use super::{
-    channels, context::ModuleContext, error::ModuleError, healing::AboutSnapshots,
-    introductions::Introductions, notices::Notices, retry::Retry, termination::Ending,
+    channels, context::ModuleContext, error::ModuleError, introductions::Introductions,
+    notices::Notices, retry::Retry, snapshot_install::AboutSnapshots, termination::Ending,
 };
 use crate::{
     codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},

@@ -3,20 +3,20 @@
 use super::{
     channels,
     error::ModuleError,
-    ladder_check::Check,
     member::Member,
     sessions::{NotAppended, TermBeginning},
     tasks::{
         self, JoinAsLeader, JoinLog, OpenLog, Prepare, Replay, Replicate, SubscribeLog, Task,
         TruncateLog,
     },
+    term_history_check::Check,
     toggles::Toggle,
 };
 use crate::{
-    election::{Code, Draft, Effect, Input, Outcome, Reason, Report, Role, Ticket, To},
+    election::{Code, Effect, Input, Outcome, Reason, Report, Role, Ticket, To, UnsentMessage},
     proposed::TermProposed,
     quorum::Committed,
-    term_ladder::{Change, TermEntry, TermEvent},
+    term_history::{Change, TermEntry, TermEvent},
 };
 
 impl Member {
@@ -41,7 +41,7 @@ impl Member {
             } => self.persist(ticket, candidate_term, then),
             Effect::WriteNodeState { ticket, entry } => self.files.write_entry(ticket, entry),
             Effect::StoreNodeState(entry) => self.files.store_entry(entry),
-            Effect::WriteLadder { ticket, change } => self.write_ladder(ticket, change),
+            Effect::WriteLadder { ticket, change } => self.write_term_history(ticket, change),
             Effect::CheckLadder { ticket } => self.begin_check(ticket),
             Effect::Prepare {
                 ticket,
@@ -117,7 +117,7 @@ impl Member {
         Ok(())
     }
 
-    fn persist(&mut self, ticket: Ticket, candidate_term: i64, then: Option<(To, Draft)>) {
+    fn persist(&mut self, ticket: Ticket, candidate_term: i64, then: Option<(To, UnsentMessage)>) {
         if let Some((to, draft)) = then {
             self.drafts.push((ticket, to, draft));
         }
@@ -181,12 +181,13 @@ impl Member {
     }
 
     /// No entry names a recording that nobody knows: a file that has one is refused at the next start.
-    fn write_ladder(&mut self, ticket: Ticket, change: Change) {
+    fn write_term_history(&mut self, ticket: Ticket, change: Change) {
         let timestamp = self.node.timestamp();
         match self.node.recording.id() {
-            Some(recording_id) => self
-                .files
-                .write_ladder(ticket, change, recording_id, timestamp),
+            Some(recording_id) => {
+                self.files
+                    .write_term_history(ticket, change, recording_id, timestamp)
+            }
             None => self.done_at_once.push((ticket, Outcome::Failed)),
         }
     }
@@ -220,7 +221,7 @@ impl Member {
         self.control.transfer = None;
         self.counters.set_toggle(Toggle::Inactive);
         self.catchups.stop_all();
-        self.give_up_healing();
+        self.give_up_snapshot_install();
         self.put_node_order_off();
         self.tasks.clear();
         self.check = None;
@@ -231,7 +232,7 @@ impl Member {
     /// What was seen once is not looked up again: whoever copies many terms checks after each.
     fn begin_check(&mut self, ticket: Ticket) {
         let append = self.node.recording.recorded().position();
-        let entries = self.common.ladder().entries().iter();
+        let entries = self.common.term_history().entries().iter();
         let (seen, unseen): (Vec<&TermEntry>, Vec<_>) = entries
             .filter(|entry| entry.base >= self.common.log_start && entry.base < append)
             .partition(|entry| entry.event_in_log);

@@ -2,7 +2,7 @@
 //! replayed.
 
 use taranis_archive::{client::ArchiveError, error::ErrorCode};
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::{
     archive_link::{ArchiveLink, Request},
@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Of tries to delete what is being read.
-const PACER: Pacer = Pacer::forgiving(100_000_000, 60_000_000_000);
+const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000_000, 60_000_000_000);
 
 /// One after the other. Who replays one of them, to copy it or to start from it, is waited for.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct Purging {
     /// The last is next.
     recordings: Vec<i64>,
     request: Request,
-    pacer: Pacer,
+    backoff: RetryBackoff,
 }
 
 impl Purging {
@@ -26,7 +26,7 @@ impl Purging {
         Self {
             recordings,
             request: Request::Unsent,
-            pacer: PACER,
+            backoff: BACKOFF,
         }
     }
 
@@ -44,7 +44,7 @@ impl Purging {
         let Some(&id) = self.recordings.last() else {
             return Ok(true);
         };
-        if !self.pacer.is_due(now_ns) {
+        if !self.backoff.is_due(now_ns) {
             return Ok(false);
         }
         let asked = archive.ask(&mut self.request, |session| session.purge_recording(id));
@@ -54,7 +54,7 @@ impl Purging {
             Err(error) if is(&error, ErrorCode::UnknownRecording) => {}
             Err(error) if is(&error, ErrorCode::ActiveRecording) => {
                 self.request = Request::default();
-                self.pacer.failed(now_ns);
+                self.backoff.failed(now_ns);
                 return Ok(false);
             }
             Err(error) => return Err(error),

@@ -10,7 +10,7 @@
 //! data installs a snapshot.
 
 use taranis_archive::{client::Session, error::ErrorCode};
-use taranis_runtime::{cycle::Cycle, pacer::Pacer};
+use taranis_runtime::{cycle::Cycle, retry_backoff::RetryBackoff};
 
 use super::{
     archive_link::{ArchiveLink, Request},
@@ -22,7 +22,7 @@ use super::{
 use crate::{election::Input, recording_log::RecordingLog};
 
 /// Of tries to purge a part of the log that somebody reads.
-const PACER: Pacer = Pacer::forgiving(1_000_000_000, 60_000_000_000);
+const BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000_000, 60_000_000_000);
 
 /// One round of tidying up, after a snapshot that counts.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct Retention {
     step: Step,
     /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
     next: Option<Step>,
-    pacer: Pacer,
+    backoff: RetryBackoff,
     /// Where the log was last seen to begin.
     log_start: i64,
 }
@@ -70,7 +70,7 @@ impl Retention {
         Self {
             step: Step::Rest,
             next: None,
-            pacer: PACER,
+            backoff: BACKOFF,
             log_start: 0,
         }
     }
@@ -179,7 +179,7 @@ impl Retention {
                     self.step = base.map_or(Step::Rest, |base| Step::Log(base, Request::default()));
                 }
             }
-            Step::Log(..) if !self.pacer.is_due(now_ns) => {}
+            Step::Log(..) if !self.backoff.is_due(now_ns) => {}
             Step::Log(base, request) => {
                 let (log_start, id) = (*base, recording_id.unwrap_or(-1));
                 let purge = |session: &mut Session| session.purge_segments(id, log_start);
@@ -193,7 +193,7 @@ impl Retention {
                     // Usually a member that is behind, a backup or a service is reading the log.
                     Err(error) if is(&error, ErrorCode::Generic) => {
                         self.step = Step::Verify(log_start, Request::default());
-                        self.pacer.failed(now_ns);
+                        self.backoff.failed(now_ns);
                         tracing::debug!("{error}");
                     }
                     Err(error) => return Err(error),

@@ -93,7 +93,7 @@ impl Member {
 
     /// Whether that is a place of this member's log. With a snapshot of any other it would take itself for damaged at its next start.
     fn has_applied(&self, at: At) -> bool {
-        let term = self.common.ladder().entry(at.leadership_term_id);
+        let term = self.common.term_history().entry(at.leadership_term_id);
         let applied = self.node.applied;
         term.is_some_and(|term| {
             let end = term.end.map_or(applied, |end| end.min(applied));

@@ -7,16 +7,16 @@ use taranis_archive::{
     client::{ArchiveContext, ArchiveError, Connect},
     error::ErrorCode,
 };
-use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle, pacer::Pacer};
+use taranis_runtime::{clock::Now, config::Nanos, cycle::Cycle, retry_backoff::RetryBackoff};
 use taranis_transport::{
     client::{Aeron, Counter, Pending},
     counters::type_id,
-    security::Guards,
+    security::AccessControl,
     uri::{ChannelUri, keys},
 };
 
 use super::{
-    archive_link::{ArchiveLink, Described, END_PACER, Request},
+    archive_link::{ArchiveLink, Described, END_BACKOFF, Request},
     channels::archive_control,
     context::ModuleContext,
     counters::{self, ModuleCounters},
@@ -67,7 +67,7 @@ pub(super) struct Starting {
     /// For people.
     pub(super) archive_dir: PathBuf,
     /// Of clients' sessions.
-    pub(super) guards: Guards,
+    pub(super) guards: AccessControl,
 }
 
 enum Stage {
@@ -100,7 +100,7 @@ struct Recovering {
     archive: ArchiveLink,
     step: Step,
     /// Of questions where the log ends.
-    pacer: Pacer,
+    backoff: RetryBackoff,
     recovery: Option<Pending<Counter>>,
     recovery_counter: Option<Counter>,
     log: Option<Described>,
@@ -138,7 +138,7 @@ impl Starting {
             stage: Stage::New,
             faults: VecDeque::new(),
             archive_dir: PathBuf::from("its own directory"),
-            guards: Guards::default(),
+            guards: AccessControl::default(),
         }
     }
 
@@ -238,7 +238,7 @@ impl Starting {
                 services,
                 archive,
                 step: Step::Stop(Request::default()),
-                pacer: END_PACER,
+                backoff: END_BACKOFF,
                 recovery: None,
                 recovery_counter: None,
                 log: None,
@@ -317,14 +317,14 @@ impl Starting {
                     Err(error) => return Err(error),
                 }
             }
-            (Step::Describe(_), Some(_)) if !recovering.pacer.is_due(now.mono_ns) => {}
+            (Step::Describe(_), Some(_)) if !recovering.backoff.is_due(now.mono_ns) => {}
             (Step::Describe(request), Some(recording_id)) => {
                 match archive.describe(request, recording_id)? {
                     Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
                     // Its end is on its way.
                     Some(Some(log)) if log.stop_position < 0 => {
                         *request = Request::default();
-                        recovering.pacer.failed(now.mono_ns);
+                        recovering.backoff.failed(now.mono_ns);
                     }
                     Some(Some(log)) => {
                         recovering.log = Some(log);
@@ -344,7 +344,7 @@ impl Starting {
                 if let Some(found) = archive.find(request, self.context.log_stream_id)? {
                     // A log that is begun anew leaves the old one behind on purpose.
                     let found = found.filter(|_| !files.log.is_seeded());
-                    let found = found.filter(|log| !files.healing.names(log.recording_id));
+                    let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
                     faults.extend(found.map(|log| ModuleError::FilesLost {
                         recording_log: self.context.dir.join(layout::FILE_NAME),
                         archive: self.archive_dir.clone(),
@@ -439,7 +439,7 @@ impl Starting {
             node_state: recovering
                 .node_state
                 .or_else(|| files.node_state_at_start()),
-            ladder: files.log.ladder().clone(),
+            ladder: files.log.term_history().clone(),
             recording_id,
             log_start,
             append,
@@ -533,13 +533,13 @@ fn restore(
 ) -> Step {
     let end = log.map_or(0, |log| log.stop_position);
     let service_count = context.service_count;
-    let ladder = files.log.ladder();
+    let term_history = files.log.term_history();
     // A torn file may have lost a term and not its snapshots. Where the log has everything, it is read from before them.
     let has_gaps = files.has_forgotten() && log.is_some_and(|log| log.start_position == 0);
     let of = |services| {
         let mut sets = files.log.snapshots(services);
         sets.retain(|set| {
-            let is_known = ladder.entry(set.at.leadership_term_id).is_some();
+            let is_known = term_history.entry(set.at.leadership_term_id).is_some();
             set.at.log_position <= end && (is_known || !has_gaps)
         });
         sets
@@ -572,7 +572,7 @@ fn check_beginning(
     if files.log.is_enough(restored.map(|it| &it.set), position) {
         return Ok(());
     }
-    let term = files.log.ladder().last_term();
+    let term = files.log.term_history().last_term();
     Err(ModuleError::SnapshotNeeded { term, position })
 }
 

@@ -44,12 +44,12 @@ impl Toggle {
 
 impl Member {
     /// The leader's look at it. What the log does not take now is tried again with the next one.
-    pub(super) fn obey(&mut self) {
+    pub(super) fn handle(&mut self) {
         if matches!(self.control.ordered, Some(Ordered::Action(at)) if at <= self.node.applied) {
             self.control.ordered = None;
             self.counters.set_order_outcome(OrderOutcome::Done);
         }
-        if !self.leads() || self.obey_transfer() {
+        if !self.leads() || self.handle_transfer() {
             return;
         }
         self.leave_held_log();
@@ -99,7 +99,7 @@ impl Member {
     }
 
     /// A client that may have a snapshot sets the toggle, as an operator does.
-    pub(super) fn obey_clients(&mut self) {
+    pub(super) fn handle_clients(&mut self) {
         for request in self.sessions.take_snapshot_requests() {
             let is_taken = self.counters.swap_toggle(Toggle::Neutral, Toggle::Snapshot);
             self.sessions.answer_snapshot_request(request, is_taken);

@@ -85,7 +85,7 @@ impl Transfer {
 
 impl Member {
     /// Whether the toggle wants this leader to hand over; begins if it can.
-    pub(super) fn obey_transfer(&mut self) -> bool {
+    pub(super) fn handle_transfer(&mut self) -> bool {
         let Some(to) = wanted(self.counters.toggle()) else {
             return self.control.transfer.is_some();
         };

@@ -10,9 +10,9 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client::{Aeron, ClientConductor, Context},
-    cnc::Heart,
+    cnc::DriverHeartbeat,
     driver::{MediaDriver, TerminationValidator},
-    security::Guards,
+    security::AccessControl,
 };
 
 use super::{
@@ -75,7 +75,7 @@ pub(crate) fn driver(
     settings: &NodeSettings,
     environment: &mut Environment,
     on_terminate: TerminationValidator,
-) -> Result<(Agents, Heart), NodeError> {
+) -> Result<(Agents, DriverHeartbeat), NodeError> {
     let mut driver = MediaDriver::of_process(
         environment.me.pid,
         settings.driver.clone(),
@@ -84,7 +84,7 @@ pub(crate) fn driver(
         on_terminate,
     )?
     .with_threading_mode(settings.threading_label());
-    let heart = driver.conductor.heart();
+    let driver_heartbeat = driver.conductor.driver_heartbeat();
     let events = driver.conductor.take_event_log();
     let mut agents: Agents = vec![
         ("conductor", Box::new(driver.conductor)),
@@ -95,7 +95,7 @@ pub(crate) fn driver(
         let writer = EventWriter::open(events, &settings.process)?;
         agents.push((event_log::ROLE, Box::new(writer)));
     }
-    Ok((agents, heart))
+    Ok((agents, driver_heartbeat))
 }
 
 /// An archive's, over the driver in the settings' directory. Repairs its catalog. `before` held the archive directory's lock
@@ -103,7 +103,7 @@ pub(crate) fn driver(
 pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
-    (before, guards): (Predecessors, Guards),
+    (before, guards): (Predecessors, AccessControl),
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let section = &settings.archive;
     let both = (section.storage.clone(), section.server.clone());
@@ -126,7 +126,7 @@ pub(crate) fn module(
     settings: &NodeSettings,
     environment: &mut Environment,
     (aeron, conductor): Connected,
-    (files, before, guards): (ModuleFiles, Predecessors, Guards),
+    (files, before, guards): (ModuleFiles, Predecessors, AccessControl),
     (halt, departure): (Halt, Departure),
     shown: &Shown,
 ) -> Result<(Agents, MarkRelay), NodeError> {

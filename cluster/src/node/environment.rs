@@ -7,7 +7,7 @@ use taranis_runtime::{
     clock::Now,
     cycle::Rng,
     io::{Disk, OsDisk},
-    mem::{FileNames, NameSource, Names, dir_lock::Owner},
+    mem::{FileRegions, RegionMapper, RegionSource, dir_lock::Owner},
 };
 
 use super::{
@@ -21,7 +21,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 /// All of the outside world that start-up code may touch.
 pub(crate) struct Environment {
     /// Shared memory by name.
-    pub(crate) names: Arc<dyn NameSource>,
+    pub(crate) names: Arc<dyn RegionSource>,
     /// Durable files.
     pub(crate) disk: Box<dyn Disk>,
     pub(crate) time: Time,
@@ -51,7 +51,7 @@ impl Environment {
             pause: || thread::park_timeout(LOOK_AGAIN),
         };
         Self {
-            names: Arc::new(FileNames),
+            names: Arc::new(FileRegions),
             disk: Box::new(OsDisk),
             rng: Rng::new(),
             me: Owner {
@@ -64,8 +64,8 @@ impl Environment {
     }
 
     /// The names that agents may open.
-    pub(super) fn names(&self) -> Names {
-        Names::new(Arc::clone(&self.names))
+    pub(super) fn names(&self) -> RegionMapper {
+        RegionMapper::new(Arc::clone(&self.names))
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
 };
 use taranis_transport::driver::EventLogReader;
@@ -70,20 +70,20 @@ impl Agent for EventWriter {
         ROLE
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let lines = std::iter::from_fn(|| self.events.poll()).take(LINES_PER_TURN);
         let text: String = lines.map(|line| line + "\n").collect();
         if text.is_empty() {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         }
         self.write(&text).map_err(Fault::count)?;
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.do_work(cycle)?;
         Ok(if turn.work() == 0 {
-            Turn::Finished
+            WorkStatus::Finished
         } else {
             turn
         })

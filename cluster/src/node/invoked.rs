@@ -3,12 +3,14 @@
 
 use taranis_runtime::{
     halt::HaltReason,
-    invoker::{Cycled, Invoker, WrongThread},
+    invoker::{CycleStatus, Invoker, WrongThread},
     io::IoWork,
     layout::LayoutError,
 };
 
-use super::{agents::Agents, error::NodeError, parts::Parts, process::Process, run::Running};
+use super::{
+    agents::Agents, builder::NodeBuilder, error::NodeError, process::Process, run::Running,
+};
 
 /// How long [`Invoked::wait`] waits for something to come in, at most.
 const PARK_NS: u64 = 1_000_000;
@@ -17,7 +19,7 @@ const PARK_NS: u64 = 1_000_000;
 ///
 /// The other agents run on threads. When the process is to end (a signal, a client, a fault, or [`Self::stop`]), everybody ends in
 /// the order in which they stand on each other: services, consensus module, archive, driver. So whoever turns the consensus
-/// module goes on until [`Cycled::Ended`], and then calls [`Self::wait`]. Dropping it instead ends the invoked agents as a kill
+/// module goes on until [`CycleStatus::Ended`], and then calls [`Self::wait`]. Dropping it instead ends the invoked agents as a kill
 /// would, and the others in order.
 ///
 /// # Threading
@@ -30,7 +32,7 @@ pub struct Invoked {
     running: Running,
 }
 
-impl Parts {
+impl NodeBuilder {
     /// As [`Self::run`], but the agents with these roles get no thread: whoever has what is returned gives them their turns.
     ///
     /// Roles are those of layouts: `conductor`, `sender`, `receiver`, `chores`, `signals`, `archive-conductor`, `consensus-client`,
@@ -39,18 +41,18 @@ impl Parts {
     /// A dedicated archive has `archive-recorder` and `archive-replayer`, too.
     ///
     /// ```no_run
-    /// use taranis_cluster::node::{NodeSettings, Parts};
-    /// use taranis_runtime::{config::system_environment, invoker::Cycled};
+    /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
+    /// use taranis_runtime::{config::system_environment, invoker::CycleStatus};
     ///
     /// # fn my_own_work() -> usize { 0 }
     /// let settings = NodeSettings::load(&["node.toml".into()], system_environment, &[])?;
-    /// let mut parts = Parts::new()?;
+    /// let mut parts = NodeBuilder::new()?;
     /// parts.add_driver(&settings)?;
     /// parts.add_archive(&settings)?;
     /// parts.add_member(&settings, None)?;
     ///
     /// let mut node = parts.invoke(&settings.process, &["consensus*"])?;
-    /// while let Cycled::Worked(work) = node.cycle()? {
+    /// while let CycleStatus::Worked(work) = node.cycle()? {
     ///     if work + my_own_work() == 0 {
     ///         std::hint::spin_loop();
     ///     }
@@ -103,7 +105,7 @@ impl Invoked {
     ///
     /// # Errors
     /// [`WrongThread`] when another thread made the first call.
-    pub fn cycle(&mut self) -> Result<Cycled, WrongThread> {
+    pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
         self.running.end_down_to(self.layer);
         self.invoker.cycle()
     }
@@ -142,7 +144,7 @@ impl Invoked {
             by: "invoker".to_owned(),
             why: error.to_string(),
         };
-        while let Cycled::Worked(work) = self.cycle().map_err(failed)? {
+        while let CycleStatus::Worked(work) = self.cycle().map_err(failed)? {
             if work == 0 {
                 self.park(PARK_NS).map_err(failed)?;
             }

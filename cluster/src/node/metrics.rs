@@ -13,14 +13,14 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
     halt::Halt,
     idle::IdleStrategy,
     invoker::Invoker,
     io::{BackendChoice, Backends},
-    mem::Names,
+    mem::RegionMapper,
     pin::Core,
     runner::{Runners, ThreadPlan},
 };
@@ -34,7 +34,7 @@ const PAUSE_NS: u64 = 20_000_000;
 /// One more takes the place of the oldest.
 const SCRAPES_MAX: usize = 16;
 /// For a request and its answer: Prometheus' own default.
-const PATIENCE_NS: i64 = 10_000_000_000;
+const TIMEOUT_NS: i64 = 10_000_000_000;
 /// Most bytes of a request.
 const REQUEST_MAX: usize = 8_192;
 
@@ -56,7 +56,7 @@ pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runner
     };
     let listener = TcpListener::bind(endpoint).map_err(refused)?;
     listener.set_nonblocking(true).map_err(refused)?;
-    let names = Names::of_files_to_read();
+    let names = RegionMapper::of_files_to_read();
     let server = Server {
         listener,
         // Once: unmapping interrupts every core of the process.
@@ -95,7 +95,7 @@ impl Agent for Server {
         NAME
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         for socket in self
             .listener
@@ -115,7 +115,7 @@ impl Agent for Server {
             waits && now.mono_ns < scrape.deadline_ns
         });
         // It pauses after every turn, however many ask.
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 
@@ -134,7 +134,7 @@ impl Scrape {
         socket.set_nonblocking(true)?;
         Ok(Self {
             socket,
-            deadline_ns: now.mono_ns + PATIENCE_NS,
+            deadline_ns: now.mono_ns + TIMEOUT_NS,
             request: Vec::new(),
             answer: String::new(),
             sent: 0,

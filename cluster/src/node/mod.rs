@@ -4,20 +4,21 @@
 //!   defaults < files < environment < flags
 //!        │
 //!        ▼
-//!   NodeSettings ──► Parts (role, agent) ──layout──┬─► threads ──► Running
+//!   NodeSettings ──► NodeBuilder (role, agent) ──layout──┬─► threads ──► Running
 //!                                                  └─► the caller's loop ──► Invoked
 //!
 //!   SIGTERM, SIGINT, a client's request, a fault ──► Halt ──► orderly shutdown of either
 //! ```
 //!
-//! Start with [`NodeSettings`], and then read the builder, [`Parts`]. [`Parts::run`] runs all
-//! agents on threads that it starts, while [`Parts::invoke`] leaves some of them to be driven by
+//! Start with [`NodeSettings`], and then read the builder, [`NodeBuilder`]. [`NodeBuilder::run`] runs all
+//! agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to be driven by
 //! the caller's loop. The components reach the outside world only through an environment, which is
 //! either the operating system or a simulated host ([`sim`](crate::sim)).
 
 mod aeron_forms;
 mod agents;
 mod archive_settings;
+mod builder;
 mod cluster_settings;
 pub(crate) mod directories;
 pub(crate) mod environment;
@@ -27,7 +28,6 @@ mod flag;
 mod invoked;
 mod metrics;
 mod origins;
-mod parts;
 mod process;
 mod properties;
 mod resolvers;
@@ -38,18 +38,19 @@ mod stat;
 mod toml_text;
 mod variables;
 
+pub use crate::compat::node::*;
 pub use crate::members::{BadMembers, Member, Members};
 pub use aeron_forms::IdleArgs;
 pub use archive_settings::ArchiveSection;
+pub use builder::NodeBuilder;
 pub use cluster_settings::{ClusterSettings, ModuleChoice, ServiceChoice};
 pub use error::NodeError;
 pub use flag::Flag;
 pub use invoked::Invoked;
-pub use parts::Parts;
 pub use process::{Io, Process, ThreadingMode};
 pub use properties::Properties;
-pub use run::{Running, begins_anew};
-pub use settings::{NodeSettings, Purpose};
+pub use run::{Running, needs_restart};
+pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
 #[expect(deprecated, reason = "programs that call it go on working")]
 pub use variables::ignored_variables;

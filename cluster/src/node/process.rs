@@ -167,7 +167,7 @@ impl Setting for Io {
 }
 
 /// The agents of one thread, in the order of their turns.
-pub(crate) struct Crew {
+pub(crate) struct AgentGroup {
     /// The thread.
     pub(crate) thread: ThreadSpec,
     /// With their roles.
@@ -321,7 +321,11 @@ impl Process {
     }
 
     /// Puts agents on threads, of which some may be bound to one of these cores.
-    pub(crate) fn place(&self, agents: Agents, cores: &[Core]) -> Result<Vec<Crew>, NodeError> {
+    pub(crate) fn place(
+        &self,
+        agents: Agents,
+        cores: &[Core],
+    ) -> Result<Vec<AgentGroup>, NodeError> {
         let mut layout = self
             .layout_on(cores)
             .map_err(|error| NodeError::Settings(vec![error]))?;
@@ -333,13 +337,13 @@ impl Process {
         spread_services(&mut layout, &roles);
         let assignment = layout.assign(&roles, cores).map_err(NodeError::Layout)?;
         let mut agents: Vec<_> = agents.into_iter().map(Some).collect();
-        let crew = |placement: Placement| Crew {
+        let group = |placement: Placement| AgentGroup {
             thread: placement.spec,
             agents: (placement.agents.into_iter())
                 .filter_map(|at| agents[at].take())
                 .collect(),
         };
-        Ok(assignment.threads.into_iter().map(crew).collect())
+        Ok(assignment.threads.into_iter().map(group).collect())
     }
 
     /// Whether this process may run where its threads are to: before it touches a directory.
@@ -421,7 +425,7 @@ impl Process {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        agent::{Agent, Fault, Turn},
+        agent::{Agent, Fault, WorkStatus},
         config::Settings,
         cycle::Cycle,
     };
@@ -435,8 +439,8 @@ mod tests {
             "nobody"
         }
 
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
-            Ok(Turn::Finished)
+        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+            Ok(WorkStatus::Finished)
         }
     }
 
@@ -464,9 +468,9 @@ mod tests {
             let agents = roles
                 .split(' ')
                 .map(|role| (role, Box::new(Nobody) as Box<dyn Agent>));
-            let crews = process.place(agents.collect(), &[]).unwrap();
-            let threads = crews.iter().map(|crew| {
-                let roles: Vec<_> = crew.agents.iter().map(|(role, _)| *role).collect();
+            let groups = process.place(agents.collect(), &[]).unwrap();
+            let threads = groups.iter().map(|group| {
+                let roles: Vec<_> = group.agents.iter().map(|(role, _)| *role).collect();
                 roles.join(" ")
             });
             assert_eq!(threads.collect::<Vec<_>>().join("|"), expected);

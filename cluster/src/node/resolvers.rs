@@ -1,9 +1,9 @@
 //! Spare threads for hostname resolution. A lookup cannot be interrupted, so a slow one occupies a
 //! whole thread.
 
-use taranis_runtime::{idle::IdleStrategy, io::ChoreCounter, layout::ThreadSpec};
+use taranis_runtime::{idle::IdleStrategy, io::BlockingOpCounter, layout::ThreadSpec};
 
-use super::process::Crew;
+use super::process::AgentGroup;
 
 const ROLE: &str = "spare-resolver";
 /// Between two looks for names that lie waiting.
@@ -12,8 +12,8 @@ const IDLE: IdleStrategy = IdleStrategy::Sleeping {
 };
 
 /// Adds that many beside the thread that looks up names, where there is one for that.
-pub(super) fn add_spares(crews: &mut Vec<Crew>, chores: &ChoreCounter, count: u8) {
-    let Some(first) = crews.iter().find(|it| it.thread.name == "name-resolver") else {
+pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, chores: &BlockingOpCounter, count: u8) {
+    let Some(first) = groups.iter().find(|it| it.thread.name == "name-resolver") else {
         return;
     };
     let thread = ThreadSpec {
@@ -23,7 +23,7 @@ pub(super) fn add_spares(crews: &mut Vec<Crew>, chores: &ChoreCounter, count: u8
         idle: IDLE,
     };
     let desks = (0..count).filter_map(|_| chores.spare_resolver());
-    crews.extend(desks.map(|desk| Crew {
+    groups.extend(desks.map(|desk| AgentGroup {
         thread: thread.clone(),
         agents: vec![(ROLE, Box::new(desk))],
     }));

@@ -10,30 +10,30 @@ use std::{
 
 use taranis_runtime::{
     agent::{Fault, FaultClass},
-    bells::Bells,
     clock::Now,
     cycle::Rng,
     halt::{Halt, HaltReason},
+    heartbeat::Heartbeats,
     invoker::{FaultHandler, Invoker},
-    io::{Asking, Backends, ChoreCounter},
-    mem::{Names, dir_lock::DirectoryLock},
+    io::{Asking, Backends, BlockingOpCounter},
+    log_limiter::LogLimiter,
+    mem::{RegionMapper, dir_lock::DirectoryLock},
     pin,
-    pulse::Pulse,
     runner::{Left, Runners, ThreadPlan},
-    said::Said,
     signals::{SignalAgent, Signals},
+    wakers::Wakers,
 };
-use taranis_transport::{cnc::Heart, driver::directory};
+use taranis_transport::{cnc::DriverHeartbeat, driver::directory};
 
 use super::{
     agents::{ARCHIVE_WORKERS, Agents},
+    builder::{BY_CLIENT, BY_PROGRAM, NodeBuilder},
     error::NodeError,
     metrics,
-    parts::{BY_CLIENT, BY_PROGRAM, Parts},
-    process::{Crew, Process},
+    process::{AgentGroup, Process},
     resolvers,
 };
-use crate::module::{BEGINS_ANEW, Departure, is_loss_of_service};
+use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
 
 /// Roles by what stands on what: a thread stops before those that its agents need. Whatever has another role is below.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
@@ -43,9 +43,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// A process that runs. Dropping it stops it, so the compiler warns of one that is not kept:
 ///
 /// ```compile_fail
-/// # use taranis_cluster::node::{NodeError, Parts, Process};
+/// # use taranis_cluster::node::{NodeError, NodeBuilder, Process};
 /// #[deny(unused_must_use)]
-/// fn start(parts: Parts, process: &Process) -> Result<(), NodeError> {
+/// fn start(parts: NodeBuilder, process: &Process) -> Result<(), NodeError> {
 ///     parts.run(process)?;
 ///     Ok(())
 /// }
@@ -61,13 +61,13 @@ pub struct Running {
     /// What failed when it was asked to end.
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
-    bells: Bells,
-    chores: ChoreCounter,
+    wakers: Wakers,
+    chores: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
     /// Of each thread, too: one that was left when the process ended may still write.
     locks: Arc<Vec<DirectoryLock>>,
     /// The driver's, for its thread.
-    heart: Option<Heart>,
+    driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
     /// The thread that serves counters. Nothing stands on it, and its end ends nothing.
     _metrics: Option<Runners>,
@@ -85,7 +85,7 @@ struct Layer {
     runners: Runners,
 }
 
-impl Parts {
+impl NodeBuilder {
     /// Starts the threads.
     ///
     /// # Errors
@@ -103,23 +103,23 @@ impl Parts {
         may_be_held_up: bool,
     ) -> Result<Running, NodeError> {
         self.add_marks();
-        let pulse = if may_be_held_up {
-            self.add_pulse()
+        let heartbeats = if may_be_held_up {
+            self.add_heartbeats()
         } else {
-            Pulse::default()
+            Heartbeats::default()
         };
         self.locks.iter().for_each(DirectoryLock::settle);
-        let mut crews = process.place(self.agents, pin::allowed_cores())?;
+        let mut groups = process.place(self.agents, pin::allowed_cores())?;
         if self.driver_directory.is_some() {
-            resolvers::add_spares(&mut crews, &self.chores, process.spare_resolvers);
+            resolvers::add_spares(&mut groups, &self.chores, process.spare_resolvers);
         }
-        let bells = if process.bells {
-            Bells::new()
+        let wakers = if process.bells {
+            Wakers::new()
         } else {
-            Bells::none()
+            Wakers::none()
         };
         if let Some((directory, _)) = &self.driver_directory
-            && let Err(error) = bells.open_gate_with(directory, process.named_bell)
+            && let Err(error) = wakers.open_gate_with(directory, process.named_bell)
         {
             tracing::warn!(
                 "{}: {error}; clients in other processes are noticed a little later",
@@ -132,7 +132,7 @@ impl Parts {
         };
         let mut running = Running {
             layers: (0..=ABOVE_DRIVER.len())
-                .map(|_| Layer::new(&bells, &pulse))
+                .map(|_| Layer::new(&wakers, &heartbeats))
                 .collect(),
             wish: self.halt,
             departure: self.departure,
@@ -143,15 +143,15 @@ impl Parts {
             } else {
                 Asking::Never
             }),
-            bells,
+            wakers,
             chores: self.chores,
             driver_directory: self.driver_directory,
             locks: Arc::new(self.locks),
-            heart: self.heart,
+            driver_heartbeat: self.driver_heartbeat,
             signals: self.signals,
             _metrics: metrics,
         };
-        for Crew { thread, agents } in crews {
+        for AgentGroup { thread, agents } in groups {
             let (layer, invoker) = running.invoker(agents)?;
             let plan = ThreadPlan {
                 name: thread.name.clone(),
@@ -174,16 +174,16 @@ impl Parts {
     }
 
     /// Somebody to look after such threads.
-    fn add_pulse(&mut self) -> Pulse {
-        let (pulse, keeper) = Pulse::new();
+    fn add_heartbeats(&mut self) -> Heartbeats {
+        let (heartbeats, keeper) = Heartbeats::new();
         self.add("pulse", Box::new(keeper));
-        pulse
+        heartbeats
     }
 }
 
 impl Layer {
-    fn new(bells: &Bells, pulse: &Pulse) -> Self {
-        let halt = Halt::with_bells(bells).with_pulse(pulse);
+    fn new(wakers: &Wakers, heartbeats: &Heartbeats) -> Self {
+        let halt = Halt::with_wakers(wakers).with_heartbeats(heartbeats);
         Self {
             runners: Runners::new(halt.clone()),
             halt,
@@ -211,8 +211,8 @@ impl Running {
     }
 
     /// What its threads wake each other by, for threads of the program around it that offer messages to its driver.
-    pub fn bells(&self) -> &Bells {
-        &self.bells
+    pub fn wakers(&self) -> &Wakers {
+        &self.wakers
     }
 
     /// Why it ends, or should: a fault, or whoever asked for it. `None` as long as all is well.
@@ -275,15 +275,15 @@ impl Running {
             .min();
         let layer = ABOVE_DRIVER.len() - lowest.unwrap_or(0);
         let chores = Some(self.chores.clone());
-        let backend = self.backends.maker(Names::of_files(), chores)?;
+        let backend = self.backends.maker(RegionMapper::of_files(), chores)?;
         let has_driver = agents.iter().any(|(role, _)| *role == "conductor");
         let agents = agents.into_iter().map(|(_, agent)| agent).collect();
         let halt = self.layers[layer].halt.clone();
         let locks = Arc::clone(&self.locks);
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
-        if let Some(heart) = self.heart.clone().filter(|_| has_driver) {
-            invoker.keep(Box::new(heart));
+        if let Some(driver_heartbeat) = self.driver_heartbeat.clone().filter(|_| has_driver) {
+            invoker.keep(Box::new(driver_heartbeat));
         }
         Ok((layer, invoker))
     }
@@ -393,14 +393,14 @@ fn fault_handler(
     unclean: Arc<OnceLock<HaltReason>>,
     locks: Arc<Vec<DirectoryLock>>,
 ) -> FaultHandler {
-    let mut said = Said::default();
+    let mut said = LogLimiter::default();
     Box::new(move |agent: &str, fault: &Fault| {
         // With the thread's agents, which have the handler as long as they live.
         let _locks = &locks;
         match fault.class() {
             FaultClass::Count => {
                 let text = format!("{agent}: {fault}");
-                if let Some(again) = said.hear(&text, Now::read().mono_ns) {
+                if let Some(again) = said.admit(&text, Now::read().mono_ns) {
                     tracing::warn!("{text}{again}");
                 }
             }
@@ -417,29 +417,29 @@ fn fault_handler(
 }
 
 /// Whether a process has ended only to be started again on its directories: its cluster has purged the log that it lacked, and it has taken its leader's snapshot
-/// instead. `taranis node` does so by itself; who runs [`Parts`] makes them anew, with a new service.
-pub fn begins_anew(reason: &HaltReason) -> bool {
-    reason.why == BEGINS_ANEW
+/// instead. `taranis node` does so by itself; who runs [`NodeBuilder`] makes them anew, with a new service.
+pub fn needs_restart(reason: &HaltReason) -> bool {
+    reason.why == NEEDS_RESTART
 }
 
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        agent::{Agent, Turn},
+        agent::{Agent, WorkStatus},
         cycle::Cycle,
     };
 
     use super::*;
 
     /// Takes the conductor's place, and fails in its first turn.
-    struct Failing(fn() -> Result<Turn, Fault>);
+    struct Failing(fn() -> Result<WorkStatus, Fault>);
 
     impl Agent for Failing {
         fn name(&self) -> &str {
             "conductor"
         }
 
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
             (self.0)()
         }
     }
@@ -447,10 +447,10 @@ mod tests {
     /// Whoever runs parts in a program of its own does not wait for their end, but must learn of it.
     #[test]
     fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
-        let fault: fn() -> Result<Turn, Fault> = || Err(Fault::stop("out of counters"));
-        let panic: fn() -> Result<Turn, Fault> = || panic!("a bug");
+        let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
+        let panic: fn() -> Result<WorkStatus, Fault> = || panic!("a bug");
         for (failure, why) in [(fault, "out of counters"), (panic, "panicked: a bug")] {
-            let mut parts = Parts::without_signals();
+            let mut parts = NodeBuilder::without_signals();
             parts.agents.push(("conductor", Box::new(Failing(failure))));
             let running = parts.run(&Process::default()).unwrap();
             let mut looks = 0;
@@ -479,19 +479,19 @@ mod tests {
             "archive"
         }
 
-        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
             self.0.request(BY_PROGRAM, "enough");
-            Ok(Turn::Worked(0))
+            Ok(WorkStatus::Worked(0))
         }
 
-        fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+        fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
             Err(Fault::stop("the disk is gone"))
         }
     }
 
     #[test]
     fn an_end_that_was_wished_and_went_wrong_is_told_as_a_fault() {
-        let mut parts = Parts::without_signals();
+        let mut parts = NodeBuilder::without_signals();
         let agent = Box::new(FailingAtTheEnd(parts.halt()));
         parts.agents.push(("archive-conductor", agent));
         let running = parts.run(&Process::default()).unwrap();

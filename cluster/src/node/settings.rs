@@ -65,7 +65,7 @@ impl PartialEq for NodeSettings {
 
 /// Which parts a process has, and so which of its settings must fit each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ProcessRole {
     /// A media driver.
     Driver,
     /// A media driver and an archive.
@@ -145,12 +145,12 @@ impl NodeSettings {
     ///
     /// # Errors
     /// [`NodeError::Settings`], with all of them.
-    pub fn check(&self, purpose: Purpose) -> Result<(), NodeError> {
+    pub fn check(&self, purpose: ProcessRole) -> Result<(), NodeError> {
         // They begin with the name of a key.
         let of = |section, fault| ConfigError::Contradiction(format!("{section}.{fault}"));
         let driver = self.driver.contradictions().into_iter();
         let mut faults: Vec<_> = driver.map(|fault| of(DRIVER, fault)).collect();
-        if purpose != Purpose::Driver {
+        if purpose != ProcessRole::Driver {
             let storage = self.archive.storage.check().into_iter();
             faults.extend(storage.map(|fault| of(ARCHIVE, fault)));
             let local = &self.archive.server.local_control_channel;
@@ -161,8 +161,8 @@ impl NodeSettings {
             }
         }
         match purpose {
-            Purpose::Driver => {}
-            Purpose::Archive
+            ProcessRole::Driver => {}
+            ProcessRole::Archive
                 if self.archive.server.control_channel_enabled
                     && self.archive.server.control_channel.is_empty() =>
             {
@@ -170,13 +170,13 @@ impl NodeSettings {
                     "archive.control_channel is not set; allowed is a UDP channel with an endpoint";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
-            Purpose::Archive => {}
-            Purpose::Backup if self.backup.consensus_endpoints.is_empty() => {
+            ProcessRole::Archive => {}
+            ProcessRole::Backup if self.backup.consensus_endpoints.is_empty() => {
                 let needed = "backup.consensus_endpoints is not set; allowed are endpoints host:port of the cluster's members, joined by commas";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
-            Purpose::Backup => {}
-            Purpose::Node => {
+            ProcessRole::Backup => {}
+            ProcessRole::Node => {
                 faults.extend(self.cluster.contradictions());
                 faults.extend(self.cluster.check_sessions(&self.driver).err());
                 let access = &self.archive.access;
@@ -424,7 +424,7 @@ mod tests {
         );
     }
 
-    fn complaints(settings: &NodeSettings, purpose: Purpose) -> Vec<String> {
+    fn complaints(settings: &NodeSettings, purpose: ProcessRole) -> Vec<String> {
         let refused = settings.check(purpose).unwrap_err();
         refused.to_string().lines().map(str::to_owned).collect()
     }
@@ -436,10 +436,10 @@ mod tests {
         fs::write(&file, "").unwrap();
         let name = file.display();
         let settings = NodeSettings::load(std::slice::from_ref(&file), |_| None, &[]).unwrap();
-        settings.check(Purpose::Driver).unwrap();
+        settings.check(ProcessRole::Driver).unwrap();
         for (purpose, needed) in [
-            (Purpose::Archive, "archive.control_channel"),
-            (Purpose::Node, "cluster.members"),
+            (ProcessRole::Archive, "archive.control_channel"),
+            (ProcessRole::Node, "cluster.members"),
         ] {
             let begin = format!("{name}: {needed} is not set; allowed is ");
             let text = &complaints(&settings, purpose)[0];
@@ -455,7 +455,7 @@ mod tests {
         let mut settings = NodeSettings::default();
         let members = "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,[::2]:5";
         settings.cluster.set("members", members).unwrap();
-        settings.check(Purpose::Node).unwrap();
+        settings.check(ProcessRole::Node).unwrap();
         let of = |settings: &NodeSettings| {
             [
                 settings.archive.server.control_channel.clone(),
@@ -466,7 +466,7 @@ mod tests {
         let at = |endpoint: &str| format!("aeron:udp?endpoint={endpoint}");
         let first = settings.filled();
         assert_eq!(of(&first), [at("a:5"), at("a:0"), at("a:0")]);
-        first.check(Purpose::Archive).unwrap();
+        first.check(ProcessRole::Archive).unwrap();
         settings.cluster.set("member_id", "1").unwrap();
         let own = at("c:7");
         settings.archive.set("replication_channel", &own).unwrap();
@@ -488,7 +488,7 @@ mod tests {
         let name = file.display().to_string();
         let settings = NodeSettings::load(&[file], lookup, &flags).unwrap();
         assert_eq!(
-            complaints(&settings, Purpose::Node),
+            complaints(&settings, ProcessRole::Node),
             [
                 "AERON_CLIENT_LIVENESS_TIMEOUT: driver.publication_unblock_timeout must be longer than client_liveness_timeout: 15s is not longer than 20s".to_owned(),
                 format!("{name}:2: archive.catalog_file_sync_level=0 is refused; allowed is file_sync_level=2 or more"),

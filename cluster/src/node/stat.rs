@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use taranis_runtime::{clock::Now, mem::Names};
+use taranis_runtime::{clock::Now, mem::RegionMapper};
 use taranis_transport::tools::stat::Stat;
 
 use super::error::NodeError;
@@ -35,7 +35,7 @@ pub fn show_counters(
     output: &mut dyn Write,
 ) -> Result<(), NodeError> {
     view.show(output, &|| {
-        Ok(Stat::open(&Names::of_files_to_read(), aeron_dir)?.report(Now::read()))
+        Ok(Stat::open(&RegionMapper::of_files_to_read(), aeron_dir)?.report(Now::read()))
     })
 }
 

@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Chores, Completion, Disk, Durability, FileOps};
+use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
 pub(crate) use self::cache::PageCache;
 use crate::{
@@ -239,7 +239,7 @@ impl NodeState {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         self.writer.work(files, chores)
     }
@@ -248,7 +248,7 @@ impl NodeState {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         self.writer.take(completion, files, chores)
     }

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use taranis_runtime::{
     clock::Now,
     mem::{
-        Names,
+        RegionMapper,
         counters::{CountersReader, ReadableCounter},
     },
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::type_id,
 };
 
@@ -61,8 +61,8 @@ impl View {
         let missing = || OperatorError::NoDriver {
             aeron_dir: aeron_dir.to_owned(),
         };
-        let cnc = match glance(&Names::of_files(), &aeron_dir.join(CNC_FILE)) {
-            Ok(Glance::Found(cnc)) if is_alive(cnc.driver_heartbeat_ms()) => cnc,
+        let cnc = match probe_cnc(&RegionMapper::of_files(), &aeron_dir.join(CNC_FILE)) {
+            Ok(CncProbe::Found(cnc)) if is_alive(cnc.driver_heartbeat_ms()) => cnc,
             Ok(_) => return Err(missing()),
             Err(source) => {
                 let aeron_dir = aeron_dir.to_owned();

@@ -4,12 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use taranis_runtime::mem::{
-    Names,
+    RegionMapper,
     error_log::ErrorLogReader,
     mark_file::{MarkFileReader, layout},
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     tools::errors::{DistinctError, text},
 };
 
@@ -41,7 +41,8 @@ impl ErrorLogs {
             .map_err(of_file(cluster_dir))?;
         let mut logs = vec![("consensus module".to_owned(), module.error_log())];
         if let Some(dir) = directory(&module, AERON_DIR)
-            && let Ok(Glance::Found(cnc)) = glance(&Names::of_files_to_read(), &dir.join(CNC_FILE))
+            && let Ok(CncProbe::Found(cnc)) =
+                probe_cnc(&RegionMapper::of_files_to_read(), &dir.join(CNC_FILE))
         {
             logs.push(("driver".to_owned(), Some(cnc.error_log().clone())));
         }

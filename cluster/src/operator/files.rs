@@ -4,7 +4,7 @@
 use std::{fs, io::ErrorKind, path::Path};
 
 use taranis_runtime::mem::{
-    Names,
+    RegionMapper,
     mark_file::{self, MarkFileReader},
 };
 
@@ -51,7 +51,7 @@ pub(super) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, 
     let link = fs::read_to_string(dir.join(format!("{name}.lnk")));
     let dir = link.as_ref().map_or(dir, |link| Path::new(link.trim()));
     let path = dir.join(format!("{name}.dat"));
-    match Names::of_files_to_read().open(&path) {
+    match RegionMapper::of_files_to_read().open(&path) {
         Ok(region) => Ok(MarkFileReader::open(region, mark_file::Kind::Cluster).ok()),
         // A power cut may leave an empty one.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {

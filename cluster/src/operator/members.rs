@@ -93,7 +93,7 @@ impl Asker {
         })
     }
 
-    pub(super) fn ask(&mut self, patience: Duration) -> Result<Members, OperatorError> {
+    pub(super) fn ask(&mut self, timeout: Duration) -> Result<Members, OperatorError> {
         let Self {
             aeron_dir,
             answers,
@@ -125,7 +125,7 @@ impl Asker {
                 return Ok(found);
             }
             let waited_ns = now_ns - began_ns;
-            if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
+            if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {
                 return Err(OperatorError::Silent {
                     aeron_dir: aeron_dir.clone(),
                     waited_ms: waited_ns / 1_000_000,
@@ -140,13 +140,13 @@ impl Members {
     /// Asks the member on the driver in `aeron_dir`.
     ///
     /// # Errors
-    /// [`OperatorError::Client`]; [`OperatorError::Silent`] if nobody answers within `patience`.
+    /// [`OperatorError::Client`]; [`OperatorError::Silent`] if nobody answers within `timeout`.
     pub fn ask(
         aeron_dir: &Path,
         control: &Control,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, OperatorError> {
-        Asker::connect(aeron_dir, control)?.ask(patience)
+        Asker::connect(aeron_dir, control)?.ask(timeout)
     }
 
     /// Why the leadership can't go from the member that was asked to that one.

@@ -167,11 +167,11 @@ impl Member {
         table
     }
 
-    /// Has the cluster do something, and waits until it is done, for `patience` at most; says what came of it.
+    /// Has the cluster do something, and waits until it is done, for `timeout` at most; says what came of it.
     ///
     /// # Errors
     /// [`OperatorError`]: it is refused, has failed, or is not done in that time.
-    pub fn order(&self, order: Order, patience: Duration) -> Result<String, OperatorError> {
+    pub fn order(&self, order: Order, timeout: Duration) -> Result<String, OperatorError> {
         if !self.leads() {
             return Err(OperatorError::NotLeader {
                 aeron_dir: self.view.aeron_dir.clone(),
@@ -195,7 +195,7 @@ impl Member {
                 let took_ms = (Now::read().mono_ns - began.mono_ns) / 1_000_000;
                 return done.map(|what| format!("{what} after {took_ms} ms"));
             }
-            wait(order.name(), began.mono_ns, patience)?;
+            wait(order.name(), began.mono_ns, timeout)?;
         }
     }
 
@@ -212,9 +212,9 @@ impl Member {
 }
 
 /// One pause, unless it has taken too long.
-fn wait(order: &'static str, began_ns: i64, patience: Duration) -> Result<(), OperatorError> {
+fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), OperatorError> {
     let waited_ns = Now::read().mono_ns - began_ns;
-    if u128::try_from(waited_ns).unwrap_or(0) > patience.as_nanos() {
+    if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {
         return Err(OperatorError::Timeout {
             order,
             waited_ms: waited_ns / 1_000_000,

@@ -14,12 +14,9 @@ impl Member {
     ///
     /// # Errors
     /// As [`Self::order`].
-    pub fn validate_recording_log(
-        &self,
-        patience: Duration,
-    ) -> Result<&'static str, OperatorError> {
+    pub fn validate_recording_log(&self, timeout: Duration) -> Result<&'static str, OperatorError> {
         let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
-        let has_complained = self.order_node(order, patience)?;
+        let has_complained = self.order_node(order, timeout)?;
         if OrderOutcome::of(self.view.value(VALIDATION_OUTCOME)) == OrderOutcome::Failed {
             return Err(OperatorError::Failed { order: order.0 });
         }
@@ -36,12 +33,12 @@ impl Member {
     /// As [`Self::order`].
     pub fn replicate_standby_snapshot(
         &self,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<&'static str, OperatorError> {
         let order = "REPLICATE_STANDBY_SNAPSHOT";
         let before = self.view.snapshots();
         let has_complained =
-            self.order_node((order, NodeToggle::ReplicateStandbySnapshot), patience)?;
+            self.order_node((order, NodeToggle::ReplicateStandbySnapshot), timeout)?;
         match (self.view.snapshots() > before, has_complained) {
             (true, _) => Ok("the node has a new snapshot"),
             (false, false) => Ok(
@@ -55,7 +52,7 @@ impl Member {
     fn order_node(
         &self,
         (order, toggle): (&'static str, NodeToggle),
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<bool, OperatorError> {
         self.check_state(order, ACTIVE)?;
         let errors = self.view.errors();
@@ -65,7 +62,7 @@ impl Member {
         }
         let began_ns = Now::read().mono_ns;
         while self.view.value(NODE_CONTROL_TOGGLE) == toggle as i64 {
-            wait(order, began_ns, patience)?;
+            wait(order, began_ns, timeout)?;
         }
         if self.view.value(NODE_CONTROL_TOGGLE) == NodeToggle::Inactive as i64 {
             return Err(OperatorError::Failed { order });

@@ -76,7 +76,7 @@ pub fn recovery_plan(
     let (term, from) = snapshot.as_ref().map_or((-1, 0), |set| {
         (set.at.leadership_term_id, set.at.log_position)
     });
-    let last = files.ladder().last();
+    let last = files.term_history().last();
     let log_start = log.map_or(0, |log| log.start_position);
     let mut table = Table::new(&[
         "can_start",

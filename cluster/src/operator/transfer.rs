@@ -23,7 +23,7 @@ impl Member {
         &self,
         to: Option<i32>,
         control: &Control,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<i32, OperatorError> {
         if !self.leads() {
             let aeron_dir = self.view.aeron_dir.clone();
@@ -32,7 +32,7 @@ impl Member {
         self.check_state(ORDER, ACTIVE)?;
         // Once: a client that connects takes processor time from the members, and they are in a hurry.
         let mut asker = Asker::connect(&self.view.aeron_dir, control)?;
-        let members = asker.ask(patience)?;
+        let members = asker.ask(timeout)?;
         if let Some(why) = members.objection(to) {
             return Err(OperatorError::NotTransferred { to, why });
         }
@@ -47,13 +47,13 @@ impl Member {
         while self.leads() {
             if self.view.toggle() == NEUTRAL {
                 // Between the two looks it may have stepped aside, and another order come.
-                let why = asker.ask(patience)?.standing(to);
+                let why = asker.ask(timeout)?.standing(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }
-            wait(ORDER, began_ns, patience)?;
+            wait(ORDER, began_ns, timeout)?;
         }
         loop {
-            let leader = asker.ask(patience)?.leader;
+            let leader = asker.ask(timeout)?.leader;
             match (leader, to) {
                 (Some(leader), _) if leader == members.member_id => {
                     let why = format!("member {leader} was elected again");
@@ -64,7 +64,7 @@ impl Member {
                     return Err(OperatorError::NotTransferred { to, why });
                 }
                 (Some(leader), _) => return Ok(leader),
-                (None, _) => wait(ORDER, began_ns, patience)?,
+                (None, _) => wait(ORDER, began_ns, timeout)?,
             }
         }
     }

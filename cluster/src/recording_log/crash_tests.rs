@@ -12,8 +12,8 @@ const STAMP: Stamp = Stamp {
 
 type Shown = Vec<(i64, i64, Option<i64>)>;
 
-fn shown(ladder: &Planned) -> Shown {
-    let entries = ladder.entries().iter();
+fn shown(term_history: &Planned) -> Shown {
+    let entries = term_history.entries().iter();
     entries
         .map(|entry| (entry.term, entry.base, entry.end))
         .collect()
@@ -76,7 +76,7 @@ fn dies_anywhere(
     assert!(seen.contains(&old) && seen.contains(&new), "{seen:?}");
 }
 
-const LADDER: [(i64, i64); 4] = [(0, 0), (1, 960), (2, 4_096), (3, 8_192)];
+const TERM_HISTORY: [(i64, i64); 4] = [(0, 0), (1, 960), (2, 4_096), (3, 8_192)];
 const CLOSED: [(i64, i64, Option<i64>); 3] = [
     (0, 0, Some(960)),
     (1, 960, Some(4_096)),
@@ -93,8 +93,8 @@ fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
         (0..=gap.len()).any(|count| *left == [&closed, &gap[..count]].concat())
     };
     let term = |term| move |log: &mut RecordingLog| change(log, Change::Term { term, base: at });
-    dies_anywhere(&LADDER, &term(4), &between);
-    dies_anywhere(&LADDER, &term(9), &between);
+    dies_anywhere(&TERM_HISTORY, &term(4), &between);
+    dies_anywhere(&TERM_HISTORY, &term(9), &between);
     dies_anywhere(
         &[],
         &|log| change(log, Change::Term { term: 2, base: 0 }),
@@ -112,15 +112,15 @@ fn aerons_term_is_there_with_its_end_or_not_09_16_4() {
         change(log, Change::AeronTerm { term, base, end });
     };
     let closed = [&CLOSED[..], &[(3, 8_192, Some(9_600))]].concat();
-    dies_anywhere(&LADDER, &ask, &|left| *left == closed);
+    dies_anywhere(&TERM_HISTORY, &ask, &|left| *left == closed);
 }
 
 #[test]
 fn an_end_is_the_old_one_or_the_new_one() {
     let end = |end| move |log: &mut RecordingLog| change(log, Change::End { term: 3, end });
-    dies_anywhere(&LADDER, &end(9_600), &|_| false);
+    dies_anywhere(&TERM_HISTORY, &end(9_600), &|_| false);
     // Every byte of it is another.
-    dies_anywhere(&LADDER, &end(0x0102_0304_0506_0700), &|_| false);
+    dies_anywhere(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
 }
 
 /// Entries are clamped one by one; the intent has it done again, which `dies_anywhere` does.
@@ -133,7 +133,7 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     };
     let old: Shown = [&CLOSED[..], &[(3, 8_192, None)]].concat();
     let ask = |log: &mut RecordingLog| change(log, Change::Clamp { to: 2_048 });
-    dies_anywhere(&LADDER, &ask, &|left| {
+    dies_anywhere(&TERM_HISTORY, &ask, &|left| {
         left.len() == old.len()
             && left
                 .iter()
@@ -147,27 +147,27 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
 fn invalid_terms_go_from_the_highest_down_09_19_4_d() {
     let old: Shown = [&CLOSED[..], &[(3, 8_192, None)]].concat();
     let ask = |log: &mut RecordingLog| change(log, Change::Invalidate { above: 500 });
-    dies_anywhere(&LADDER, &ask, &|left| {
+    dies_anywhere(&TERM_HISTORY, &ask, &|left| {
         !left.is_empty() && old.starts_with(left)
     });
 }
 
 #[test]
-fn a_rebuilt_ladder_is_the_old_one_or_the_new_one_09_19_4_r() {
+fn a_rebuilt_term_history_is_the_old_one_or_the_new_one_09_19_4_r() {
     let entry = |term, base, end| TermEntry {
         term,
         base,
         end,
         event_in_log: true,
     };
-    let ladder = Ladder::read(vec![
+    let term_history = TermHistory::read(vec![
         entry(0, 0, Some(2_048)),
         entry(1, 2_048, Some(2_048)),
         entry(2, 2_048, Some(5_000)),
         entry(3, 5_000, None),
     ]);
-    let ask = |log: &mut RecordingLog| log.replace(Ticket(1), ladder.planned(), STAMP);
-    dies_anywhere(&LADDER, &ask, &|_| false);
+    let ask = |log: &mut RecordingLog| log.replace(Ticket(1), term_history.planned(), STAMP);
+    dies_anywhere(&TERM_HISTORY, &ask, &|_| false);
 }
 
 /// Changes one behind another are there from the first on, and what is said is a beginning of them.
@@ -191,7 +191,7 @@ fn changes_are_there_in_the_order_of_asking() {
             end: 12_288,
         },
     ];
-    let start = disk(&LADDER);
+    let start = disk(&TERM_HISTORY);
     let mut log = open(&mut start.clone());
     let last_term = |log: &RecordingLog| log.planned.entries().last().map(|last| last.term);
     let mut after = vec![last_term(&log)];
@@ -219,20 +219,20 @@ fn changes_are_there_in_the_order_of_asking() {
 /// 09 §19.4 F: whoever says a term has it in writing.
 #[test]
 fn a_term_is_proven_once_it_is_written_and_not_before() {
-    let start = disk(&LADDER);
+    let start = disk(&TERM_HISTORY);
     let mut log = open(&mut start.clone());
     let (term, base) = (4, 9_600);
     change(&mut log, Change::Term { term, base });
-    assert_eq!(log.ladder().proof(term), None);
+    assert_eq!(log.term_history().proof(term), None);
     Bench::new(start, FILE_NAME).run(&mut log.writer);
     let (_, outcome) = log.next_done().unwrap();
     assert!(matches!(outcome, Outcome::LadderWritten(_)), "{outcome:?}");
-    assert!(log.ladder().proof(term).is_some());
+    assert!(log.term_history().proof(term).is_some());
 }
 
 #[test]
 fn terms_whose_sync_had_failed_are_on_the_disk_once_they_are_read() {
-    let mut after = ForgetfulDisk::new(disk(&LADDER), disk(&LADDER[..2]));
+    let mut after = ForgetfulDisk::new(disk(&TERM_HISTORY), disk(&TERM_HISTORY[..2]));
     let log = RecordingLog::open(&mut after, Path::new(DIRECTORY), Durability::OnDisk).unwrap();
     assert_eq!(shown(&open(&mut after.device).planned), shown(&log.planned));
 }

@@ -1,7 +1,7 @@
 //! The recording log, `recording.log`, which is a member's on-disk index of its leadership terms
 //! and snapshots (08 §2.5, 09 §16, §19.4 F and R).
 //!
-//! At startup, the file is read into the term history ([`Ladder`]). Each later change to that
+//! At startup, the file is read into the term history ([`TermHistory`]). Each later change to that
 //! history is written as a sequence of entry writes, ordered so that a crash at any point leaves a
 //! valid file. When the writes complete, the caller receives a value which proves that the change
 //! is on disk.
@@ -19,12 +19,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::io::{Chores, Completion, Disk, Durability, FileOps};
+use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 
 use crate::{
     election::{Outcome, Ticket},
     file_writer::{FileWriter, Step, WriteFailed, write_again},
-    term_ladder::{Change, Ladder, LadderWritten, Planned, TermEntry},
+    term_history::{Change, Planned, TermEntry, TermHistory, TermHistoryWritten},
 };
 pub(crate) use snapshots::{Part, SnapshotSet};
 
@@ -81,7 +81,7 @@ pub struct RecordingLog {
     /// Its terms as they will be then.
     planned: Planned,
     /// As they are.
-    ladder: Ladder,
+    term_history: TermHistory,
     /// Snapshots whose entries are on their way.
     snapshots_under_way: usize,
 }
@@ -127,20 +127,20 @@ impl RecordingLog {
         let content =
             layout::decode(&file).map_err(|problem| RecordingLogError::Bad { path, problem })?;
         let terms = content.entries.iter().filter(|entry| entry.is_valid_term());
-        let ladder = Ladder::read(terms.map(term_entry).collect());
+        let term_history = TermHistory::read(terms.map(term_entry).collect());
         Ok(Self {
             writer: FileWriter::new(directory.to_path_buf(), FILE_NAME),
             durability,
             content,
-            planned: ladder.planned(),
-            ladder,
+            planned: term_history.planned(),
+            term_history,
             snapshots_under_way: 0,
         })
     }
 
     /// The terms that are on disk.
-    pub fn ladder(&self) -> &Ladder {
-        &self.ladder
+    pub fn term_history(&self) -> &TermHistory {
+        &self.term_history
     }
 
     /// The recording of the log, if a valid TERM entry names one.
@@ -174,16 +174,16 @@ impl RecordingLog {
     }
 
     /// Puts another ladder in the place of this one: by a new file, so that a crash leaves either.
-    pub(crate) fn replace(&mut self, ticket: Ticket, ladder: Planned, stamp: Stamp) {
-        let is_same = same_terms(self.planned.entries(), ladder.entries());
+    pub(crate) fn replace(&mut self, ticket: Ticket, term_history: Planned, stamp: Stamp) {
+        let is_same = same_terms(self.planned.entries(), term_history.entries());
         let mut steps = Vec::new();
         if !is_same {
-            self.content = rewritten(&self.content, &ladder, stamp);
+            self.content = rewritten(&self.content, &term_history, stamp);
             steps.push(self.whole_file());
         }
-        self.planned = ladder.clone();
+        self.planned = term_history.clone();
         self.writer
-            .stage(steps, Some(Writing::Whole(ticket, ladder)));
+            .stage(steps, Some(Writing::Whole(ticket, term_history)));
     }
 
     /// The file as it is to be, in the place of the old one.
@@ -198,13 +198,13 @@ impl RecordingLog {
         loop {
             return Some(match self.writer.next_done()? {
                 Writing::Change(ticket, change) => {
-                    let written = LadderWritten::completed(change);
-                    self.ladder.complete(written);
+                    let written = TermHistoryWritten::completed(change);
+                    self.term_history.complete(written);
                     (ticket, Outcome::LadderWritten(written))
                 }
-                Writing::Whole(ticket, ladder) => {
-                    self.ladder = ladder.completed();
-                    (ticket, Outcome::LadderChecked(self.ladder.clone()))
+                Writing::Whole(ticket, term_history) => {
+                    self.term_history = term_history.completed();
+                    (ticket, Outcome::LadderChecked(self.term_history.clone()))
                 }
                 Writing::Snapshot => {
                     self.snapshots_under_way = self.snapshots_under_way.saturating_sub(1);
@@ -222,7 +222,7 @@ impl RecordingLog {
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Result<usize, WriteFailed> {
         self.writer.work(files, chores)
     }
@@ -231,27 +231,27 @@ impl RecordingLog {
         &mut self,
         completion: Completion,
         files: &mut FileOps,
-        chores: &mut Chores,
+        chores: &mut BlockingOps,
     ) -> Option<Completion> {
         self.writer.take(completion, files, chores)
     }
 
     fn steps_of(&mut self, change: Change, stamp: Stamp) -> Vec<Step> {
         self.planned.change(change);
-        let ladder = self.planned.clone();
-        self.steps_to(&ladder, stamp)
+        let term_history = self.planned.clone();
+        self.steps_to(&term_history, stamp)
     }
 
     /// The writes that lead from this ladder to another: ends and bases of entries that are there first, then new entries by term, then what is marked as
     /// invalid, from the highest term down: a crash between leaves a shorter ladder, and no hole. Each is one write inside one sector.
-    fn steps_to(&mut self, ladder: &Planned, stamp: Stamp) -> Vec<Step> {
+    fn steps_to(&mut self, term_history: &Planned, stamp: Stamp) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
         for entry in &mut self.content.entries {
             if !entry.is_valid_term() {
                 continue;
             }
-            match ladder.entry(entry.leadership_term_id) {
+            match term_history.entry(entry.leadership_term_id) {
                 Some(term) => {
                     let positions = (term.base, term.end.unwrap_or(-1));
                     if positions != (entry.term_base_log_position, entry.log_position) {
@@ -275,7 +275,7 @@ impl RecordingLog {
             .filter(|one| one.is_valid_term());
         let there: BTreeSet<i64> = there.map(|one| one.leadership_term_id).collect();
         let missing = |term: &&TermEntry| !there.contains(&term.term);
-        for term in ladder.entries().iter().filter(missing) {
+        for term in term_history.entries().iter().filter(missing) {
             let entry = entry_of(term, stamp, (self.content.count, self.content.end));
             let bytes = entry.encode();
             self.content.end += bytes.len();
@@ -355,13 +355,13 @@ fn same_terms(left: &[TermEntry], right: &[TermEntry]) -> bool {
 }
 
 /// Everything but the valid TERM entries, and those of another recording, which no file may have beside these; then those of the ladder.
-fn rewritten(content: &Content, ladder: &Planned, stamp: Stamp) -> Content {
+fn rewritten(content: &Content, term_history: &Planned, stamp: Stamp) -> Content {
     let is_kept = |entry: &&Entry| {
         let is_own = entry.recording_id == stamp.recording_id && !entry.is_valid;
         entry.kind != Kind::Term || is_own
     };
     let kept = content.entries.iter().filter(is_kept).cloned();
-    let terms = ladder
+    let terms = term_history
         .entries()
         .iter()
         .map(|term| entry_of(term, stamp, (0, 0)));

@@ -10,7 +10,7 @@ use super::{
     RecordingLog, SnapshotSet, Stamp, Writing, entry_of, laid_out,
     layout::{Content, Entry, Kind},
 };
-use crate::term_ladder::{Ladder, Planned};
+use crate::term_history::{Planned, TermHistory};
 
 impl RecordingLog {
     /// Recordings of snapshots that were taken before a position, valid or not, and of nothing else that is named here.
@@ -69,7 +69,7 @@ impl RecordingLog {
 
     /// The same of a snapshot that a log begins with: the file is as an operator's seeding leaves it.
     pub(crate) fn take_seed(&mut self, set: &SnapshotSet) {
-        self.planned = Ladder::default().planned();
+        self.planned = TermHistory::default().planned();
         self.content = Content::default();
         self.write_anew_with(set);
     }

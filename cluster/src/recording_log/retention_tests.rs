@@ -19,7 +19,7 @@ fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
         sets.iter().map(|set| set.at.log_position).collect()
     };
     dies_anywhere(&start, &|log| log.forget_before(4_096), &|left, _| {
-        assert_eq!(left.ladder().entries().len(), 1);
+        assert_eq!(left.term_history().entries().len(), 1);
         let places = places(left);
         assert!([&[8_192, 4_096, 960][..], &[8_192, 4_096]].contains(&&places[..]));
     });
@@ -43,7 +43,7 @@ fn a_leaders_snapshot_takes_the_place_of_everything_at_one_stroke() {
     dies_anywhere(&start, &ask, &|left, is_said| {
         let has_taken = left.recording_id() == Some(17);
         assert!(has_taken || !is_said);
-        let first = left.ladder().entries()[0];
+        let first = left.term_history().entries()[0];
         let expected = if has_taken {
             (vec![taken.clone()], 4_096)
         } else {

@@ -11,7 +11,7 @@ use crate::{
     node_state::{self, NodeState},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const STAMP: Stamp = Stamp {
     recording_id: 7,
     timestamp: 1_000,
@@ -41,7 +41,7 @@ impl Bench {
             apply(&mut self.file, &step, usize::MAX);
         }
         assert_eq!(
-            ladder_of(&self.file),
+            term_history_of(&self.file),
             shown(&self.log.planned),
             "{change:?}"
         );
@@ -64,14 +64,14 @@ fn apply(file: &mut Vec<u8>, step: &Step, most: usize) {
 
 type Shown = Vec<(i64, i64, Option<i64>)>;
 
-fn shown(ladder: &Planned) -> Shown {
-    let entries = ladder.entries().iter();
+fn shown(term_history: &Planned) -> Shown {
+    let entries = term_history.entries().iter();
     entries
         .map(|entry| (entry.term, entry.base, entry.end))
         .collect()
 }
 
-fn ladder_of(file: &[u8]) -> Shown {
+fn term_history_of(file: &[u8]) -> Shown {
     shown(&Bench::of(file.to_vec()).log.planned)
 }
 
@@ -87,8 +87,8 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     let Some(mut java) = Peer::java("tests/peers/FilesPeer.java", &["write", directory]) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
-    java.finish(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
+    java.finish(TIMEOUT).unwrap();
     let mut ours = Bench::of(Vec::new());
     ours.change(term(0, 0))
         .change(term(2, 960))
@@ -119,7 +119,7 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     fs::write(both.join(node_state::FILE_NAME), node_state::sample(9)).unwrap();
     let directory = both.path().to_str().unwrap();
     let mut java = Peer::java("tests/peers/FilesPeer.java", &["read", directory]).unwrap();
-    let lines: Vec<String> = (0..6).map(|_| java.line(PATIENCE).unwrap()).collect();
+    let lines: Vec<String> = (0..6).map(|_| java.line(TIMEOUT).unwrap()).collect();
     let expected = [
         "TERM 7 0 0 960 1000 true",
         "TERM 7 1 960 960 1000 true",
@@ -143,8 +143,8 @@ fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
     let Some(mut java) = Peer::java("tests/peers/FilesPeer.java", &["snapshots", directory]) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
-    java.finish(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
+    java.finish(TIMEOUT).unwrap();
     let mut both = Bench::of(fs::read(fresh.join(FILE_NAME)).unwrap());
     let newest = SnapshotEntry {
         leadership_term_id: 3,
@@ -177,7 +177,7 @@ fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
         .last()
         .is_none_or(|line| !line.starts_with("CANDIDATE"))
     {
-        lines.push(java.line(PATIENCE).unwrap());
+        lines.push(java.line(TIMEOUT).unwrap());
     }
     let ours = "SNAPSHOT 21 3 0 7168 1000 true".to_owned();
     assert!(lines.contains(&ours), "{lines:?}");
@@ -189,7 +189,7 @@ fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
 
 /// 09 §19.4, "Durable writes": a term that was said is on disk; what a crash leaves between is a ladder that a node may have.
 #[test]
-fn a_crash_inside_a_change_leaves_entries_of_the_old_ladder_or_of_the_new_one() {
+fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_one() {
     let histories: [&[Change]; 3] = [
         &[],
         &[term(0, 0), Change::End { term: 0, end: 960 }],
@@ -222,12 +222,12 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_ladder_or_of_the_new_one() 
                 for most in file.len() - *at as usize..bytes.len() {
                     let mut cut = file.clone();
                     apply(&mut cut, step, most);
-                    assert_between(&before, &after, &ladder_of(&cut));
+                    assert_between(&before, &after, &term_history_of(&cut));
                 }
                 apply(&mut file, step, usize::MAX);
-                assert_between(&before, &after, &ladder_of(&file));
+                assert_between(&before, &after, &term_history_of(&file));
             }
-            assert_eq!(ladder_of(&file), after);
+            assert_eq!(term_history_of(&file), after);
         }
     }
 }
@@ -241,7 +241,7 @@ fn assert_between(before: &Shown, after: &Shown, found: &Shown) {
     }
     let closed = found.iter().rev().skip(1).all(|entry| entry.2.is_some());
     assert!(closed, "only the last term may be open: {found:?}");
-    let terms = |ladder: &Shown| ladder.iter().map(|entry| entry.0).collect::<Vec<_>>();
+    let terms = |term_history: &Shown| term_history.iter().map(|entry| entry.0).collect::<Vec<_>>();
     let (before, after, found) = (terms(before), terms(after), terms(found));
     for term in before.iter().filter(|term| after.contains(term)) {
         assert!(
@@ -281,7 +281,7 @@ fn a_clamp_that_was_cut_off_is_done_again() {
         let mut again = Bench::of(file);
         again.change(clamp);
         assert_eq!(
-            ladder_of(&again.file),
+            term_history_of(&again.file),
             expected,
             "after {done} of {} steps",
             steps.len()
@@ -290,22 +290,22 @@ fn a_clamp_that_was_cut_off_is_done_again() {
 }
 
 #[test]
-fn a_rebuilt_ladder_is_a_new_file_with_what_was_no_term_of_it() {
+fn a_rebuilt_term_history_is_a_new_file_with_what_was_no_term_of_it() {
     let mut bench = Bench::of(Vec::new());
     bench
         .change(term(0, 0))
         .change(term(1, 960))
         .change(term(2, 4_096));
     bench.change(Change::Invalidate { above: 2_000 });
-    let ladder = Ladder::read(vec![TermEntry {
+    let term_history = TermHistory::read(vec![TermEntry {
         term: 0,
         base: 0,
         end: None,
         event_in_log: true,
     }]);
-    let content = rewritten(&bench.log.content, &ladder.planned(), STAMP);
+    let content = rewritten(&bench.log.content, &term_history.planned(), STAMP);
     let file: Vec<u8> = content.entries.iter().flat_map(Entry::encode).collect();
-    assert_eq!(ladder_of(&file), [(0, 0, None)]);
+    assert_eq!(term_history_of(&file), [(0, 0, None)]);
     let read = layout::decode(&file).unwrap();
     let invalid: Vec<i64> = read
         .entries

@@ -200,7 +200,7 @@ impl<'a> Cluster<'a> {
         // No request may follow one that was given up: the module numbers them as they arrive.
         while !self.node.was_stopped {
             match send(self.node) {
-                Err(not_sent) if not_sent.is_worth_a_retry() => {
+                Err(not_sent) if not_sent.is_retryable() => {
                     self.idle().map_err(|Stopping| Refused::Closed)?;
                 }
                 sent => return sent,

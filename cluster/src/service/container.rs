@@ -2,7 +2,7 @@
 
 use taranis_archive::client::ArchiveContext;
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     halt::Halt,
@@ -58,7 +58,7 @@ const LOOK_NS: i64 = 1_000_000;
 ///     ) -> Result<(), ServiceError> {
 ///         let Some(session) = session else { return Ok(()) };
 ///         while let Err(not_sent) = session.offer(cluster, message) {
-///             if !not_sent.is_worth_a_retry() {
+///             if !not_sent.is_retryable() {
 ///                 break;
 ///             }
 ///             cluster.idle()?;
@@ -412,7 +412,7 @@ impl ServiceContainer {
         }
     }
 
-    fn on_end(&mut self, end: End, cycle: &Cycle<'_>) -> Result<Turn, Fault> {
+    fn on_end(&mut self, end: End, cycle: &Cycle<'_>) -> Result<WorkStatus, Fault> {
         // What on_terminate, or the cause of the end, left to be reported.
         if let Stage::Running(running) = &mut self.stage {
             for error in std::mem::take(&mut running.node.faults) {
@@ -423,12 +423,12 @@ impl ServiceContainer {
         let result = match end {
             // Who waits for this process must learn that nobody serves any more.
             End::Stopped if self.aeron.is_closed() => Err(Fault::stop(ContainerError::AeronClosed)),
-            End::Stopped => Ok(Turn::Worked(0)),
+            End::Stopped => Ok(WorkStatus::Worked(0)),
             End::Terminated => {
                 if let Some(halt) = &self.on_termination {
                     halt.request(&self.name, "the consensus module ended the service");
                 }
-                Ok(Turn::Finished)
+                Ok(WorkStatus::Finished)
             }
             End::Failed(error) => {
                 if let Stage::Running(running) = &self.stage {
@@ -453,12 +453,12 @@ impl Agent for ServiceContainer {
         self.counters = Some(counters);
         if let Some(mark) = &self.mark {
             mark.signal_ready(cycle.now);
-            mark.keep_up(cycle.pulse);
+            mark.keep_up(cycle.heartbeats);
         }
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Some(counters) = &mut self.counters {
             counters.on_turn(cycle.now.mono_ns);
         }
@@ -472,18 +472,18 @@ impl Agent for ServiceContainer {
         match self.work(cycle) {
             Ok(work) => {
                 self.count_snapshot();
-                Ok(Turn::Worked(work))
+                Ok(WorkStatus::Worked(work))
             }
             Err(end) => self.on_end(end, cycle),
         }
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Stage::Running(running) = &mut self.stage {
             let end = running.terminate(&mut *self.service, cycle);
             self.on_end(end, cycle)?;
         }
-        Ok(Turn::Finished)
+        Ok(WorkStatus::Finished)
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {

@@ -39,7 +39,7 @@ pub enum NotSent {
 impl NotSent {
     /// Whether the same call may succeed soon, so that a callback may idle and try again. A client that is gone is none of
     /// these: whoever waits for it never reads of its session's end (09 §20.4).
-    pub fn is_worth_a_retry(self) -> bool {
+    pub fn is_retryable(self) -> bool {
         matches!(
             self,
             Self::Refused(Refused::BackPressured | Refused::AdminAction)

@@ -1,7 +1,7 @@
 //! The service's subscription to the log (09 §14.3). It joins a log and reads it no further than
 //! the commit position.
 
-use taranis_runtime::{clock::Now, pacer::Pacer};
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::{
     client::{Aeron, Image, ImageHandlers, Pending, Subscription},
     log::{Action, Fragment, ImageAssembler},
@@ -27,7 +27,7 @@ pub(super) struct Joining {
     pub(super) join: Join,
     /// The consensus module was told that it is joined: the service has read so far.
     pub(super) is_joined: bool,
-    pacer: Pacer,
+    backoff: RetryBackoff,
     step: Step,
 }
 
@@ -66,7 +66,7 @@ impl Joining {
         Self {
             join,
             is_joined: false,
-            pacer: Pacer::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
+            backoff: RetryBackoff::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
             step: Step::Add,
         }
     }
@@ -82,7 +82,7 @@ impl Joining {
     ) -> Result<Option<JoinedLog>, ContainerError> {
         let (aeron, here) = (&node.aeron, node.log_position);
         match std::mem::replace(&mut self.step, Step::Taken) {
-            Step::Add if !self.pacer.is_due(now.mono_ns) => self.step = Step::Add,
+            Step::Add if !self.backoff.is_due(now.mono_ns) => self.step = Step::Add,
             Step::Add if self.join.recording_id.is_some() && here < self.join.log_position => {
                 // A log before was over before the service had come to it.
                 self.step = self.miss(self.join.log_position, None, (node, archive), now)?;
@@ -160,7 +160,7 @@ impl Joining {
     }
 
     fn fail(&mut self, now: Now) {
-        self.pacer.failed(now.mono_ns);
+        self.backoff.failed(now.mono_ns);
         self.step = Step::Add;
     }
 

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// How long a client has to accept the error before its session is closed.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The least time between two rejections in the error log, which a client could otherwise fill.
 const RECORD_INTERVAL_NS: i64 = 10_000_000_000;
 /// The longest reason that a client is sent, in characters. It fits the smallest egress term.
@@ -98,7 +98,7 @@ impl Node {
             return Ok(());
         };
         sender
-            .send_error(&mut Cluster::new(self, turns), PATIENCE, &reason)
+            .send_error(&mut Cluster::new(self, turns), TIMEOUT, &reason)
             .map_err(|Stopping| Broken::Stopped)
     }
 }

@@ -42,7 +42,7 @@ impl ClientSession {
     /// Sends a message to the client, if this member leads; the others return [`MOCKED_OFFER`]. Allocates nothing.
     ///
     /// # Errors
-    /// [`NotSent`]; [`NotSent::is_worth_a_retry`] says whether to [`Cluster::idle`] and try again. The way to the client is
+    /// [`NotSent`]; [`NotSent::is_retryable`] says whether to [`Cluster::idle`] and try again. The way to the client is
     /// made while the session is opened: until it is there, an offer is back pressured.
     pub fn offer(self, cluster: &mut Cluster<'_>, message: &[u8]) -> Result<i64, NotSent> {
         cluster.ensure_may_send()?;
@@ -59,16 +59,16 @@ impl ClientSession {
     pub fn offer_within(
         self,
         cluster: &mut Cluster<'_>,
-        patience: Duration,
+        timeout: Duration,
         message: &[u8],
     ) -> Result<bool, Stopping> {
-        match self.try_offer_within(cluster, patience, message)? {
+        match self.try_offer_within(cluster, timeout, message)? {
             Ok(()) => return Ok(true),
             Err(NotSent::Refused(Refused::MessageTooLong { length, max })) => {
                 let id = self.id;
                 self.report(
                     cluster,
-                    patience,
+                    timeout,
                     ContainerError::AnswerTooLong { id, length, max },
                 )?;
             }
@@ -85,11 +85,11 @@ impl ClientSession {
     pub fn try_offer_within(
         self,
         cluster: &mut Cluster<'_>,
-        patience: Duration,
+        timeout: Duration,
         message: &[u8],
     ) -> Result<Result<(), NotSent>, Stopping> {
         Ok(
-            match self.within(cluster, patience, |cluster| self.offer(cluster, message))? {
+            match self.within(cluster, timeout, |cluster| self.offer(cluster, message))? {
                 // The stream counts the session's header, too.
                 Err(NotSent::Refused(Refused::MessageTooLong { max, .. })) => {
                     let max = max.saturating_sub(SessionMessageHeader::LENGTH);
@@ -109,7 +109,7 @@ impl ClientSession {
     fn report(
         self,
         cluster: &mut Cluster<'_>,
-        patience: Duration,
+        timeout: Duration,
         error: ContainerError,
     ) -> Result<(), Stopping> {
         let detail = error.to_string();
@@ -117,14 +117,14 @@ impl ClientSession {
         if session.is_some_and(|session| !mem::replace(&mut session.was_reported, true)) {
             cluster.node.faults.push(error);
         }
-        self.send_error(cluster, patience, &detail)
+        self.send_error(cluster, timeout, &detail)
     }
 
     /// Sends the client a session event with the code ERROR, if this member answers it.
     pub(super) fn send_error(
         self,
         cluster: &mut Cluster<'_>,
-        patience: Duration,
+        timeout: Duration,
         detail: &str,
     ) -> Result<(), Stopping> {
         let event = SessionEvent {
@@ -146,22 +146,20 @@ impl ClientSession {
             Ok(session.send(self.id, &[&event], &node.aeron, report)?)
         };
         // A client that takes not even this is gone, or was closed.
-        self.within(cluster, patience, tell).map(drop)
+        self.within(cluster, timeout, tell).map(drop)
     }
 
     #[inline]
     fn within(
         self,
         cluster: &mut Cluster<'_>,
-        patience: Duration,
+        timeout: Duration,
         send: impl Fn(&mut Cluster<'_>) -> Result<i64, NotSent>,
     ) -> Result<Result<(), NotSent>, Stopping> {
         let mut until_ns = None;
         loop {
             let not_sent = match send(cluster) {
-                Err(not_sent) if not_sent.is_worth_a_retry() && !self.is_closing(cluster) => {
-                    not_sent
-                }
+                Err(not_sent) if not_sent.is_retryable() && !self.is_closing(cluster) => not_sent,
                 done => return Ok(done.map(drop)),
             };
             if until_ns.is_some_and(|until_ns| cluster.mono_ns() >= until_ns) {
@@ -172,7 +170,7 @@ impl ClientSession {
             cluster.idle()?;
             // The time before is that of the turn's begin, and the callback may have taken long since.
             until_ns
-                .get_or_insert_with(|| cluster.mono_ns().saturating_add(Nanos::from(patience).0));
+                .get_or_insert_with(|| cluster.mono_ns().saturating_add(Nanos::from(timeout).0));
         }
     }
 

@@ -10,7 +10,7 @@ use taranis_runtime::{
     sim::Simulation,
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::type_id,
 };
 
@@ -46,7 +46,7 @@ impl Ticking {
     fn schedule_next(&self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         let deadline = cluster.time() + TICK_MS;
         while let Err(refused) = cluster.schedule_timer(self.count + 1, deadline) {
-            if !refused.is_worth_a_retry() {
+            if !refused.is_retryable() {
                 return Err(refused.into());
             }
             cluster.idle()?;
@@ -198,7 +198,8 @@ impl World {
     /// Up to where the backup says that all is whole, if it is at this moment.
     fn whole(&self) -> Option<i64> {
         let names = self.simulation.names(self.machines[BACKUP].host);
-        let Ok(Glance::Found(cnc)) = glance(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
+        let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE))
+        else {
             return None;
         };
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());

@@ -4,7 +4,7 @@
 use std::sync::mpsc::{Receiver, Sender};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
 };
@@ -262,18 +262,18 @@ impl Agent for Bidder {
         "bidder"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         // All else comes by its driver, or has time until its thread looks again.
         if let Some(due_ns) = self.bids.as_ref().and_then(|bids| bids.next_due_ns()) {
             cycle.wake.at(due_ns.max(now.mono_ns + WAKE_NS));
         }
         match self.work(now) {
-            Ok(work) => Ok(Turn::Worked(work)),
+            Ok(work) => Ok(WorkStatus::Worked(work)),
             Err(error) => {
                 // The link is idle again: the next turn begins another session.
                 self.tell(Heard::Lost(error.to_string()));
-                Ok(Turn::Worked(1))
+                Ok(WorkStatus::Worked(1))
             }
         }
     }

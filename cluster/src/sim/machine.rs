@@ -16,9 +16,10 @@ use super::{
 };
 use crate::{
     node::{
-        NodeError, NodeSettings, Parts, begins_anew,
+        NodeBuilder, NodeError, NodeSettings,
         directories::Held,
         environment::{Environment, Time},
+        needs_restart,
     },
     service::ClusteredService,
 };
@@ -71,7 +72,7 @@ impl Machine {
         &mut self,
         simulation: &mut Simulation,
         settings: &NodeSettings,
-        add: impl FnOnce(&mut Parts) -> Result<(), NodeError>,
+        add: impl FnOnce(&mut NodeBuilder) -> Result<(), NodeError>,
     ) -> Result<(), SimError> {
         self.lives += 1;
         let me = Owner {
@@ -82,7 +83,7 @@ impl Machine {
         let (mut refused, mut halt) = (None, None);
         let process = simulation.start(&self.name, self.host, |place| {
             halt = Some(place.halt());
-            let mut parts = Parts::within(environment(place, me, before), place.halt());
+            let mut parts = NodeBuilder::within(environment(place, me, before), place.halt());
             #[cfg(test)]
             self.departure.clone_from(&parts.departure);
             let threads = add(&mut parts).and_then(|()| threads(place, parts, settings));
@@ -107,9 +108,9 @@ impl Machine {
     }
 
     /// Whether its process has ended only to be started again.
-    pub(super) fn begins_anew(&self) -> bool {
+    pub(super) fn needs_restart(&self) -> bool {
         let reason = self.halt.as_ref().and_then(Halt::reason);
-        reason.is_some_and(begins_anew)
+        reason.is_some_and(needs_restart)
     }
 
     /// Asks its process to end.
@@ -146,7 +147,7 @@ impl Machine {
 
 /// The parts of a member, as `taranis node` has them.
 pub(super) fn add_member(
-    parts: &mut Parts,
+    parts: &mut NodeBuilder,
     settings: &NodeSettings,
     service: Box<dyn ClusteredService>,
 ) -> Result<(), NodeError> {
@@ -179,12 +180,12 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
 
 fn threads(
     place: &mut Place,
-    parts: Parts,
+    parts: NodeBuilder,
     settings: &NodeSettings,
 ) -> Result<Vec<Invoker>, NodeError> {
-    let crews = settings.process.place(parts.into_agents(), &[])?;
-    let thread = crews.into_iter().map(|crew| {
-        let agents = crew.agents.into_iter().map(|(_, agent)| agent).collect();
+    let groups = settings.process.place(parts.into_agents(), &[])?;
+    let thread = groups.into_iter().map(|group| {
+        let agents = group.agents.into_iter().map(|(_, agent)| agent).collect();
         let (backend, rng) = (place.backend(), place.rng());
         Invoker::new(agents, backend, rng, place.halt(), place.fault_handler())
     });

@@ -8,10 +8,10 @@
 //!     └── Observer: reads all members' counters after each round ──► Rules (invariants)
 //! ```
 //!
-//! `Story` is the scenario that drives a run.
+//! `Scenario` is the scenario that drives a run.
 //!
 //! The processes are built from the same components as `taranis node`. Each member's service is
-//! wrapped in [`Errands`], a workload in which client messages also cause timers and messages from
+//! wrapped in [`TimerWorkload`], a workload in which client messages also cause timers and messages from
 //! the services to the cluster.
 //!
 //! The seed determines delays, packet loss, the order of duty cycles, the layout of agents on
@@ -27,8 +27,6 @@ mod bidder;
 mod bug;
 mod burden;
 mod configs;
-mod errands;
-mod errands_snapshot;
 mod error;
 mod leaks;
 mod linearizability;
@@ -41,18 +39,21 @@ mod odd_service;
 mod options;
 mod plan;
 mod rules;
+mod scenario;
 #[cfg(test)]
 mod scenes;
 #[cfg(test)]
 mod several_services;
 #[cfg(test)]
 mod slow_names;
-mod story;
+mod timer_workload;
+mod timer_workload_snapshot;
 #[cfg(test)]
 mod transfer;
 
+pub use crate::compat::sim::*;
 pub use bug::Bug;
-pub use errands::{Errands, ErrandsCounters, ErrandsShown};
 pub use error::SimError;
 pub use options::Options;
-pub use story::{Outcome, run, run_planted};
+pub use scenario::{Outcome, run, run_planted};
+pub use timer_workload::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState};

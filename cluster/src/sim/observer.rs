@@ -4,18 +4,18 @@
 use std::path::Path;
 
 use taranis_runtime::mem::{
-    Names,
+    RegionMapper,
     counters::{Counter, CountersReader, ReadableCounter},
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::{StreamKey, type_id},
 };
 
 use super::{
     configs::AERON_DIR,
-    errands::{ErrandsCounters, ErrandsShown},
     rules::Rules,
+    timer_workload::{TimerWorkloadCounters, TimerWorkloadState},
 };
 use crate::{
     client::ClusterContext,
@@ -56,7 +56,7 @@ struct Handles {
     position: ReadableCounter,
     snapshots: ReadableCounter,
     /// Where the service has some.
-    errands: Option<ErrandsCounters>,
+    timer_workload: Option<TimerWorkloadCounters>,
 }
 
 /// What a member shows now.
@@ -67,7 +67,7 @@ pub(super) struct Shown {
     pub(super) commit_position: i64,
     pub(super) term: i64,
     pub(super) service: ServiceState,
-    pub(super) errands: ErrandsShown,
+    pub(super) timer_workload: TimerWorkloadState,
     /// Taken in this life.
     pub(super) snapshots: i64,
 }
@@ -82,10 +82,10 @@ impl Observer {
     }
 
     /// A member starts: what it shows from now on is in another file.
-    pub(super) fn on_start(&mut self, member: usize, names: &Names) {
+    pub(super) fn on_start(&mut self, member: usize, names: &RegionMapper) {
         let path = Path::new(AERON_DIR).join(CNC_FILE);
-        let found = match glance(names, &path) {
-            Ok(Glance::Found(cnc)) => {
+        let found = match probe_cnc(names, &path) {
+            Ok(CncProbe::Found(cnc)) => {
                 let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
                 CountersReader::open(values.clone(), metadata.clone()).ok()
             }
@@ -129,8 +129,8 @@ impl Observer {
                 digest: handles.digest.get().cast_unsigned(),
                 position: handles.position.get(),
             },
-            errands: (handles.errands.as_ref())
-                .map_or_else(ErrandsShown::default, ErrandsCounters::shown),
+            timer_workload: (handles.timer_workload.as_ref())
+                .map_or_else(TimerWorkloadState::default, TimerWorkloadCounters::shown),
             snapshots: handles.snapshots.get(),
         })
     }
@@ -195,7 +195,7 @@ impl Shown {
             commit_position,
             term,
             service,
-            errands: ErrandsShown::default(),
+            timer_workload: TimerWorkloadState::default(),
             snapshots: 0,
         }
     }
@@ -226,6 +226,6 @@ fn handles(counters: &CountersReader, types: CounterTypes) -> Option<Handles> {
         commit_position: of(type_id::COMMIT_POSITION)?,
         term: of(type_id::LEADERSHIP_TERM_ID)?,
         snapshots: of(type_id::SNAPSHOT_COUNT)?,
-        errands: ErrandsCounters::find(counters),
+        timer_workload: TimerWorkloadCounters::find(counters),
     })
 }

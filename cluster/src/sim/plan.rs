@@ -5,7 +5,7 @@ use taranis_runtime::cycle::Rng;
 
 use super::{
     burden::{Burden, Flood},
-    story::{Blackout, Cut, SlowInstall, Trouble},
+    scenario::{Blackout, Cut, SlowInstall, Trouble},
 };
 use crate::node::ThreadingMode;
 

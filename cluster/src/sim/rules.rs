@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{errands::ErrandsShown, observer::Shown};
+use super::{observer::Shown, timer_workload::TimerWorkloadState};
 use crate::demo::ServiceState;
 
 /// The rules, and what has been seen so far.
@@ -27,7 +27,7 @@ pub(super) struct Rules {
     /// By number of the bid.
     applied: BTreeMap<i64, (u64, i64)>,
     /// By number of errands done.
-    errands: BTreeMap<i64, i64>,
+    timer_workload: BTreeMap<i64, i64>,
     /// The leader that is to stay, and its term.
     kept: Option<(usize, i64)>,
     /// The leader that reaches no other member, and the first bid that was sent since.
@@ -49,7 +49,7 @@ impl Rules {
             leaders: BTreeMap::new(),
             committed: 0,
             applied: BTreeMap::new(),
-            errands: BTreeMap::new(),
+            timer_workload: BTreeMap::new(),
             kept: None,
             deposed: None,
             broken: Vec::new(),
@@ -103,7 +103,8 @@ impl Rules {
         }
         self.leaders.split_off(&of(|kept| kept.term + 1));
         self.applied.split_off(&of(|kept| kept.service.count + 1));
-        self.errands.split_off(&of(|kept| kept.errands.done + 1));
+        self.timer_workload
+            .split_off(&of(|kept| kept.timer_workload.done + 1));
     }
 
     /// Takes what all members show at one moment; nothing of those that are down.
@@ -115,7 +116,7 @@ impl Rules {
         for (member, shown) in shown() {
             self.check_commit(member, shown);
             self.check_service(member, shown);
-            self.check_errands(member, shown.errands);
+            self.check_timer_workload(member, shown.timer_workload);
             if shown.is_leader() {
                 self.check_leader(member, shown);
             }
@@ -173,9 +174,9 @@ impl Rules {
         }
     }
 
-    fn check_errands(&mut self, member: usize, shown: ErrandsShown) {
-        let ErrandsShown { done, digest, .. } = shown;
-        let first = *self.errands.entry(done).or_insert(digest);
+    fn check_timer_workload(&mut self, member: usize, shown: TimerWorkloadState) {
+        let TimerWorkloadState { done, digest, .. } = shown;
+        let first = *self.timer_workload.entry(done).or_insert(digest);
         if first != digest {
             self.broken.push(format!(
                 "member {member}: digest {digest:016x} after {done} errands, where another had {first:016x}"
@@ -334,15 +335,15 @@ mod tests {
     }
 
     #[test]
-    fn another_digest_after_as_many_errands_is_found() {
+    fn another_digest_after_as_many_timer_workload_is_found() {
         let of = |done, digest| {
-            let errands = ErrandsShown {
+            let timer_workload = TimerWorkloadState {
                 done,
                 digest,
                 left: 0,
             };
             let mut shown = follower(96);
-            shown.errands = errands;
+            shown.timer_workload = timer_workload;
             Some(shown)
         };
         let history: [&[_]; 3] = [

@@ -32,7 +32,7 @@ use crate::{
 const REPLAY_CHANNEL: &str = "aeron:ipc";
 const REPLAY_STREAM: i32 = 103;
 /// For how long nothing may move.
-const PATIENCE_NS: i64 = 10_000_000_000;
+const TIMEOUT_NS: i64 = 10_000_000_000;
 
 /// Streams of snapshots.
 pub(crate) const SERVICE_STREAM: i32 = 106;

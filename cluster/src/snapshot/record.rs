@@ -12,7 +12,7 @@ use taranis_transport::{
     uri::{ChannelUri, keys},
 };
 
-use super::{Owner, PATIENCE_NS, error::SnapshotError};
+use super::{Owner, TIMEOUT_NS, error::SnapshotError};
 use crate::{adding::Adding, login::ArchiveLogin};
 
 /// A stream that the archive records. Poll it until it is open, offer the snapshot's pieces, and poll again until all is recorded.
@@ -186,7 +186,7 @@ impl Drop for Visit {
 /// Fails when nothing has moved for too long.
 pub(crate) fn wait(moved_ns: i64, now: Now, what: &'static str) -> Result<(), SnapshotError> {
     let waited_ns = now.mono_ns.saturating_sub(moved_ns);
-    if waited_ns <= PATIENCE_NS {
+    if waited_ns <= TIMEOUT_NS {
         return Ok(());
     }
     let waited_ms = waited_ns / 1_000_000;

@@ -4,7 +4,7 @@ use taranis_archive::{
     client::{Connect, Descriptor, Incoming, Session},
     codecs::ControlResponseCode,
 };
-use taranis_runtime::{clock::Now, pacer::Pacer};
+use taranis_runtime::{clock::Now, retry_backoff::RetryBackoff};
 use taranis_transport::{
     client::Aeron,
     log::{Action, ImageAssembler},
@@ -18,7 +18,7 @@ use super::{
 use crate::login::ArchiveLogin;
 
 /// Of questions where a recording ends that is about to.
-const END_PACER: Pacer = Pacer::forgiving(1_000_000, 100_000_000);
+const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
 
 /// The pieces of a snapshot, in their order. Poll it until it is open, then take one after the other.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct SnapshotReplay {
     /// Where it ended when it was taken, if that is known.
     end: Option<i64>,
     step: Step,
-    pacer: Pacer,
+    backoff: RetryBackoff,
     moved_ns: i64,
     /// The last one that was taken.
     piece: Vec<u8>,
@@ -80,7 +80,7 @@ impl SnapshotReplay {
             recording_id,
             end,
             step: Step::Connect(Box::new(archive.connect(aeron, now)?)),
-            pacer: END_PACER,
+            backoff: END_BACKOFF,
             moved_ns: now.mono_ns,
             piece: Vec::new(),
         })
@@ -109,7 +109,7 @@ impl SnapshotReplay {
                 Some(session) => Step::Describe(Box::new(session), None),
                 None => Step::Connect(connect),
             },
-            Step::Describe(session, None) if !self.pacer.is_due(now.mono_ns) => {
+            Step::Describe(session, None) if !self.backoff.is_due(now.mono_ns) => {
                 Step::Describe(session, None)
             }
             Step::Describe(mut session, None) => {
@@ -121,7 +121,7 @@ impl SnapshotReplay {
                     None => Step::Describe(session, Some(correlation_id)),
                     // Its end is on its way.
                     Some(extent) if extent.end < 0 => {
-                        self.pacer.failed(now.mono_ns);
+                        self.backoff.failed(now.mono_ns);
                         Step::Describe(session, None)
                     }
                     Some(Extent { end, .. }) if self.end.is_some_and(|whole| whole != end) => {

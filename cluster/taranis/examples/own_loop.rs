@@ -2,7 +2,7 @@
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
-use taranis::node::{NodeSettings, Parts};
+use taranis::node::{NodeBuilder, NodeSettings};
 
 const MEMBERS: &str =
     "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
@@ -26,9 +26,10 @@ impl ClusteredService for Echo {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&[MEMBERS])?;
-    let mut node = Parts::of_node(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
+    let mut node =
+        NodeBuilder::of_node(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
     let mut idle = taranis::IdleStrategy::BACKOFF;
-    while let taranis::Cycled::Worked(work) = node.cycle()? {
+    while let taranis::CycleStatus::Worked(work) = node.cycle()? {
         // Your own work has its place here.
         idle.pause(work);
     }

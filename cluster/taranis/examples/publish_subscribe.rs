@@ -1,12 +1,12 @@
 // A message through a driver in this process. Beside a driver that runs, the client is enough.
 use std::{error::Error, time::Duration};
 
-use taranis::node::{NodeSettings, Parts};
+use taranis::node::{NodeBuilder, NodeSettings};
 use taranis::{IdleStrategy, client::SharedClient};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&["driver.ipc_term_buffer_length=1m"])?;
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     let driver = parts.run(&settings.process)?;
 

@@ -2,12 +2,12 @@
 use std::{error::Error, time::Duration};
 
 use taranis::archive::{Archive, ArchiveContext, Replay, SourceLocation};
-use taranis::node::{NodeSettings, Parts};
+use taranis::node::{NodeBuilder, NodeSettings};
 use taranis::{IdleStrategy, client::SharedClient};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&["archive.dir=recordings"])?;
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     let server = parts.run(&settings.process)?;

@@ -2,7 +2,7 @@
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
-use taranis::node::{NodeSettings, Parts};
+use taranis::node::{NodeBuilder, NodeSettings};
 
 const MEMBERS: &str =
     "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010";
@@ -28,7 +28,7 @@ impl ClusteredService for Count {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&[MEMBERS])?;
-    let node = Parts::of_node(&settings, Count(0))?.run(&settings.process)?;
+    let node = NodeBuilder::of_node(&settings, Count(0))?.run(&settings.process)?;
     println!("ended by {}", node.wait()?.why);
     Ok(())
 }

@@ -4,10 +4,10 @@
 //! | Feature | Module | Contents | Start with |
 //! |---|---|---|---|
 //! | | [`client`], [`uri`] | Publications, subscriptions and counters, for any Aeron media driver | [`client::SharedClient`] |
-//! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::Parts` |
+//! | `driver` | `driver`, `node` | A media driver and other components, embedded in your process | `node::NodeBuilder` |
 //! | `archive` | `archive` | A client for any Aeron archive | `archive::Archive` |
 //! | `cluster` | `cluster` | Clustered services, and a client for any Aeron cluster. Enables `driver` and `archive`. | `cluster::ClusteredService` |
-//! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::Voice` |
+//! | `cli` | `command_line` | Messages and exit statuses in the style of the `taranis` command. Depends on `clap`. | `command_line::CliOutput` |
 //!
 //! All features except `cli` are enabled by default. With no features, or with only `archive`, none
 //! of the cluster code is compiled. The `driver` feature compiles as much code as `cluster` does.
@@ -50,6 +50,8 @@
 pub use taranis_cluster::command_line;
 #[cfg(feature = "driver")]
 pub use taranis_cluster::node;
+#[doc(hidden)]
+pub use taranis_runtime::invoker::Cycled;
 pub use taranis_runtime::{
     self as runtime,
     clock::Now,
@@ -58,7 +60,7 @@ pub use taranis_runtime::{
     halt::{Halt, HaltReason},
     idle::IdleStrategy,
     idmap::IdMap,
-    invoker::Cycled,
+    invoker::CycleStatus,
     pin,
 };
 #[cfg(feature = "driver")]

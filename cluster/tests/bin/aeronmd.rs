@@ -5,7 +5,7 @@ use std::{fs, os::unix::process::CommandExt};
 use taranis_cluster::node::NodeSettings;
 use taranis_runtime::{
     idle::{Backoff, IdleStrategy},
-    mem::Names,
+    mem::RegionMapper,
     testing::FreshDir,
 };
 use taranis_transport::{client::request_driver_termination, counters::SystemCounter};
@@ -173,7 +173,7 @@ fn started_as_aerons_tests_do_it_has_their_labels_and_no_complaint() {
         let label = client.aeron().counters().get(counter.id()).unwrap().label();
         assert!(label.contains(expected), "{label}");
     }
-    assert!(request_driver_termination(&Names::of_files(), &driver.dir, b"").unwrap());
+    assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"").unwrap());
     let (status, out, err) = driver.ended();
     assert_eq!((status.code(), err.as_str()), (Some(0), ""));
     assert!(out.contains("\n    mtu_length=1408\n"), "{out}");

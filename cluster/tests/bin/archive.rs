@@ -235,7 +235,7 @@ fn its_commands_print_no_control_characters_from_a_clients_channel() {
 }
 
 #[test]
-fn the_log_thread_runs_on_the_core_for_chores() {
+fn the_log_thread_runs_on_the_core_for_blocking_ops() {
     let disk = FreshDir::on_disk("bin-archive-log-core");
     let core = pin::allowed_cores()[0].0;
     let mut arguments = arguments(&disk);

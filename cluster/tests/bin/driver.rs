@@ -7,17 +7,17 @@ use std::{
 };
 
 use taranis_runtime::{
-    bells::{GATE_FILES, Knocker},
     io::open_files,
     mem::{
-        Names,
+        RegionMapper,
         dir_lock::{DirectoryLock, Owner},
     },
     testing::{peer::Peer, skip::left_out},
+    wakers::{GATE_FILES, RemoteWaker},
 };
 use taranis_transport::client::{DriverState, request_driver_termination};
 
-use crate::harness::{DriverProcess, PATIENCE, output, state_of, text, until};
+use crate::harness::{DriverProcess, TIMEOUT, output, state_of, text, until};
 
 const IPC: &str = "aeron:ipc";
 
@@ -121,7 +121,7 @@ fn its_directory_is_removed_at_the_end_when_asked() {
 fn a_client_may_end_it_where_that_is_allowed() {
     let allow = ["--set", "driver.termination_validator=allow"];
     let mut driver = DriverProcess::start("bin-terminate", &allow);
-    assert!(request_driver_termination(&Names::of_files(), &driver.dir, b"any").unwrap());
+    assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"any").unwrap());
     let (status, out, err) = driver.ended();
     assert_eq!(status.code(), Some(0), "{err}");
     assert!(
@@ -131,7 +131,7 @@ fn a_client_may_end_it_where_that_is_allowed() {
     assert_eq!(state_of(&driver.dir), DriverState::Inactive);
 
     let driver = DriverProcess::start("bin-deny", &[]);
-    assert!(request_driver_termination(&Names::of_files(), &driver.dir, b"any").unwrap());
+    assert!(request_driver_termination(&RegionMapper::of_files(), &driver.dir, b"any").unwrap());
     a_message_goes_through(&driver, IPC);
 }
 
@@ -210,13 +210,13 @@ fn its_directory_has_no_named_pipe_unless_one_is_asked_for() {
         let driver = DriverProcess::start("bin-pipe", arguments);
         a_message_goes_through(&driver, IPC);
         assert_eq!(driver.dir.join("taranis-bell").exists(), has_pipe);
-        assert!(Knocker::find(&Names::of_files(), &driver.dir, 1_000).is_some());
+        assert!(RemoteWaker::find(&RegionMapper::of_files(), &driver.dir, 1_000).is_some());
     }
 }
 
 /// Returns the ids of the clients that have a wake-up slot.
 fn wake_up_slots(driver: &DriverProcess) -> BTreeSet<i64> {
-    let page = Names::of_files().open(&driver.dir.join(GATE_FILES[0]));
+    let page = RegionMapper::of_files().open(&driver.dir.join(GATE_FILES[0]));
     let page = page.unwrap();
     let slots = (0..128).map(|at| page.word64(64 + 8 * at).unwrap().load_acquire());
     slots.filter(|id| *id != 0).collect()
@@ -228,7 +228,9 @@ fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
     a_message_goes_through(&driver, IPC);
     for client_id in 1_000..1_128 {
         // A killed client runs no destructor.
-        std::mem::forget(Knocker::find(&Names::of_files(), &driver.dir, client_id).unwrap());
+        std::mem::forget(
+            RemoteWaker::find(&RegionMapper::of_files(), &driver.dir, client_id).unwrap(),
+        );
     }
     let mut client = driver.client();
     let _subscription = client.add_subscription(IPC, 1).unwrap();
@@ -247,9 +249,9 @@ fn a_java_client_uses_it() {
     let Some(mut java) = Peer::java(program, &[driver.dir(), "attach"]) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     java.send("counter 0").unwrap();
-    let counter = java.line(PATIENCE).unwrap();
+    let counter = java.line(TIMEOUT).unwrap();
     assert!(
         counter.starts_with("COUNTER ") && counter.contains("Bytes sent"),
         "{counter}"
@@ -264,7 +266,7 @@ fn a_java_client_uses_it() {
         subscription.poll(64, |_| arrived += 1);
         (arrived == MESSAGES).then_some(())
     });
-    let published = java.line(PATIENCE).unwrap();
+    let published = java.line(TIMEOUT).unwrap();
     assert!(
         published.starts_with(&format!("PUBLISHED {MESSAGES} ")),
         "{published}"

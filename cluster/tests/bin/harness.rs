@@ -13,14 +13,14 @@ use std::{
 };
 
 use taranis_runtime::{
-    clock::Now, config::Nanos, mem::Names, signals::end_with_this_thread, testing::FreshDir,
+    clock::Now, config::Nanos, mem::RegionMapper, signals::end_with_this_thread, testing::FreshDir,
 };
 use taranis_transport::{
     client::{Client, Context, DriverState, Handlers, driver_state},
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, until};
+pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
 /// The command with no setting from the tests' own environment, and small logs. It ends with this thread at the latest.
 pub(crate) fn taranis(arguments: &[&str]) -> Command {
@@ -45,7 +45,7 @@ pub(crate) fn output(arguments: &[&str]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while child.try_wait().unwrap().is_none() {
         if Instant::now() > deadline {
             child.kill().unwrap();
@@ -99,8 +99,8 @@ impl DriverProcess {
         let pid = i64::from(self.child.id());
         until("a driver takes over", || {
             assert!(self.child.try_wait().unwrap().is_none(), "it ended");
-            match glance(&Names::of_files(), &self.dir.join(CNC_FILE)) {
-                Ok(Glance::Found(cnc)) => (cnc.pid() == pid).then_some(()),
+            match probe_cnc(&RegionMapper::of_files(), &self.dir.join(CNC_FILE)) {
+                Ok(CncProbe::Found(cnc)) => (cnc.pid() == pid).then_some(()),
                 _ => None,
             }
         });
@@ -184,5 +184,5 @@ fn spawn_command(dir: &Path, command: &str, arguments: &[&str]) -> Child {
 }
 
 pub(crate) fn state_of(dir: &Path) -> DriverState {
-    driver_state(&Names::of_files(), dir, 10_000_000_000, Now::read()).unwrap()
+    driver_state(&RegionMapper::of_files(), dir, 10_000_000_000, Now::read()).unwrap()
 }

@@ -6,7 +6,7 @@ use std::fs;
 use taranis_cluster::demo;
 use taranis_runtime::testing::{FreshDir, peer::Java};
 
-use crate::{application::auction, harness::PATIENCE, layouts::options};
+use crate::{application::auction, harness::TIMEOUT, layouts::options};
 
 const PROGRAM: &str = "tests/peers/NodeModules.java";
 const BIDS: u32 = 5_000;
@@ -19,7 +19,7 @@ fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
     let Some(mut java) = modules.start() else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     let options = options(&fresh, &["cluster.module=none"], BIDS);
     let mut output = Vec::new();
     let result = demo::run(&options, &auction(), &mut output);

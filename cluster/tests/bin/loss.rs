@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use taranis_runtime::testing::{FreshDir, peer::Java};
 
-use crate::harness::{DriverProcess, PATIENCE, output, text, until};
+use crate::harness::{DriverProcess, TIMEOUT, output, text, until};
 
 /// A dead driver that lost the first 64 bytes of streams 1 and 2, whose session is -7.
 fn after_losses() -> DriverProcess {
@@ -69,9 +69,9 @@ fn losses_are_chosen_and_shown_as_aeron_shows_them() {
     let Some(mut java) = java.option(format!("-Daeron.dir={}", driver.dir())).start() else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     for line in text(&ours.stdout).lines() {
-        assert_eq!(java.line(PATIENCE).unwrap(), line);
+        assert_eq!(java.line(TIMEOUT).unwrap(), line);
     }
 }
 

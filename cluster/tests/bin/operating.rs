@@ -14,14 +14,14 @@ use taranis_runtime::{
 };
 
 use crate::{
-    harness::{DriverProcess, PATIENCE, output, taranis, text, until},
+    harness::{DriverProcess, TIMEOUT, output, taranis, text, until},
     node::{MEMBERS, config},
     watching::{look, rows},
 };
 
 fn ask(endpoint: &str, request: &str) -> String {
     let mut socket = TcpStream::connect(endpoint).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(socket, "{request} HTTP/1.1\r\nHost: {endpoint}\r\n\r\n").unwrap();
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();

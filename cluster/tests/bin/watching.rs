@@ -16,7 +16,7 @@ use taranis_transport::{
     counters::{StreamKey, type_id},
 };
 
-use crate::harness::{DriverProcess, PATIENCE, output, text, until};
+use crate::harness::{DriverProcess, TIMEOUT, output, text, until};
 
 /// Status and standard output of a command line over a driver.
 pub(crate) fn look(dir: &str, line: &str) -> (i32, String) {
@@ -130,7 +130,7 @@ fn streams_of_a_java_driver_are_shown() {
     let Some(mut java) = Peer::java("../transport/tests/peers/DriverPeer.java", &[dir]) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     the_slow_subscriber_is_named(dir);
 }
 

@@ -242,11 +242,11 @@ fn each_timer_and_message_comes_once_across_elections_and_snapshots() {
     let walks = 5 * walks();
     let each =
         (0..walks).map(|seed| walk(seed, None).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
-    let errands: u64 = each.sum();
+    let timer_workload: u64 = each.sum();
     say(&format!(
-        "{walks} walks, {errands} timers and as many messages"
+        "{walks} walks, {timer_workload} timers and as many messages"
     ));
-    assert!(errands > 5 * walks);
+    assert!(timer_workload > 5 * walks);
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn check(folder: &str, play: impl Fn(&Path, &str) -> String) {
 #[test]
 fn the_core_makes_the_transitions_of_its_scripts_09_11() {
     check("election", |path, commands| {
-        taranis_cluster::walk::play_core(commands)
+        taranis_cluster::model_test::play_core(commands)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     });
 }
@@ -87,7 +87,7 @@ fn every_legal_edge_is_taken_by_a_script_09_11_1() {
 #[test]
 fn the_rules_keep_what_aeron_loses_09_19_5() {
     check("rules", |path, commands| {
-        taranis_cluster::walk::play(commands)
+        taranis_cluster::model_test::play(commands)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     });
 }

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use taranis_cluster::election::Code;
+use taranis_cluster::model_test::links::{longest_pause, longest_pause_at_scale, one_or_two_cut};
+use taranis_cluster::model_test::random::{Java, Plan, Report, replay, run};
+use taranis_cluster::model_test::{Planted, Violation};
 use taranis_cluster::rules::Rules;
-use taranis_cluster::walk::links::{longest_pause, longest_pause_at_scale, one_or_two_cut};
-use taranis_cluster::walk::random::{Java, Plan, Report, replay, run};
-use taranis_cluster::walk::{Planted, Violation};
 use taranis_runtime::testing::skip::say;
 
 /// Walks of a plan in a full run, for which `TARANIS_WALKS` asks.

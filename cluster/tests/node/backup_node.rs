@@ -9,12 +9,12 @@ use std::{
 };
 
 use taranis_runtime::{
-    mem::{Names, counters::CountersReader},
+    mem::{RegionMapper, counters::CountersReader},
     signals::{end_with_this_thread, terminate},
-    testing::{FreshDir, PATIENCE, until},
+    testing::{FreshDir, TIMEOUT, until},
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::type_id,
 };
 
@@ -127,7 +127,7 @@ impl BackupNode {
     }
 
     fn until(&self, what: &str, mut condition: impl FnMut() -> Option<()>) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while condition().is_none() {
             let shown = [
                 type_id::BACKUP_STATE,
@@ -165,7 +165,8 @@ impl BackupNode {
 
 /// The first counter of a type, of the driver that a process has in a directory.
 pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
-    let Ok(Glance::Found(cnc)) = glance(&Names::of_files(), &driver.join(CNC_FILE)) else {
+    let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &driver.join(CNC_FILE))
+    else {
         return None;
     };
     // One that was killed has left its counters behind.

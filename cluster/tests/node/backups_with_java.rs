@@ -9,7 +9,7 @@ use crate::{
     backup_node::{BackupNode, counter_of, delete_marks, restore},
     backups::{committed, members},
     bidder::Bidder,
-    harness::{Nodes, PATIENCE},
+    harness::{Nodes, TIMEOUT},
     snapshots::{take_snapshot, taken},
     with_a_java_client::{BIDS, await_line},
     with_a_java_service::{await_own, service_on},
@@ -36,7 +36,7 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
     let Some(mut java) = Peer::java("tests/peers/BackupPeer.java", &arguments) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     let bidder = Bidder::start("backup-by-java", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
@@ -48,7 +48,7 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
         let numbers: Vec<i64> = said.split(' ').map(|one| one.parse().unwrap()).collect();
         (numbers[0] == 5 && numbers[1] >= log_position && numbers[2] >= 1).then_some(())
     });
-    java.finish(PATIENCE).unwrap();
+    java.finish(TIMEOUT).unwrap();
     let (archive, cluster) = (theirs.join("archive"), theirs.join("cluster"));
     delete_marks((&archive, &cluster));
     for id in ALL {
@@ -74,7 +74,7 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
 fn bid(endpoints: &str, driver: &Path) -> String {
     let arguments = [endpoints, &BIDS.to_string(), driver.to_str().unwrap()];
     let mut bidder = Peer::java("tests/peers/BidderPeer.java", &arguments).unwrap();
-    bidder.ready(PATIENCE).unwrap();
+    bidder.ready(TIMEOUT).unwrap();
     await_line(&mut bidder, "DONE")
 }
 
@@ -93,9 +93,9 @@ fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
     let Some(mut modules) = start("one") else {
         return;
     };
-    let endpoints = modules.ready(PATIENCE).unwrap();
+    let endpoints = modules.ready(TIMEOUT).unwrap();
     let mut service = service_on(&driver, &cluster).unwrap();
-    service.ready(PATIENCE).unwrap();
+    service.ready(TIMEOUT).unwrap();
     let client = fresh.join("client");
     bid(&endpoints, &client);
     await_own(&mut service, BIDS);
@@ -103,27 +103,27 @@ fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
     let members = format!("members = \"{members}\"");
     let mut backup = BackupNode::start("backup-of-java", &members, &[]);
     modules.send("snapshot 0").unwrap();
-    assert_eq!(modules.line(PATIENCE).unwrap(), "OK");
+    assert_eq!(modules.line(TIMEOUT).unwrap(), "OK");
     backup.await_snapshots(1);
     let done = bid(&endpoints, &client);
     await_own(&mut service, 2 * BIDS);
     let log_position = counter_of(&driver, modules.pid(), type_id::COMMIT_POSITION);
     backup.await_position(log_position.unwrap());
     backup.terminate();
-    service.finish(PATIENCE).unwrap();
-    modules.finish(PATIENCE).unwrap();
+    service.finish(TIMEOUT).unwrap();
+    modules.finish(TIMEOUT).unwrap();
 
     let (driver, cluster) = (fresh.join("two/0/driver"), fresh.join("two/0/cluster"));
     let archive = fresh.join("two/0/archive");
     backup.restore((&archive, &cluster));
     delete_marks((&archive, &cluster));
     let mut modules = start("two").unwrap();
-    modules.ready(PATIENCE).unwrap();
+    modules.ready(TIMEOUT).unwrap();
     let mut service = service_on(&driver, &cluster).unwrap();
-    assert_eq!(service.ready(PATIENCE).unwrap(), BIDS.to_string());
+    assert_eq!(service.ready(TIMEOUT).unwrap(), BIDS.to_string());
     await_own(&mut service, 2 * BIDS);
-    service.finish(PATIENCE).unwrap();
-    modules.finish(PATIENCE).unwrap();
+    service.finish(TIMEOUT).unwrap();
+    modules.finish(TIMEOUT).unwrap();
 
     backup.restore((&nodes.archive_dir(0), &nodes.cluster_dir(0)));
     nodes.start_node(0);
@@ -131,7 +131,7 @@ fn members_of_aerons_and_of_ours_start_from_our_backup_of_aerons_cluster() {
         nodes.counter(0, 0)?;
         service_on(&nodes.driver_dir(0), &nodes.cluster_dir(0))
     });
-    assert_eq!(service.ready(PATIENCE).unwrap(), BIDS.to_string());
+    assert_eq!(service.ready(TIMEOUT).unwrap(), BIDS.to_string());
     nodes.await_leader();
     await_own(&mut service, 2 * BIDS);
     let (messages, bytes) = done.split_once(' ').unwrap();

@@ -20,7 +20,7 @@ use taranis_transport::client::{Client, Context, Handlers};
 
 use crate::{
     bid::{Answer, Bid, SESSIONS_OWN, digest},
-    harness::{Auction, Nodes, PATIENCE, until},
+    harness::{Auction, Nodes, TIMEOUT, until},
 };
 
 /// Bids sent and not answered.
@@ -386,7 +386,7 @@ impl Bidding {
 /// Waits until nothing has been answered for a while that a leader would not need: there is no quorum.
 pub(crate) fn sees_no_progress(bidder: &Bidder, nodes: &Nodes, how_long: Duration) {
     // What the leader had committed before may still be answered.
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     let mut before = bidder.answered();
     let mut since = std::time::Instant::now();
     while since.elapsed() < how_long {

@@ -4,11 +4,11 @@ use std::{path::Path, thread};
 
 use taranis_cluster::{
     client::{Connect, Requester},
-    node::{Invoked, NodeSettings, Parts},
+    node::{Invoked, NodeBuilder, NodeSettings},
 };
 use taranis_runtime::{
     clock::Now,
-    invoker::Cycled,
+    invoker::CycleStatus,
     io::IoWork,
     testing::{FreshDir, skip::say},
 };
@@ -35,7 +35,7 @@ const BIDS: i64 = 301;
 fn invoked(nodes: &Nodes, id: usize) -> Invoked {
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
-    let parts = Parts::of_node(&settings, Auction::new()).unwrap();
+    let parts = NodeBuilder::of_node(&settings, Auction::new()).unwrap();
     parts.invoke(&settings.process, &ROLES).unwrap()
 }
 
@@ -43,7 +43,7 @@ fn invoked(nodes: &Nodes, id: usize) -> Invoked {
 fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(dir.to_owned());
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     members.push(parts.invoke(&settings.process, &ROLES[..3]).unwrap());
     thread::scope(|scope| {
@@ -57,7 +57,7 @@ fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
 fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) -> T {
     loop {
         let cycles = members.iter_mut().map(|member| member.cycle().unwrap());
-        let working = cycles.filter(|cycled| *cycled != Cycled::Worked(0));
+        let working = cycles.filter(|cycled| *cycled != CycleStatus::Worked(0));
         if working.count() == 0
             && let Some(it) = there()
         {

@@ -16,7 +16,7 @@ use taranis_transport::{
     security::{CredentialsSupplier, Secret},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGES: usize = 10_000;
 
 struct JavaCluster {
@@ -34,7 +34,7 @@ impl JavaCluster {
         let fresh = FreshDir::on_disk(test);
         let arguments = [&[fresh.path().to_str().unwrap()], more].concat();
         let mut peer = Peer::java("tests/peers/ClusterPeer.java", &arguments)?;
-        let endpoints = peer.ready(PATIENCE).unwrap();
+        let endpoints = peer.ready(TIMEOUT).unwrap();
         Some(Self {
             peer,
             endpoints,
@@ -89,7 +89,7 @@ fn a_java_cluster_answers_every_message_in_order() {
             })
             .unwrap();
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut seen = 0;
     while seen < MESSAGES {
         cluster.poll(|egress| seen = take(egress)).unwrap();
@@ -180,7 +180,7 @@ fn a_cluster_that_dies_is_noticed_and_ends_the_session() {
     };
     let mut cluster = AeronCluster::connect(&mut client, context).unwrap();
     java.peer.kill().unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let error = loop {
         assert!(Instant::now() < deadline, "the session still lives");
         // Whatever the offer says, the poll tells when it is over.

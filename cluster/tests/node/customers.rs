@@ -6,7 +6,7 @@ use taranis_runtime::testing::peer::Peer;
 use crate::{
     bid::{Answer, Bid},
     bidder::{ClientDriver, context},
-    harness::{Nodes, PATIENCE},
+    harness::{Nodes, TIMEOUT},
     with_a_java_client::await_line,
 };
 
@@ -42,8 +42,8 @@ fn a_second_customers_first_bid_counts_from_the_command_and_from_the_tutorials_c
         ),
     ] {
         let mut command = bid(&nodes, flags);
-        assert_eq!(command.line(PATIENCE).unwrap(), expected);
-        assert!(command.finish(PATIENCE).unwrap().success());
+        assert_eq!(command.line(TIMEOUT).unwrap(), expected);
+        assert!(command.finish(TIMEOUT).unwrap().success());
     }
     let driver = nodes.driver_dir(0);
     let arguments = [&nodes.ingress_endpoints, driver.to_str().unwrap()];
@@ -63,8 +63,8 @@ fn a_request_outlives_its_leader_and_its_bid_counts_once() {
     let leader = nodes.await_first_leader();
     let driver = ClientDriver::start("node-request");
     let context = ClusterContext {
-        new_leader_timeout: Some(PATIENCE.into()),
-        request_timeout: PATIENCE.into(),
+        new_leader_timeout: Some(TIMEOUT.into()),
+        request_timeout: TIMEOUT.into(),
         ..context(&nodes.ingress_endpoints)
     };
     let mut cluster = AeronCluster::over(driver.client(), context).unwrap();

@@ -3,12 +3,12 @@
 use std::{env, path::Path, thread};
 
 use taranis_cluster::{
-    node::{Flag, NodeSettings, Parts},
+    node::{Flag, NodeBuilder, NodeSettings},
     operator::{Member, OperatorError, Order},
 };
-use taranis_runtime::{invoker::Cycled, signals, testing::FreshDir};
+use taranis_runtime::{invoker::CycleStatus, signals, testing::FreshDir};
 
-use crate::harness::{PATIENCE, SETTINGS, free_ports, start_child, until};
+use crate::harness::{SETTINGS, TIMEOUT, free_ports, start_child, until};
 use example::{Dictionary, ask::ask, node};
 
 #[path = "../../examples/dictionary/main.rs"]
@@ -76,7 +76,7 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
         assert_eq!(place.ask(&words), ["colour=red", "colour=red"]);
         // Its service takes none: it applies its log from the beginning, and that loses nothing.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
-        let refused = member.order(Order::Snapshot, PATIENCE);
+        let refused = member.order(Order::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
         signals::terminate(&mut node).unwrap();
         let output = node.wait_with_output().unwrap();
@@ -96,7 +96,7 @@ fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
     let flags: Vec<_> = flags.collect();
     let mut settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
     settings.fill_from_members();
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     parts.add_archive(&settings).unwrap();
     let service = Box::new(Dictionary::default());
@@ -104,7 +104,7 @@ fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
     let mut node = parts.invoke(&settings.process, &["*"]).unwrap();
     thread::scope(|scope| {
         let asking = scope.spawn(|| place.ask(&["colour=red", "colour"]));
-        while let Cycled::Worked(work) = node.cycle().unwrap() {
+        while let CycleStatus::Worked(work) = node.cycle().unwrap() {
             if asking.is_finished() {
                 node.stop("all is answered");
             }

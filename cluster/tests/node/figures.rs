@@ -13,7 +13,7 @@ use std::{
 use hdrhistogram::Histogram;
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext, ClusterSession, Egress},
-    node::{NodeSettings, Parts},
+    node::{NodeBuilder, NodeSettings},
     operator::{Control, Member, Order},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
 };
@@ -21,7 +21,7 @@ use taranis_runtime::{clock::Now, testing::FreshDir};
 
 use crate::{
     bidder::{ClientDriver, context},
-    harness::{CALM, Nodes, PATIENCE, SETTINGS},
+    harness::{CALM, Nodes, SETTINGS, TIMEOUT},
     snapshots::taken,
 };
 
@@ -31,7 +31,7 @@ const SLACK_NS: i64 = 60_000;
 /// Of a run in which nothing happens.
 const QUIET: Duration = Duration::from_secs(20);
 const WARM_UP: Duration = Duration::from_secs(1);
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn number(variable: &str, default: usize) -> usize {
     env::var(variable).map_or(default, |text| text.parse().unwrap())
@@ -62,7 +62,7 @@ impl ClusteredService for Echo {
                 cluster.idle()?;
             }
         }
-        session.unwrap().offer_within(cluster, PATIENCE, message)?;
+        session.unwrap().offer_within(cluster, TIMEOUT, message)?;
         Ok(())
     }
 
@@ -87,7 +87,7 @@ fn child_that_is_a_node() -> Result<(), ServiceError> {
         state: Arc::new(vec![7; number("STATE_MIB", 0) << 20]),
         timers: number("TIMERS", 0) as i64,
     };
-    let mut parts = Parts::new()?;
+    let mut parts = NodeBuilder::new()?;
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     parts.add_member(&settings, Some(Box::new(echo)))?;
@@ -195,7 +195,7 @@ fn of_a_snapshot() {
             let leader = member(nodes, nodes.await_leader());
             println!(
                 "{}",
-                leader.order(Order::Snapshot, SNAPSHOT_PATIENCE).unwrap()
+                leader.order(Order::Snapshot, SNAPSHOT_TIMEOUT).unwrap()
             );
             nodes.until("all have it", || {
                 (0..3).all(|id| taken(nodes, id) == 1).then_some(())
@@ -262,11 +262,11 @@ fn hand_over(nodes: &Nodes, from: usize, to: usize) -> Duration {
     thread::scope(|scope| {
         let order = scope.spawn(|| {
             member(nodes, from)
-                .transfer(Some(to as i32), &Control::default(), PATIENCE)
+                .transfer(Some(to as i32), &Control::default(), TIMEOUT)
                 .unwrap_or_else(|error| panic!("{error}\n{}", nodes.logs()))
         });
         let mut led = Instant::now();
-        while !new.leads() && led.elapsed() < PATIENCE {
+        while !new.leads() && led.elapsed() < TIMEOUT {
             let is_over = order.is_finished();
             if old.leads() {
                 assert!(!is_over, "member {from} leads on");

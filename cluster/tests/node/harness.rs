@@ -9,16 +9,16 @@ use std::{
 };
 
 use taranis_runtime::{
-    mem::{Names, counters::CountersReader},
+    mem::{RegionMapper, counters::CountersReader},
     signals::end_with_this_thread,
     testing::FreshDir,
 };
 use taranis_transport::{
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     counters::type_id,
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, free_ports, until};
+pub(crate) use taranis_runtime::testing::{TIMEOUT, free_ports, until};
 
 use crate::hosts::Hosts;
 
@@ -216,7 +216,7 @@ impl Nodes {
 
     /// Waits until a node has ended by itself, as its cluster was to.
     pub(crate) fn await_good_end(&mut self, id: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.nodes[id].has_ended() {
             assert!(
                 Instant::now() < deadline,
@@ -298,7 +298,7 @@ impl Nodes {
     pub(crate) fn counters(&self, id: usize) -> Option<CountersReader> {
         let node = &self.nodes[id];
         let cnc_file = node.driver_dir.join(CNC_FILE);
-        let Ok(Glance::Found(cnc)) = glance(&Names::of_files(), &cnc_file) else {
+        let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &cnc_file) else {
             return None;
         };
         // One that was killed has left its counters behind.
@@ -359,7 +359,7 @@ impl Nodes {
 
     /// Waits for a condition; fails with what the nodes have told.
     pub(crate) fn until<T>(&self, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(value) = condition() {
                 return value;

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, fs};
 
-use taranis_cluster::node::{Flag, NodeSettings, Parts, Purpose};
+use taranis_cluster::node::{Flag, NodeBuilder, NodeSettings, ProcessRole};
 use taranis_runtime::testing::{FreshDir, peer::Peer};
 use taranis_transport::{
     counters::type_id,
-    security::{Authenticator, AuthorisationService, Guards, Verdict},
+    security::{AccessControl, Authenticator, AuthorisationService, Verdict},
 };
 
-use crate::harness::{Nodes, PATIENCE};
+use crate::harness::{Nodes, TIMEOUT};
 
 /// Written by `htpasswd -B -C 4` for the passwords `secret` and `members`, and saved by an editor of Windows'.
 pub(crate) const USERS: &str = "# who may\r\nann:$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG\r\nnode:$2y$04$U7wz6tlhF2I8L1Uax7bxuuWkJDdEpz//keNS1CY.0qLHKUJvghPdW\r\n";
@@ -22,13 +22,13 @@ impl Login {
         let driver_dir = nodes.driver_dir(0).with_file_name("java-client");
         let arguments = [&*nodes.ingress_endpoints, driver_dir.to_str().unwrap()];
         let mut peer = Peer::java("tests/peers/LoginPeer.java", &arguments)?;
-        peer.ready(PATIENCE).unwrap();
+        peer.ready(TIMEOUT).unwrap();
         Some(Self(peer))
     }
 
     fn hears(&mut self, shown: &str, told: &str) {
         self.0.send(shown).unwrap();
-        let line = self.0.line(PATIENCE).unwrap();
+        let line = self.0.line(TIMEOUT).unwrap();
         assert!(line.starts_with(told), "{shown}: {line}");
     }
 }
@@ -77,13 +77,13 @@ fn users_that_can_not_be_read_are_refused_by_their_setting() {
     let mut settings = NodeSettings::default();
     settings.archive.storage.dir = fresh.join("archive");
     settings.archive.access.users = Some(file.clone());
-    let refused = settings.check(Purpose::Node).unwrap_err().to_string();
+    let refused = settings.check(ProcessRole::Node).unwrap_err().to_string();
     assert!(
         refused.contains("archive.credentials is not set"),
         "{refused}"
     );
     let refusal = || {
-        let refused = Parts::without_signals().add_archive(&settings);
+        let refused = NodeBuilder::without_signals().add_archive(&settings);
         refused.unwrap_err().to_string()
     };
     let named = format!("archive.users=`{}` is refused: ", file.display());
@@ -151,8 +151,8 @@ fn a_java_client_answers_the_challenge_of_a_program_s_own_authenticator() {
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let files = [nodes.config(0).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
-    let mut parts = Parts::without_signals();
-    parts.guard_cluster(Guards {
+    let mut parts = NodeBuilder::without_signals();
+    parts.guard_cluster(AccessControl {
         authenticator: Some(Box::<Doorman>::default()),
         authorisation: Some(Box::new(Rights)),
     });

@@ -15,7 +15,7 @@ use taranis_transport::counters::type_id;
 
 use crate::{
     bidder::{ClientDriver, context},
-    harness::{CALM, Nodes, PATIENCE, free_ports},
+    harness::{CALM, Nodes, TIMEOUT, free_ports},
 };
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 20, 30, 39);
@@ -68,17 +68,15 @@ fn java_sessions_on_one_egress_endpoint_reach_whoever_leads_by_multicast() {
     let Some(mut java) = Peer::java("tests/peers/SessionsPeer.java", &arguments) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     let mut bid_at = |leader: usize| {
         let term = nodes.counter(leader, type_id::LEADERSHIP_TERM_ID).unwrap();
         java.send(&term.to_string()).unwrap();
-        assert_eq!(java.line(PATIENCE).unwrap(), "ANSWERED");
+        assert_eq!(java.line(TIMEOUT).unwrap(), "ANSWERED");
     };
     bid_at(leader);
     let member = Member::find(&nodes.driver_dir(leader), None).unwrap();
-    member
-        .transfer(None, &Control::default(), PATIENCE)
-        .unwrap();
+    member.transfer(None, &Control::default(), TIMEOUT).unwrap();
     bid_at(nodes.await_leader());
     assert!(nodes.await_bids(6).iter().all(|auction| auction.count == 6));
     println!(

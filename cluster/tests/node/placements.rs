@@ -5,8 +5,8 @@ use std::{
     thread,
 };
 
-use taranis_cluster::node::{Flag, Invoked, NodeSettings, Parts};
-use taranis_runtime::invoker::Cycled;
+use taranis_cluster::node::{Flag, Invoked, NodeBuilder, NodeSettings};
+use taranis_runtime::invoker::CycleStatus;
 
 use crate::{bidder::Bidder, harness::Nodes, kills::kill_one};
 
@@ -47,15 +47,15 @@ fn module_of(nodes: &Nodes, id: usize) -> Invoked {
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
-    let mut parts = Parts::new().unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
     parts.add_member(&settings, None).unwrap();
     parts.invoke(&settings.process, &["consensus*"]).unwrap()
 }
 
 fn turn(module: &mut Invoked) -> usize {
     match module.cycle().unwrap() {
-        Cycled::Worked(work) => work,
-        Cycled::Ended => 0,
+        CycleStatus::Worked(work) => work,
+        CycleStatus::Ended => 0,
     }
 }
 
@@ -116,7 +116,7 @@ fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_lead
 
 #[test]
 fn a_role_that_no_agent_has_is_refused_with_those_there_are() {
-    let parts = Parts::new().unwrap();
+    let parts = NodeBuilder::new().unwrap();
     let settings = NodeSettings::default();
     let refused = parts.invoke(&settings.process, &["consensus*", "chores"]);
     let text = refused.err().unwrap().to_string();

@@ -18,7 +18,7 @@ use taranis_transport::{
 use crate::{
     bid::{Answer, BID_LENGTH, Bid},
     bidder::{ClientDriver, context},
-    harness::{Nodes, PATIENCE, until},
+    harness::{Nodes, TIMEOUT, until},
 };
 
 /// The first leader stays, however slow the machine is for a while.
@@ -120,7 +120,7 @@ fn a_session_outlives_a_leader_that_is_killed_and_leads_again() {
     let driver = ClientDriver::start("node-again");
     let client = driver.client();
     let patient = ClusterContext {
-        new_leader_timeout: Some(Nanos(PATIENCE.as_nanos() as i64)),
+        new_leader_timeout: Some(Nanos(TIMEOUT.as_nanos() as i64)),
         ..context(&nodes.ingress_endpoints)
     };
     let mut session = connect(&client, patient).unwrap();

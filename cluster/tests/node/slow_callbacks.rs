@@ -8,7 +8,7 @@ use std::{
 
 use taranis_cluster::{
     codecs::log::NewLeadershipTermEvent,
-    node::{Flag, NodeSettings, Parts, Running},
+    node::{Flag, NodeBuilder, NodeSettings, Running},
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
 use taranis_runtime::{
@@ -82,7 +82,7 @@ fn hold(test: &str, threading_mode: &str) -> Held {
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
     let ((says, hears), (lets_go, let_go)) = (channel(), channel());
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     parts.add_archive(&settings).unwrap();
     let service = Box::new(Slow { says, let_go });

@@ -8,7 +8,7 @@ use std::{
 };
 
 use taranis_cluster::{
-    node::{Flag, NodeSettings, Parts},
+    node::{Flag, NodeBuilder, NodeSettings},
     service::{
         ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
         SnapshotWriter,
@@ -95,7 +95,7 @@ fn child_that_is_a_service() {
     let (is_at_once, settings) = settings.split_once('\n').unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = Parts::new().unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
     let service = Large {
         auction: Auction::new(),
         is_at_once: is_at_once == "true",

@@ -6,7 +6,7 @@ use taranis_cluster::codecs::snapshot::Timer;
 use taranis_runtime::{sbe::Message as _, testing::peer::Peer};
 
 use crate::{
-    harness::{Nodes, PATIENCE},
+    harness::{Nodes, TIMEOUT},
     snapshots::{module_snapshots, order_to, take_snapshot},
     with_a_java_client::{BIDS, await_line, bidder},
     with_a_java_service::{await_own, service_on},
@@ -37,14 +37,14 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     let Some(mut java) = service_on(&nodes.driver_dir(0), &cluster) else {
         return;
     };
-    assert_eq!(java.ready(PATIENCE).unwrap(), "0");
+    assert_eq!(java.ready(TIMEOUT).unwrap(), "0");
     assert_eq!(nodes.await_leader(), 0);
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, BIDS);
     take_snapshot(&nodes, &[0], 0);
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 2 * BIDS);
-    java.finish(PATIENCE).unwrap();
+    java.finish(TIMEOUT).unwrap();
     nodes.await_end(0);
 
     let theirs = archive.with_file_name("theirs");
@@ -52,16 +52,16 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     hand_over((&archive, &cluster), (&their_archive, &their_cluster));
     let arguments = [theirs.to_str().unwrap(), "1"];
     let mut modules = Peer::java("tests/peers/ModulePeer.java", &arguments).unwrap();
-    modules.ready(PATIENCE).unwrap();
+    modules.ready(TIMEOUT).unwrap();
     let driver = theirs.join("0/driver");
     let mut java = service_on(&driver, &their_cluster).unwrap();
-    assert_eq!(java.ready(PATIENCE).unwrap(), BIDS.to_string());
+    assert_eq!(java.ready(TIMEOUT).unwrap(), BIDS.to_string());
     await_own(&mut java, 2 * BIDS);
     nodes.until("Aeron's module leads and takes a snapshot", || {
         order_to(&nodes, "snapshot", &driver).ok()
     });
-    java.finish(PATIENCE).unwrap();
-    modules.finish(PATIENCE).unwrap();
+    java.finish(TIMEOUT).unwrap();
+    modules.finish(TIMEOUT).unwrap();
 
     hand_over((&their_archive, &their_cluster), (&archive, &cluster));
     nodes.start_node(0);
@@ -69,7 +69,7 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
         nodes.counter(0, 0)?;
         service_on(&nodes.driver_dir(0), &cluster)
     });
-    assert_eq!(java.ready(PATIENCE).unwrap(), (2 * BIDS).to_string());
+    assert_eq!(java.ready(TIMEOUT).unwrap(), (2 * BIDS).to_string());
     nodes.await_leader();
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 3 * BIDS);

@@ -109,7 +109,7 @@ fn send(
     loop {
         match ask(cluster) {
             Ok(_) => return Ok(()),
-            Err(not_sent) if not_sent.is_worth_a_retry() => cluster.idle()?,
+            Err(not_sent) if not_sent.is_retryable() => cluster.idle()?,
             Err(not_sent) => return Err(not_sent.into()),
         }
     }

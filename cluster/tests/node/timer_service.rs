@@ -6,14 +6,14 @@
 use std::{collections::BTreeMap, env, iter, process::Child};
 
 use taranis_cluster::{
-    node::{Flag, NodeSettings, Parts},
+    node::{Flag, NodeBuilder, NodeSettings},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader},
 };
 use taranis_transport::client::Counter;
 
 use crate::{
-    errands::start_service,
     harness::{Nodes, SETTINGS},
+    timer_workload::start_service,
 };
 
 /// The auction is service 0.
@@ -75,7 +75,7 @@ fn child_that_is_a_service() {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = Parts::new().unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
     let service = Box::<TimerService>::default();
     parts
         .add_service_as(&settings, SERVICE_ID, service)
@@ -131,7 +131,7 @@ impl ClusteredService for TimerService {
         loop {
             match cluster.schedule_timer(id, deadline) {
                 Ok(_) => return Ok(()),
-                Err(not_sent) if not_sent.is_worth_a_retry() => cluster.idle()?,
+                Err(not_sent) if not_sent.is_retryable() => cluster.idle()?,
                 Err(not_sent) => return Err(not_sent.into()),
             }
         }

@@ -11,7 +11,7 @@ use taranis_transport::counters::type_id;
 
 use crate::{
     bidder::Bidder,
-    harness::{CALM, Nodes, PATIENCE},
+    harness::{CALM, Nodes, TIMEOUT},
     snapshots::{take_snapshot, taken},
 };
 
@@ -45,13 +45,13 @@ struct Java(Peer);
 impl Java {
     fn on(driver: &Path) -> Option<Self> {
         let mut peer = Peer::java("tests/peers/OperatorPeer.java", &[driver.to_str().unwrap()])?;
-        peer.ready(PATIENCE).unwrap();
+        peer.ready(TIMEOUT).unwrap();
         Some(Self(peer))
     }
 
     fn run(&mut self, command: &str) -> String {
         self.0.send(command).unwrap();
-        let lines = std::iter::repeat_with(|| self.0.line(PATIENCE).unwrap());
+        let lines = std::iter::repeat_with(|| self.0.line(TIMEOUT).unwrap());
         lines.take_while(|line| line != "END").collect()
     }
 

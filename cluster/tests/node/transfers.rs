@@ -8,7 +8,7 @@ use taranis_runtime::{clock::Now, config::Nanos};
 use crate::{
     bid::{Answer, BID_LENGTH, Bid},
     bidder::{Bidder, ClientDriver, context},
-    harness::{CALM, Nodes, PATIENCE},
+    harness::{CALM, Nodes, TIMEOUT},
 };
 
 /// Bids that are answered between two transfers.
@@ -86,7 +86,7 @@ fn a_leader_leads_on_where_the_named_member_is_away() {
 fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -> BTreeSet<i64> {
     const WINDOW: usize = 200;
     let (mut numbers, mut under_way, mut enough) = (BTreeSet::new(), 0, usize::MAX);
-    let (mut id, deadline) = (0, std::time::Instant::now() + PATIENCE);
+    let (mut id, deadline) = (0, std::time::Instant::now() + TIMEOUT);
     while numbers.len() < enough {
         assert!(
             std::time::Instant::now() < deadline,
@@ -127,7 +127,7 @@ fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
         let leader = nodes.await_first_leader();
         let driver = ClientDriver::start(&test);
         let context = ClusterContext {
-            new_leader_timeout: Some(Nanos::from(PATIENCE)),
+            new_leader_timeout: Some(Nanos::from(TIMEOUT)),
             ..context(&nodes.ingress_endpoints)
         };
         let (is_busy, has_become_busy) = mpsc::channel();

@@ -3,7 +3,7 @@
 use taranis_runtime::testing::peer::Peer;
 
 use crate::{
-    harness::{Nodes, PATIENCE},
+    harness::{Nodes, TIMEOUT},
     transfers::transfer,
 };
 
@@ -18,14 +18,14 @@ pub(crate) fn bidder(nodes: &Nodes) -> Option<Peer> {
         "tests/peers/BidderPeer.java",
         &[&nodes.ingress_endpoints, &bids, driver_dir],
     )?;
-    bidder.ready(PATIENCE).unwrap();
+    bidder.ready(TIMEOUT).unwrap();
     Some(bidder)
 }
 
 /// Reads the peer's lines up to the one that begins so; gives the rest of it.
 pub(crate) fn await_line(bidder: &mut Peer, beginning: &str) -> String {
     loop {
-        let line = bidder.line(PATIENCE).unwrap();
+        let line = bidder.line(TIMEOUT).unwrap();
         if let Some(rest) = line.strip_prefix(beginning) {
             return rest.trim().to_owned();
         }
@@ -69,7 +69,7 @@ fn a_java_client_on_the_leaders_driver_needs_no_network_09_6_1() {
     let Some(mut bidder) = Peer::java("tests/peers/BidderPeer.java", &arguments) else {
         return;
     };
-    bidder.ready(PATIENCE).unwrap();
+    bidder.ready(TIMEOUT).unwrap();
     await_line(&mut bidder, "DONE");
     assert_eq!(nodes.await_bids(BIDS as i64)[0].count, BIDS as i64);
 }
@@ -84,10 +84,10 @@ fn aerons_tool_finds_a_node_of_ours() {
     let Some(mut tool) = Peer::java("tests/peers/ToolPeer.java", &arguments) else {
         return;
     };
-    assert_eq!(tool.ready(PATIENCE).unwrap(), nodes.pid(0).to_string());
+    assert_eq!(tool.ready(TIMEOUT).unwrap(), nodes.pid(0).to_string());
     let mut said = Vec::new();
     while said.last().is_none_or(|line| line != "END") {
-        said.push(tool.line(PATIENCE).unwrap());
+        said.push(tool.line(TIMEOUT).unwrap());
     }
     let said = said.join("\n");
     for expected in [

@@ -5,7 +5,7 @@ use std::path::Path;
 use taranis_runtime::testing::peer::Peer;
 
 use crate::{
-    harness::{Nodes, PATIENCE},
+    harness::{Nodes, TIMEOUT},
     snapshots::order_to,
     with_a_java_client::{BIDS, await_line, bidder, row},
 };
@@ -28,7 +28,7 @@ fn service_as(id: i32, driver: &Path, cluster: &Path) -> Option<Peer> {
 pub(crate) fn await_own(java: &mut Peer, messages: usize) {
     let last = format!("TIMERS {messages}");
     loop {
-        let line = java.line(PATIENCE).unwrap();
+        let line = java.line(TIMEOUT).unwrap();
         assert!(!line.starts_with("WRONG"), "{line}");
         if line == last {
             return;
@@ -43,13 +43,13 @@ fn a_java_service_is_fed_by_a_module_of_ours_and_again_from_its_log_after_a_rest
     let Some(mut java) = service(&nodes) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     assert_eq!(nodes.await_leader(), 0);
     let done = await_line(&mut bidder(&nodes).unwrap(), "DONE");
     row("java-to-a-java-service-on-ours-and-back", &done);
     await_own(&mut java, BIDS);
     // A container that is killed leaves a mark file that no other of Aeron's takes over for a while.
-    java.finish(PATIENCE).unwrap();
+    java.finish(TIMEOUT).unwrap();
     let gone = "Aeron client in service closed unexpectedly: serviceId=0";
     let before = nodes.await_end(0).matches(gone).count();
     assert_ne!(before, 0, "{}", nodes.log(0));
@@ -58,7 +58,7 @@ fn a_java_service_is_fed_by_a_module_of_ours_and_again_from_its_log_after_a_rest
         nodes.counter(0, 0)?;
         service(&nodes)
     });
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     // What is in the log is applied again, and none of its timers fires once more.
     await_own(&mut java, BIDS);
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
@@ -85,7 +85,7 @@ fn two_java_services_are_served_by_one_module_of_ours_and_start_again_from_its_s
         return;
     };
     for service in &mut java {
-        assert_eq!(service.ready(PATIENCE).unwrap(), "0");
+        assert_eq!(service.ready(TIMEOUT).unwrap(), "0");
     }
     nodes.await_leader();
     let done = await_line(&mut bidder(&nodes).unwrap(), "DONE");
@@ -100,7 +100,7 @@ fn two_java_services_are_served_by_one_module_of_ours_and_start_again_from_its_s
     nodes.start_node(0);
     let mut java = services(&nodes).unwrap();
     for service in &mut java {
-        assert_eq!(service.ready(PATIENCE).unwrap(), BIDS.to_string());
+        assert_eq!(service.ready(TIMEOUT).unwrap(), BIDS.to_string());
     }
     nodes.await_leader();
     await_line(&mut bidder(&nodes).unwrap(), "DONE");

@@ -8,11 +8,11 @@ use std::{
 
 use taranis_cluster::{
     client::{AeronCluster, Egress},
-    node::{Flag, Invoked, NodeSettings, Parts},
+    node::{Flag, Invoked, NodeBuilder, NodeSettings},
     operator::Member,
 };
 use taranis_runtime::{
-    invoker::Cycled,
+    invoker::CycleStatus,
     testing::{FreshDir, free_ports, until},
 };
 use taranis_transport::client::{Client, Context, Handlers};
@@ -44,7 +44,7 @@ fn settings(shm: &FreshDir, disk: &FreshDir, ports: &[u16]) -> NodeSettings {
 }
 
 fn give_turn(node: &mut Invoked) {
-    let Cycled::Worked(work) = node.cycle().unwrap() else {
+    let CycleStatus::Worked(work) = node.cycle().unwrap() else {
         panic!("the node has ended: {:?}", node.reason());
     };
     if work == 0 {
@@ -87,7 +87,7 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
         free_ports(5),
     );
     let settings = settings(&shm, &disk, &ports);
-    let mut parts = Parts::without_signals();
+    let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     parts.add_archive(&settings).unwrap();
     let auction = Tally::new(Some(Box::new(Auction::new())), Default::default());

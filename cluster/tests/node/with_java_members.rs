@@ -2,14 +2,14 @@
 
 use std::{fs, process::Child};
 
-use taranis_cluster::sim::Errands;
+use taranis_cluster::sim::TimerWorkload;
 use taranis_runtime::testing::peer::Java;
 
 use crate::{
     bidder::Bidder,
-    errands::{be_a_service, errands_done, start_service},
     harness::Nodes,
     snapshots::{order_to, take_snapshot},
+    timer_workload::{be_a_service, start_service, timer_workload_done},
 };
 
 /// Bids that are answered between two events.
@@ -54,7 +54,7 @@ struct Mixed {
 #[test]
 #[ignore = "run by the tests below, in a process of its own"]
 fn child_that_is_a_service() {
-    be_a_service(Errands::on_aerons);
+    be_a_service(TimerWorkload::on_aerons);
 }
 
 impl Mixed {
@@ -165,7 +165,7 @@ impl Mixed {
         bidder.await_more(&self.nodes, SOME);
         bidder.hold_and_compare(&self.nodes);
         if self.service == Service::Beside {
-            let done = errands_done(&self.nodes);
+            let done = timer_workload_done(&self.nodes);
             assert!(done.iter().all(|one| *one == done[0]), "{done:?}");
         }
     }

@@ -3,7 +3,7 @@
 use std::{env, fs, process::Child, time::Duration};
 
 use taranis_cluster::{
-    node::{Flag, NodeError, NodeSettings, Parts},
+    node::{Flag, NodeBuilder, NodeError, NodeSettings},
     operator::recording_log,
     service::{ClientSession, Cluster, ClusteredService, ServiceError},
 };
@@ -56,7 +56,7 @@ fn child_that_has_services() -> Result<(), NodeError> {
     let (ids, flags) = settings.split_once('\n').unwrap();
     let flags = flags.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
-    let mut parts = Parts::new().unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
     for id in ids.split(' ') {
         let (id, service): (i32, _) = match id.strip_prefix('!') {
             Some(id) => (id.parse().unwrap(), Box::new(Failing) as _),

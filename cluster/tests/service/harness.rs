@@ -19,7 +19,7 @@ use taranis_runtime::{
     invoker::Invoker,
     io::plain::PlainBackend,
     mem::{
-        FileNames, Names,
+        FileRegions, RegionMapper,
         dir_lock::{Owner, Predecessors},
     },
     runner::{Runners, ThreadPlan},
@@ -30,7 +30,7 @@ use taranis_transport::{
     driver::{DriverSettings, MediaDriver},
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, until, wait_for};
+pub(crate) use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
 /// A container with its client's conductor on one thread.
 pub(crate) struct OurContainer {
@@ -45,7 +45,7 @@ impl OurContainer {
         context: ServiceContext,
         service: Box<dyn ClusteredService>,
     ) -> Self {
-        let names = Names::of_files();
+        let names = RegionMapper::of_files();
         let client = Context::new(aeron_dir);
         let mut connect = Connect::new(client, Handlers::default(), Now::read()).unwrap();
         let (aeron, conductor) = until("there is a driver", || {
@@ -59,7 +59,7 @@ impl OurContainer {
         std::fs::create_dir_all(&context.cluster_dir).unwrap();
         let (spec, page_size) = (context.mark(aeron_dir), aeron.file_page_size());
         let owners = (owner, Predecessors::default());
-        let mark = ClusterMark::create(&spec, page_size, &FileNames, owners).unwrap();
+        let mark = ClusterMark::create(&spec, page_size, &FileRegions, owners).unwrap();
         let halt = Halt::new();
         let container = ServiceContainer::new(aeron, context, Some(mark), service).unwrap();
         let container = container.halting(halt.clone());
@@ -89,7 +89,7 @@ impl OurContainer {
 
     /// The next fault that was reported.
     pub(crate) fn fault(&self) -> String {
-        self.faults.recv_timeout(PATIENCE).unwrap()
+        self.faults.recv_timeout(TIMEOUT).unwrap()
     }
 
     /// Fails if a fault was reported.
@@ -161,7 +161,7 @@ fn start_driver(dir: &Path) -> Runners {
         ..DriverSettings::default()
     };
     let seeds = (Now::read(), Rng::with_seed(2));
-    let driver = MediaDriver::new(settings, dir, &FileNames, seeds, Box::new(|_| false)).unwrap();
+    let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
     let agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.sender),
         Box::new(driver.receiver),
@@ -170,7 +170,7 @@ fn start_driver(dir: &Path) -> Runners {
     let halt = Halt::new();
     let invoker = Invoker::new(
         agents,
-        Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None))),
+        Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None))),
         Rng::with_seed(3),
         halt.clone(),
         Box::new(|agent, fault| panic!("{agent}: {fault}")),

@@ -23,7 +23,7 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
-use crate::harness::{OurContainer, OurDriver, PATIENCE, until, wait_for};
+use crate::harness::{OurContainer, OurDriver, TIMEOUT, until, wait_for};
 
 /// Stream and channel of the sessions' answers.
 const EGRESS: (&str, i32) = ("aeron:ipc?term-length=64k", 900);
@@ -352,7 +352,7 @@ pub(crate) struct Behave {
     /// Idles for ever in messages.
     pub(crate) hangs: bool,
     /// Waits no longer for a client.
-    pub(crate) patience: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
     /// Takes so long before it sends anything.
     pub(crate) thinks_for: Duration,
 }
@@ -378,16 +378,16 @@ impl Recorder {
         session: ClientSession,
         text: &str,
     ) -> Result<(), ServiceError> {
-        if let Some(patience) = self.behave.patience {
+        if let Some(timeout) = self.behave.timeout {
             thread::park_timeout(self.behave.thinks_for);
-            let is_sent = session.offer_within(cluster, patience, text.as_bytes())?;
+            let is_sent = session.offer_within(cluster, timeout, text.as_bytes())?;
             return self.tell("sent: ", &is_sent.to_string());
         }
         loop {
             match session.offer(cluster, text.as_bytes()) {
                 Ok(1) => return self.tell("mocked", ""),
                 Ok(_) => return Ok(()),
-                Err(not_sent) if not_sent.is_worth_a_retry() => cluster.idle()?,
+                Err(not_sent) if not_sent.is_retryable() => cluster.idle()?,
                 Err(not_sent) => return self.tell("not sent: ", &not_sent.to_string()),
             }
         }
@@ -506,5 +506,5 @@ pub(crate) fn told(receiver: &Receiver<String>) -> Vec<String> {
 
 /// The next thing told.
 pub(crate) fn next(receiver: &Receiver<String>) -> String {
-    receiver.recv_timeout(PATIENCE).unwrap()
+    receiver.recv_timeout(TIMEOUT).unwrap()
 }

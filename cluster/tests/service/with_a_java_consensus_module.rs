@@ -5,12 +5,12 @@ use std::{path::PathBuf, time::Instant};
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext, Egress},
     service::{ClientSession, Cluster, ClusteredService, ServiceContext, ServiceError},
-    sim::{Errands, ErrandsCounters, ErrandsShown},
+    sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState},
 };
 use taranis_runtime::{
     config::Nanos,
     mem::{
-        FileNames, NameSource as _,
+        FileRegions, RegionSource as _,
         mark_file::{Kind, MarkFileReader, Readiness},
     },
     testing::{FreshDir, peer::Peer},
@@ -25,7 +25,7 @@ use crate::{
         Auction, COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE,
         bid::{Answer, Bid, SESSIONS_OWN, digest},
     },
-    harness::{OurContainer, OurDriver, PATIENCE, until},
+    harness::{OurContainer, OurDriver, TIMEOUT, until},
 };
 
 const BIDS: i64 = 10_000;
@@ -50,7 +50,7 @@ impl JavaModules {
         let path = fresh.path().to_str().unwrap();
         let arguments = [path, &nodes.to_string(), &services.to_string()];
         let mut peer = Peer::java("tests/peers/ModulePeer.java", &arguments)?;
-        let endpoints = peer.ready(PATIENCE).unwrap();
+        let endpoints = peer.ready(TIMEOUT).unwrap();
         Some(Self {
             peer,
             endpoints,
@@ -71,7 +71,7 @@ impl JavaModules {
             cluster_dir: self.fresh.join(format!("{node}/cluster")),
             ..ServiceContext::default()
         };
-        let service = Errands::around(service).on_aerons();
+        let service = TimerWorkload::around(service).on_aerons();
         OurContainer::start(&self.driver(node), context, Box::new(service))
     }
 
@@ -91,12 +91,12 @@ impl JavaModules {
 
     fn mark(&self) -> MarkFileReader {
         let path = self.fresh.join("0/cluster/cluster-mark-service-0.dat");
-        MarkFileReader::open(FileNames.open(&path).unwrap(), Kind::Cluster).unwrap()
+        MarkFileReader::open(FileRegions.open(&path).unwrap(), Kind::Cluster).unwrap()
     }
 
     pub(crate) fn ask(&mut self, command: &str) {
         self.peer.send(command).unwrap();
-        assert_eq!(self.peer.line(PATIENCE).unwrap(), "OK", "{command}");
+        assert_eq!(self.peer.line(TIMEOUT).unwrap(), "OK", "{command}");
     }
 }
 
@@ -122,9 +122,9 @@ pub(crate) fn counter(client: &Client, type_id: i32) -> i64 {
 }
 
 /// What the errands of a member have come to, once none is left: each was a timer of Aeron's, and a message of the service to its cluster.
-fn errands(observer: &Client) -> ErrandsShown {
+fn timer_workload(observer: &Client) -> TimerWorkloadState {
     until("all errands are done", || {
-        let shown = ErrandsCounters::find(observer.aeron().counters())?.shown();
+        let shown = TimerWorkloadCounters::find(observer.aeron().counters())?.shown();
         (shown.done > 0 && shown.left == 0).then_some(shown)
     })
 }
@@ -148,7 +148,7 @@ pub(crate) fn bid_for_all(
             .unwrap();
         sent += 1;
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while answers.len() < sent {
         cluster.poll(|egress| take(&mut answers, egress)).unwrap();
         assert!(Instant::now() < deadline, "{} of {sent}", answers.len());
@@ -193,7 +193,7 @@ fn the_auction_answers_every_bid_in_order() {
     assert_eq!(counter(&observer, DIGEST_TYPE), all.cast_signed());
     assert!(counter(&observer, POSITION_TYPE) > BIDS * 64);
     // Of eight errands one is called off.
-    assert_eq!(errands(&observer).done, BIDS / 8 * 7);
+    assert_eq!(timer_workload(&observer).done, BIDS / 8 * 7);
 
     let again = bid_for_all(&mut cluster, [3, 5, BIDS + 1].into_iter());
     let numbers: Vec<i64> = again.iter().map(|(answer, _)| answer.number).collect();
@@ -251,7 +251,7 @@ fn a_cluster_goes_on_after_a_snapshot_that_the_service_refuses_and_ends_by_abort
     assert_eq!(answers.last().unwrap().0.number, 20);
 
     java.peer.send("mark 0").unwrap();
-    let mark = java.peer.line(PATIENCE).unwrap();
+    let mark = java.peer.line(TIMEOUT).unwrap();
     let expected = format!(
         "MARK member=0 service=0 type=CONTAINER name=clustered-service-0-0 dir={} control=aeron:ipc?term-length=128k active=true \
          errors=1",
@@ -265,7 +265,7 @@ fn a_cluster_goes_on_after_a_snapshot_that_the_service_refuses_and_ends_by_abort
     java.ask("abort 0");
     let reason = auction.join();
     assert_eq!(reason.why, "the consensus module ended the service");
-    assert_eq!(java.peer.line(PATIENCE).unwrap(), "TERMINATED 0");
+    assert_eq!(java.peer.line(TIMEOUT).unwrap(), "TERMINATED 0");
     let ended = Readiness::Ready {
         version: 768,
         activity_ms: -1,
@@ -288,7 +288,7 @@ fn the_consensus_module_ends_with_its_service() {
     bid_for_all(&mut cluster, 1..=10);
     // Ack 0 named our client: the module watches its heartbeat counter (08 §1.7).
     auction.stop();
-    assert_eq!(java.peer.line(PATIENCE).unwrap(), "TERMINATED 0");
+    assert_eq!(java.peer.line(TIMEOUT).unwrap(), "TERMINATED 0");
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn the_service_ends_with_its_consensus_module() {
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
     bid_for_all(&mut cluster, 1..=10);
     // Driver, archive and module go in an orderly way: the counters of the module are freed before the driver is.
-    java.peer.finish(PATIENCE).unwrap();
+    java.peer.finish(TIMEOUT).unwrap();
     let reason = auction.join();
     let expected = [
         "the consensus module ended the service",
@@ -339,7 +339,7 @@ fn three_members_apply_the_same_bids_and_go_on_with_a_new_leader() {
 
     let leader = usize::try_from(cluster.session().leader_member_id()).unwrap();
     java.ask(&format!("close {leader}"));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut is_led = false;
     while !is_led {
         cluster
@@ -358,7 +358,7 @@ fn three_members_apply_the_same_bids_and_go_on_with_a_new_leader() {
         survivors.iter().all(is_there).then_some(())
     });
     assert_eq!(all[survivors[0]], all[survivors[1]]);
-    let done = survivors.map(|node| errands(&observers[node]));
+    let done = survivors.map(|node| timer_workload(&observers[node]));
     assert_eq!(done[0], done[1]);
     println!(
         "peer-row: peer=java-consensus-modules-of-three direction=ours-to-java-to-our-services-and-back transport=udp messages={} bytes={}",
@@ -383,8 +383,8 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
     bid_for_all(&mut cluster, 1..=BIDS);
     cluster.close();
-    let before = (progress(&observer), errands(&observer));
-    java.peer.finish(PATIENCE).unwrap();
+    let before = (progress(&observer), timer_workload(&observer));
+    java.peer.finish(TIMEOUT).unwrap();
     auction.join();
 
     let Some(java) = JavaModules::start_in(java.fresh, 1) else {
@@ -394,7 +394,7 @@ fn a_restarted_service_replays_the_log_and_does_not_answer_again() {
     let mut client = java.client(0);
     let observer = java.client(0);
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
-    let now = (progress(&observer), errands(&observer));
+    let now = (progress(&observer), timer_workload(&observer));
     assert_eq!(now, before, "the state is that of before");
     let answers = bid_for_all(&mut cluster, [7, BIDS + 1].into_iter());
     let numbers: Vec<i64> = answers.iter().map(|(answer, _)| answer.number).collect();
@@ -424,7 +424,7 @@ fn a_service_starts_from_its_snapshot_with_aerons_module() {
     cluster.close();
     let before = progress(&observer);
     auction.has_no_fault();
-    java.peer.finish(PATIENCE).unwrap();
+    java.peer.finish(TIMEOUT).unwrap();
     auction.join();
 
     let Some(java) = JavaModules::start_in(java.fresh, 1) else {

@@ -241,7 +241,7 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
     let mut module = ScriptedModule::start("service-slow");
     let (container, heard) = module.started(Behave {
         greetings: 1,
-        patience: Some(Duration::from_millis(500)),
+        timeout: Some(Duration::from_millis(500)),
         thinks_for: Duration::from_millis(600),
         ..Behave::default()
     });
@@ -260,7 +260,7 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
 fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     let mut module = ScriptedModule::start("service-deaf");
     let (container, heard) = module.started(Behave {
-        patience: Some(Duration::from_millis(50)),
+        timeout: Some(Duration::from_millis(50)),
         ..Behave::default()
     });
     module.joined(0, LEADER);

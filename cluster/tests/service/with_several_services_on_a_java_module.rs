@@ -11,7 +11,7 @@ use taranis_transport::{client::Client, counters::type_id};
 
 use crate::{
     auction::Auction,
-    harness::{OurContainer, PATIENCE, until},
+    harness::{OurContainer, TIMEOUT, until},
     tally::{Shown, Tally},
     with_a_java_consensus_module::{JavaModules, bid_for_all, counter, size},
 };
@@ -69,7 +69,7 @@ fn two_services_have_the_same_and_start_from_a_snapshot_each() {
     cluster.close();
     let before = shown(&observer, BIDS + 10);
     services.iter().for_each(OurContainer::has_no_fault);
-    java.peer.finish(PATIENCE).unwrap();
+    java.peer.finish(TIMEOUT).unwrap();
     for service in services {
         service.join();
     }

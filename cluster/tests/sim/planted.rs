@@ -156,7 +156,7 @@ fn a_network_that_changes_them_for_all_members_is_found() {
 }
 
 #[test]
-fn a_network_that_changes_errands_is_found() {
+fn a_network_that_changes_timer_workload_is_found() {
     found_in_the_world(Bug::FlippedTimers, 2, "twice or too early");
     found_in_the_world(Bug::FlippedTimes, 2, "errands, where another had");
     found_in_the_world(Bug::FlippedErrands, 2, "the message of errand");

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use super::desk::Desk;
-use crate::{bells::Bell, clock::Now, mem::Names};
+use super::queues::IoQueues;
+use crate::{clock::Now, mem::RegionMapper, wakers::Waker};
 
 /// What a thread's agents stage goes through its one backend: io_uring, plain syscalls, or the simulator's world.
 ///
@@ -17,11 +17,11 @@ pub trait Backend {
     fn now(&mut self) -> Now;
 
     /// The names that this thread's agents may open.
-    fn names(&self) -> &Names;
+    fn names(&self) -> &RegionMapper;
 
     /// Takes everything an agent staged in its turn. Order per socket is kept; a full socket fails the send with
     /// `EAGAIN` and does not block, and fails with it what is staged behind on that socket: what was sent is a prefix.
-    fn submit(&mut self, desk: &mut Desk);
+    fn submit(&mut self, queues: &mut IoQueues);
 
     /// Once per loop, before the first agent: takes completions and receives datagrams.
     fn collect(&mut self);
@@ -32,15 +32,15 @@ pub trait Backend {
     }
 
     /// Gives an agent what came for it since its last turn, and takes its used mail back.
-    fn deliver(&mut self, desk: &mut Desk);
+    fn deliver(&mut self, queues: &mut IoQueues);
 
     /// After [`Self::submit`]: whether something of what the agent staged has ended already.
-    fn has_ended(&self, _desk: &Desk) -> bool {
+    fn has_ended(&self, _queues: &IoQueues) -> bool {
         false
     }
 
     /// An agent is gone, and this is its desk: closes what it still held. Nothing of it reaches a later agent in its slot.
-    fn retire(&mut self, desk: Desk);
+    fn retire(&mut self, queues: IoQueues);
 
     /// Waits until a datagram or a completion is there, for at most `max_ns`; never longer than a millisecond while agents await what
     /// other threads do or, without a bell, read sockets; and never as long as a second.
@@ -48,7 +48,7 @@ pub trait Backend {
 
     /// From now on the thread's bell ends a park, too, and those who do chores and flushes are rung by it when there are some. Returns
     /// whether this backend can do so.
-    fn hear(&mut self, _bell: &Rc<Bell>) -> bool {
+    fn hear(&mut self, _waker: &Rc<Waker>) -> bool {
         false
     }
 

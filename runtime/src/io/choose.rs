@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use super::{
     backend::Asking,
-    chores::ChoreCounter,
+    blocking::BlockingOpCounter,
     plain::PlainBackend,
     uring::{DormantRing, RingBackend, RingRefused, RingSizes},
 };
-use crate::{invoker::BackendMaker, mem::Names};
+use crate::{invoker::BackendMaker, mem::RegionMapper};
 
 /// Which backend is wanted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,10 +27,10 @@ pub enum BackendChoice {
 /// kernel refuses a ring, and plain system calls from then on.
 ///
 /// ```
-/// use taranis_runtime::{io::{BackendChoice, Backends}, mem::Names};
+/// use taranis_runtime::{io::{BackendChoice, Backends}, mem::RegionMapper};
 ///
 /// let backends = Backends::choose(BackendChoice::Auto)?;
-/// let maker = backends.maker(Names::of_files(), None)?;
+/// let maker = backends.maker(RegionMapper::of_files(), None)?;
 /// assert!(["io_uring", "plain"].contains(&maker().kind()));
 /// # Ok::<(), taranis_runtime::io::uring::RingRefused>(())
 /// ```
@@ -106,8 +106,8 @@ impl Backends {
     /// for lack of memory.
     pub fn maker(
         &self,
-        names: Names,
-        chores: Option<ChoreCounter>,
+        names: RegionMapper,
+        chores: Option<BlockingOpCounter>,
     ) -> Result<BackendMaker, RingRefused> {
         let asking = self.asking;
         let Some(ring) = self.next_ring()? else {

@@ -8,8 +8,8 @@ use std::{
 };
 
 use super::{
+    completions::Outcome,
     files::{Durability, FileAccess, FileToken, pages_outside},
-    mail::Outcome,
     socket::IoFailure,
 };
 use crate::mem::{Span, region::REGION_ALIGNMENT};

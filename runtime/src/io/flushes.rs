@@ -2,7 +2,7 @@
 //! only the agents that need the result.
 //!
 //! An fsync, a synchronous write or a read of uncached data can take seconds. A backend passes
-//! these calls to the [`FlushDesk`]. Later operations on the same file go there too, which
+//! these calls to the [`FsyncWorker`]. Later operations on the same file go there too, which
 //! preserves their order. Without this worker, the backend makes the calls inline.
 
 use std::{
@@ -15,19 +15,20 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
 use super::{
-    backend::IoWork, chores::ChoreCounter, file_call::FileCall, mail::Outcome, ticket::Ticket,
+    backend::IoWork, blocking::BlockingOpCounter, completions::Outcome, file_call::FileCall,
+    ticket::Ticket,
 };
 use crate::{
-    agent::{Agent, Fault, Turn},
-    bells::{Bell, Seat},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
+    wakers::{WakeTarget, Waker},
 };
 
 /// Makes calls that wait for a disk, one per turn, in the order they were handed over.
 #[derive(Debug)]
-pub struct FlushDesk {
+pub struct FsyncWorker {
     requests: Receiver<Request>,
-    seat: Seat,
+    wake_target: WakeTarget,
     said: bool,
 }
 
@@ -49,57 +50,57 @@ struct Reply {
     outcome: Outcome,
 }
 
-impl FlushDesk {
+impl FsyncWorker {
     fn new() -> (Self, Sender<Request>) {
         // Bounded by what agents have under way. A bounded channel would keep requests that nobody takes any more.
         let (sender, requests) = unbounded();
-        let desk = Self {
+        let queues = Self {
             requests,
-            seat: Seat::default(),
+            wake_target: WakeTarget::default(),
             said: false,
         };
-        (desk, sender)
+        (queues, sender)
     }
 
-    fn turn(&mut self) -> Turn {
+    fn turn(&mut self) -> WorkStatus {
         let Ok(mut request) = self.requests.try_recv() else {
-            return Turn::Worked(0);
+            return WorkStatus::Worked(0);
         };
         if request.from == thread::current().id() {
             say_inline(&mut self.said);
         }
         request.perform();
-        Turn::Worked(1)
+        WorkStatus::Worked(1)
     }
 }
 
-impl ChoreCounter {
+impl BlockingOpCounter {
     /// Adds a desk for what waits for a disk: syncs, writes that are complete only there, and reads of what is only there.
     #[must_use]
-    pub fn with_flushes(mut self) -> (FlushDesk, Self) {
-        let (desk, requests) = FlushDesk::new();
-        self.flushes = Some((requests, desk.seat.clone()));
-        (desk, self)
+    pub fn with_flushes(mut self) -> (FsyncWorker, Self) {
+        let (queues, requests) = FsyncWorker::new();
+        self.flushes = Some((requests, queues.wake_target.clone()));
+        (queues, self)
     }
 }
 
-impl Agent for FlushDesk {
+impl Agent for FsyncWorker {
     fn name(&self) -> &str {
         "flushes"
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        self.seat.take(cycle.household);
+        self.wake_target.take(cycle.waker_registry);
         Ok(())
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         Ok(self.turn())
     }
 
-    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         Ok(match self.turn() {
-            Turn::Worked(0) => Turn::Finished,
+            WorkStatus::Worked(0) => WorkStatus::Finished,
             worked => worked,
         })
     }
@@ -140,7 +141,7 @@ impl Drop for Request {
 #[derive(Debug)]
 pub(super) struct FlushLink {
     /// `None` when calls are made inline.
-    desk: Option<(Sender<Request>, Seat)>,
+    queues: Option<(Sender<Request>, WakeTarget)>,
     /// To be handed over.
     waiting: VecDeque<Request>,
     /// Handed over, and not heard of since.
@@ -151,28 +152,28 @@ pub(super) struct FlushLink {
     replies: Receiver<Reply>,
     said: bool,
     /// For the desk to notice at once.
-    bell: Option<Rc<Bell>>,
+    waker: Option<Rc<Waker>>,
 }
 
 impl FlushLink {
     /// To the desk behind the counter, if there is one.
-    pub(super) fn new(counter: Option<&ChoreCounter>) -> Self {
+    pub(super) fn new(counter: Option<&BlockingOpCounter>) -> Self {
         let (reply, replies) = unbounded();
         Self {
-            desk: counter.and_then(|counter| counter.flushes.clone()),
+            queues: counter.and_then(|counter| counter.flushes.clone()),
             waiting: VecDeque::new(),
             under_way: 0,
             busy: Vec::new(),
             reply,
             replies,
             said: false,
-            bell: None,
+            waker: None,
         }
     }
 
     /// Has the desk woken by this bell.
-    pub(super) fn ring_with(&mut self, bell: &Rc<Bell>) {
-        self.bell = Some(Rc::clone(bell));
+    pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
+        self.waker = Some(Rc::clone(waker));
     }
 
     /// Makes a call now, or hands it over: then its outcome comes from [`Self::turn`].
@@ -202,7 +203,7 @@ impl FlushLink {
 
     /// Makes a call now, unless it would wait for the disk and there is a desk for that.
     pub(super) fn perform_here(&mut self, call: &FileCall, work: &mut IoWork) -> Option<Outcome> {
-        if self.desk.is_some() {
+        if self.queues.is_some() {
             let outcome = call.perform_at_once();
             work.system_calls += u64::from(outcome.is_some());
             return outcome;
@@ -241,8 +242,8 @@ impl FlushLink {
 
     fn hand_over(&mut self) {
         while let Some(request) = self.waiting.pop_front() {
-            if let Some((desk, _)) = &self.desk
-                && let Err(refused) = desk.send(request)
+            if let Some((queues, _)) = &self.queues
+                && let Err(refused) = queues.send(request)
             {
                 // The desk is gone. What it had is being done, and goes first; the rest is done here, as it is dropped.
                 let request = refused.into_inner();
@@ -250,11 +251,11 @@ impl FlushLink {
                     self.waiting.push_front(request);
                     return;
                 }
-                self.desk = None;
+                self.queues = None;
             }
             self.under_way += 1;
-            if let (Some((_, seat)), Some(bell)) = (&self.desk, &self.bell) {
-                seat.ring(bell);
+            if let (Some((_, wake_target)), Some(waker)) = (&self.queues, &self.waker) {
+                wake_target.ring(waker);
             }
         }
     }

@@ -8,25 +8,25 @@
 //!   chores.ask(..)   ┘           system calls or simulation    └
 //! ```
 //!
-//! Each agent has its own queues ([`Desk`]), and each thread has one [`Backend`] that executes the
+//! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes the
 //! queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
-//! Read [`desk`] first.
+//! Read [`queues`] first.
 
 pub mod backend;
+pub mod blocking;
 mod burst;
 pub mod choose;
-pub mod chores;
-pub mod desk;
+pub mod completions;
 mod extents;
 mod file_call;
 pub mod files;
 mod flushes;
 pub(crate) mod interfaces;
-pub mod mail;
 pub mod net;
 pub mod open_files;
 mod page_cache;
 pub mod plain;
+pub mod queues;
 pub mod setup;
 pub mod socket;
 mod staged;
@@ -34,15 +34,16 @@ mod table;
 pub mod ticket;
 pub mod uring;
 
+pub use crate::compat::io::*;
 pub use backend::{Asking, Backend, IoWork};
+pub use blocking::{BlockingOp, BlockingOpCounter, BlockingOps, BlockingWorker, Entry, Opening};
 pub use choose::{BackendChoice, Backends};
-pub use chores::{Chore, ChoreCounter, ChoreDesk, Chores, Entry, Opening};
-pub use desk::{Desk, Wake};
+pub use completions::{Completion, CompletionQueue, Datagram, Outcome, Run};
 pub use files::{Durability, File, FileAccess, FileOps, FileToken};
-pub use flushes::FlushDesk;
+pub use flushes::FsyncWorker;
 pub use interfaces::InterfaceAddress;
-pub use mail::{Completion, Datagram, Mail, Outcome, Run};
 pub use net::NetOut;
+pub use queues::{IoQueues, Wake};
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub use ticket::{AgentId, Full, Ticket};

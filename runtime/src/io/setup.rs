@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    chores::{Entry, read_directory, rename, sync_directory_of, unlink},
+    blocking::{Entry, read_directory, rename, sync_directory_of, unlink},
     extents::{next_hole, next_unwritten},
 };
 use crate::mem::space::allocate;

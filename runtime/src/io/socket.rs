@@ -39,7 +39,7 @@ impl SocketSource {
 }
 
 impl SocketToken {
-    /// Once it is adopted, the kernel says when its datagrams arrive (`SO_TIMESTAMPNS`): see [`Mail::timed_runs`](super::Mail::timed_runs).
+    /// Once it is adopted, the kernel says when its datagrams arrive (`SO_TIMESTAMPNS`): see [`CompletionQueue::timed_runs`](super::CompletionQueue::timed_runs).
     pub fn time_arrivals(&mut self) {
         self.times_arrivals = true;
     }

@@ -59,7 +59,7 @@ pub(crate) struct Tickets {
 pub(crate) enum Lane {
     Net = 0,
     Files = 1,
-    Chores = 2,
+    BlockingOps = 2,
 }
 
 impl Tickets {
@@ -103,7 +103,7 @@ mod tests {
             generation: 65_535,
         };
         let mut net = Tickets::of(agent, Lane::Net);
-        let mut chores = Tickets::of(agent, Lane::Chores);
+        let mut chores = Tickets::of(agent, Lane::BlockingOps);
         net.next = u32::MAX;
         for _ in 0..3 {
             let (sent, done) = (net.issue(), chores.issue());

@@ -4,7 +4,7 @@ use super::{Layout, ThreadSpec};
 use crate::idle::IdleStrategy;
 
 /// Waits of the agent that does blocking chores (spec 01 §2.4: `sleep-ns`, 1 ms).
-const CHORES_IDLE: IdleStrategy = IdleStrategy::Sleeping { park_ns: 1_000_000 };
+const BLOCKING_OPS_IDLE: IdleStrategy = IdleStrategy::Sleeping { park_ns: 1_000_000 };
 
 impl Layout {
     /// The names that [`Self::named`] knows.
@@ -15,8 +15,14 @@ impl Layout {
     /// of their own, in Aeron's `shared` too: only with `one-core` does a slow name server or disk hold up everything.
     pub fn named(name: &str, idle: IdleStrategy) -> Option<Self> {
         let with_idle = |name: &str, roles: &[&str]| thread(name, roles, idle);
-        let chores = || thread("aeron-md-nra", &["chores", "signals*"], CHORES_IDLE);
-        let resolver = || thread("name-resolver", &["resolver", "passwords"], CHORES_IDLE);
+        let chores = || thread("aeron-md-nra", &["chores", "signals*"], BLOCKING_OPS_IDLE);
+        let resolver = || {
+            thread(
+                "name-resolver",
+                &["resolver", "passwords"],
+                BLOCKING_OPS_IDLE,
+            )
+        };
         let flushes = || thread("flushes", &["flushes", "marks"], IdleStrategy::BACKOFF);
         let threads = match name.to_ascii_lowercase().replace('_', "-").as_str() {
             "dedicated" => vec![
@@ -44,7 +50,7 @@ impl Layout {
             ],
             "shared" => vec![
                 with_idle("driver", &["sender", "receiver", "conductor", "signals*"]),
-                thread("aeron-md-nra", &["chores"], CHORES_IDLE),
+                thread("aeron-md-nra", &["chores"], BLOCKING_OPS_IDLE),
                 flushes(),
                 with_idle("node", &["archive-*", "consensus*", "service*", "*"]),
                 resolver(),

@@ -38,6 +38,7 @@ pub mod space;
 mod span;
 pub mod word;
 
-pub use names::{FileNames, NameSource, Names, Pages};
+pub use crate::compat::names::*;
+pub use names::{FileRegions, Pages, RegionMapper, RegionSource};
 pub use region::{OutOfRegion, Region, Span};
 pub use word::{Word32, Word64};

@@ -1,9 +1,10 @@
 //! Opens and creates shared-memory files by path.
 //!
-//! An agent opens a file through the [`Names`] in its duty cycle context. Creating a file may
-//! block, so an agent requests that as a blocking operation (`Chore`). Start-up code may do both
+//! An agent opens a file through the [`RegionMapper`] in its duty cycle context. Creating a file may
+//! block, so an agent requests that as a blocking operation (`BlockingOp`). Start-up code may do both
 //! directly. The simulator maps the same paths to heap blocks.
 
+pub use crate::compat::names::*;
 use std::{
     fmt,
     fs::{self, OpenOptions},
@@ -23,7 +24,7 @@ use super::{
 /// Where names of shared memory lead: the file system, or a simulated one.
 ///
 /// Creating replaces the name: holders of the old object keep their memory, and nobody who opens the name later sees it.
-pub trait NameSource: Send + Sync {
+pub trait RegionSource: Send + Sync {
     /// Maps the whole object `path`, for reading and writing.
     ///
     /// # Errors
@@ -83,21 +84,21 @@ pub enum Pages {
     Populated,
 }
 
-/// The names an agent may open (see [`NameSource`]).
+/// The names an agent may open (see [`RegionSource`]).
 #[derive(Clone)]
-pub struct Names {
-    source: Arc<dyn NameSource>,
+pub struct RegionMapper {
+    source: Arc<dyn RegionSource>,
 }
 
-impl Names {
+impl RegionMapper {
     /// Names that lead where `source` says.
-    pub fn new(source: Arc<dyn NameSource>) -> Self {
+    pub fn new(source: Arc<dyn RegionSource>) -> Self {
         Self { source }
     }
 
     /// The names of the file system.
     pub fn of_files() -> Self {
-        Self::new(Arc::new(FileNames))
+        Self::new(Arc::new(FileRegions))
     }
 
     /// The same for who only looks: files of other users, too. A write into a region from here is a fatal signal.
@@ -108,7 +109,7 @@ impl Names {
     /// Maps the whole existing object `path`, for reading and writing.
     ///
     /// # Errors
-    /// As [`NameSource::open`].
+    /// As [`RegionSource::open`].
     pub fn open(&self, path: &Path) -> io::Result<Region> {
         self.source.open(path)
     }
@@ -116,13 +117,13 @@ impl Names {
     /// Bytes that are free where `directory` is. Asks the system, and waits for nothing.
     ///
     /// # Errors
-    /// As [`NameSource::free_bytes`].
+    /// As [`RegionSource::free_bytes`].
     pub fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
         self.source.free_bytes(directory)
     }
 }
 
-impl fmt::Debug for Names {
+impl fmt::Debug for RegionMapper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Names")
     }
@@ -130,9 +131,9 @@ impl fmt::Debug for Names {
 
 /// The names of the file system: `/dev/shm`, usually.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct FileNames;
+pub struct FileRegions;
 
-impl NameSource for FileNames {
+impl RegionSource for FileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         refuse_empty(&file.metadata()?)?;
@@ -178,7 +179,7 @@ impl NameSource for FileNames {
 #[derive(Clone, Copy, Debug)]
 struct FilesToRead;
 
-impl NameSource for FilesToRead {
+impl RegionSource for FilesToRead {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let file = OpenOptions::new().read(true).open(path)?;
         refuse_empty(&file.metadata()?)?;
@@ -281,15 +282,15 @@ mod tests {
     fn two_openers_share_and_a_replaced_object_stays_with_its_holders() {
         let directory = FreshDir::in_shm("names");
         let path = directory.join("object");
-        let first = FileNames.create(&path, 4096, Pages::Populated).unwrap();
-        let opened = FileNames.open(&path).unwrap();
+        let first = FileRegions.create(&path, 4096, Pages::Populated).unwrap();
+        let opened = FileRegions.open(&path).unwrap();
         first.word64(8).unwrap().store_release(42);
         assert_eq!(opened.word64(8).unwrap().load_acquire(), 42);
 
-        let second = FileNames.create(&path, 8192, Pages::Sparse).unwrap();
+        let second = FileRegions.create(&path, 8192, Pages::Sparse).unwrap();
         assert_eq!(second.word64(8).unwrap().load_acquire(), 0);
         assert_eq!(opened.word64(8).unwrap().load_acquire(), 42);
-        assert_eq!(FileNames.open(&path).unwrap().len(), 8192);
+        assert_eq!(FileRegions.open(&path).unwrap().len(), 8192);
     }
 
     #[test]
@@ -298,12 +299,12 @@ mod tests {
         let directory = FreshDir::in_shm("no-name");
         let path = directory.join("object");
         assert_eq!(
-            FileNames.open(&path).unwrap_err().kind(),
+            FileRegions.open(&path).unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
         fs::write(&path, b"").unwrap();
         assert_eq!(
-            FileNames.open(&path).unwrap_err().kind(),
+            FileRegions.open(&path).unwrap_err().kind(),
             io::ErrorKind::InvalidData
         );
     }
@@ -314,7 +315,7 @@ mod tests {
         let directory = FreshDir::on_disk("copy");
         let path = directory.join("object");
         let copy = create_copy(&path, 8192).unwrap();
-        let seen = FileNames.open(&path).unwrap();
+        let seen = FileRegions.open(&path).unwrap();
         copy.word64(4104).unwrap().store_release(42);
         copy.word64(0).unwrap().store_release(7);
         assert_eq!(seen.word64(4104).unwrap().load_acquire(), 0);
@@ -333,7 +334,7 @@ mod tests {
         let directory = FreshDir::in_shm("old-kernel");
         let path = directory.join("object");
         let len = 1 << 20;
-        let create = || FileNames.create(&path, len, Pages::Populated);
+        let create = || FileRegions.create(&path, len, Pages::Populated);
         let region = refusing(libc::SYS_madvise, libc::EINVAL, create).unwrap();
         assert_eq!(region.len(), len);
         assert!(fs::metadata(&path).unwrap().blocks() * 512 >= len as u64);
@@ -347,7 +348,7 @@ mod tests {
     fn a_full_file_system_is_no_bad_address() {
         let directory = FreshDir::in_shm("full");
         let path = directory.join("object");
-        let create = || FileNames.create(&path, 4096, Pages::Populated);
+        let create = || FileRegions.create(&path, 4096, Pages::Populated);
         let full = refusing(libc::SYS_madvise, libc::EFAULT, create).unwrap_err();
         assert_eq!(full.raw_os_error(), Some(libc::ENOSPC));
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);

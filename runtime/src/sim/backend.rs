@@ -10,17 +10,17 @@ use super::{
     world::World,
 };
 use crate::{
-    bells::Bell,
     clock::Now,
-    io::{Backend, Desk, IoWork},
-    mem::Names,
+    io::{Backend, IoQueues, IoWork},
+    mem::RegionMapper,
+    wakers::Waker,
 };
 
 /// A thread's backend in a simulated world. Everything it stands for is in the world; it holds the thread's number.
 pub(super) struct SimBackend {
     world: World,
     schedule: Weak<OneThread<Schedule>>,
-    names: Names,
+    names: RegionMapper,
     host: HostId,
     process: ProcessId,
     thread: u32,
@@ -30,7 +30,7 @@ impl SimBackend {
     pub(super) fn new(
         world: World,
         schedule: Weak<OneThread<Schedule>>,
-        names: Names,
+        names: RegionMapper,
         process: ProcessId,
         thread: u32,
     ) -> Self {
@@ -66,30 +66,30 @@ impl Backend for SimBackend {
         })
     }
 
-    fn names(&self) -> &Names {
+    fn names(&self) -> &RegionMapper {
         &self.names
     }
 
-    fn submit(&mut self, desk: &mut Desk) {
-        self.world.with(|world| world.submit(self.thread, desk));
+    fn submit(&mut self, queues: &mut IoQueues) {
+        self.world.with(|world| world.submit(self.thread, queues));
     }
 
     fn collect(&mut self) {
         self.world.with(|world| world.collect(self.thread));
     }
 
-    fn deliver(&mut self, desk: &mut Desk) {
+    fn deliver(&mut self, queues: &mut IoQueues) {
         self.world.with(|world| {
             world.on_turn(self.host);
             if let Some(thread) = world.threads.get_mut(&self.thread) {
-                thread.deliver(desk);
+                thread.deliver(queues);
             }
         });
     }
 
-    fn retire(&mut self, desk: Desk) {
+    fn retire(&mut self, queues: IoQueues) {
         self.world
-            .with(|world| world.retire(self.thread, desk.agent));
+            .with(|world| world.retire(self.thread, queues.agent));
     }
 
     /// The thread's owner waits: the rest of the world goes on meanwhile.
@@ -110,7 +110,7 @@ impl Backend for SimBackend {
     }
 
     /// A ring needs no system call here: the schedule asks whether there was one.
-    fn hear(&mut self, _bell: &Rc<Bell>) -> bool {
+    fn hear(&mut self, _waker: &Rc<Waker>) -> bool {
         true
     }
 

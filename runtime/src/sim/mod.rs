@@ -18,7 +18,7 @@
 //!
 //! ```
 //! use taranis_runtime::{
-//!     agent::{Agent, Fault, Turn},
+//!     agent::{Agent, Fault, WorkStatus},
 //!     cycle::Cycle,
 //!     invoker::Invoker,
 //!     sim::{Settings, Simulation},
@@ -34,11 +34,11 @@
 //!         "patient"
 //!     }
 //!
-//!     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+//!     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
 //!         let now = cycle.now.mono_ns;
 //!         let until = *self.until_ns.get_or_insert(now + 3_600_000_000_000);
 //!         cycle.wake.at(until);
-//!         Ok(if now < until { Turn::Worked(0) } else { Turn::Finished })
+//!         Ok(if now < until { WorkStatus::Worked(0) } else { WorkStatus::Finished })
 //!     }
 //! }
 //!

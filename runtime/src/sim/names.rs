@@ -3,21 +3,21 @@
 use std::{io, path::Path};
 
 use super::{HostId, world::World};
-use crate::mem::{NameSource, Pages, Region};
+use crate::mem::{Pages, Region, RegionSource};
 
 /// The names of one host. Objects outlive the process that made them, as those in `/dev/shm` do.
-pub(super) struct HostNames {
+pub(super) struct HostRegions {
     world: World,
     host: HostId,
 }
 
-impl HostNames {
+impl HostRegions {
     pub(super) fn new(world: World, host: HostId) -> Self {
         Self { world, host }
     }
 }
 
-impl NameSource for HostNames {
+impl RegionSource for HostRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let opened = self
             .world

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     io::{
-        Chore, Durability, FileAccess, FileToken, IoFailure, Opening, Outcome, SocketToken, Ticket,
-        chores::ADDRESS_IN_USE_NS, files::FileSource, socket::SocketSource,
+        BlockingOp, Durability, FileAccess, FileToken, IoFailure, Opening, Outcome, SocketToken,
+        Ticket, blocking::ADDRESS_IN_USE_NS, files::FileSource, socket::SocketSource,
     },
     mem::Span,
 };
@@ -48,7 +48,7 @@ pub(super) enum Work {
         /// If this is set, all pages outside it are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
-    Chore(Chore),
+    BlockingOp(BlockingOp),
 }
 
 #[derive(Debug)]
@@ -64,8 +64,8 @@ pub(super) struct Write {
 }
 
 impl Work {
-    pub(super) fn is_chore(&self) -> bool {
-        matches!(self, Self::Chore(_))
+    pub(super) fn is_blocking_op(&self) -> bool {
+        matches!(self, Self::BlockingOp(_))
     }
 }
 
@@ -75,7 +75,7 @@ const SECTOR_BYTES: usize = 512;
 impl Inner {
     /// Whether it is a bind to an address in use that has still time, as with the system.
     pub(super) fn waits_for_address(&mut self, operation: &Operation) -> bool {
-        let Work::Chore(Chore::Bind { local, options }) = &operation.work else {
+        let Work::BlockingOp(BlockingOp::Bind { local, options }) = &operation.work else {
             return false;
         };
         let host = self.process(operation.process).host;
@@ -124,7 +124,7 @@ impl Inner {
                 });
                 Ok(Outcome::Done)
             }
-            Work::Chore(chore) => self.chore(process, chore),
+            Work::BlockingOp(blocking_op) => self.blocking_op(process, blocking_op),
         };
         (outcome.unwrap_or_else(Outcome::Failed), Vec::new())
     }
@@ -145,17 +145,17 @@ impl Inner {
                 // A full disk takes nothing of it, which is one of the legal ends.
                 let _ = self.write(host, &write, len);
             }
-            Work::Chore(
-                chore @ (Chore::CreateShared { .. }
-                | Chore::OpenFile { .. }
-                | Chore::Rename { .. }
-                | Chore::Unlink { .. }
-                | Chore::CreateDirectory { .. }
-                | Chore::ZeroFrom { .. }),
+            Work::BlockingOp(
+                blocking_op @ (BlockingOp::CreateShared { .. }
+                | BlockingOp::OpenFile { .. }
+                | BlockingOp::Rename { .. }
+                | BlockingOp::Unlink { .. }
+                | BlockingOp::CreateDirectory { .. }
+                | BlockingOp::ZeroFrom { .. }),
             ) => {
                 if self.random.chores.bool() {
                     // Whether it could be done or not, there is nobody to tell.
-                    let _ = self.chore(operation.process, chore);
+                    let _ = self.blocking_op(operation.process, blocking_op);
                 }
             }
             Work::Sync {
@@ -165,7 +165,7 @@ impl Inner {
                     file.with(|inode| inode.synced(&pages, len));
                 }
             }
-            Work::Told(_) | Work::Read { .. } | Work::Chore(_) => {}
+            Work::Told(_) | Work::Read { .. } | Work::BlockingOp(_) => {}
         }
     }
 
@@ -244,40 +244,48 @@ impl Inner {
         }
     }
 
-    fn chore(&mut self, process: ProcessId, chore: Chore) -> Result<Outcome, IoFailure> {
+    fn blocking_op(
+        &mut self,
+        process: ProcessId,
+        blocking_op: BlockingOp,
+    ) -> Result<Outcome, IoFailure> {
         let host = self.process(process).host;
-        match chore {
-            Chore::CreateShared { path, len, .. } => {
+        match blocking_op {
+            BlockingOp::CreateShared { path, len, .. } => {
                 self.create_shared(host, &path, len).map(Outcome::Region)
             }
-            Chore::OpenShared { path } => {
+            BlockingOp::OpenShared { path } => {
                 self.host(host).tree.open_shared(&path).map(Outcome::Region)
             }
-            Chore::OpenFile {
+            BlockingOp::OpenFile {
                 path,
                 access,
                 opening,
             } => self.open_file(host, &path, access, opening),
-            Chore::Rename { from, to } => self.host_mut(host).tree.rename(&from, &to).map(done),
-            Chore::Unlink { path } => match self.host_mut(host).tree.unlink(&path) {
+            BlockingOp::Rename { from, to } => {
+                self.host_mut(host).tree.rename(&from, &to).map(done)
+            }
+            BlockingOp::Unlink { path } => match self.host_mut(host).tree.unlink(&path) {
                 Err(failure) if failure.kind() != io::ErrorKind::NotFound => Err(failure),
                 _ => Ok(Outcome::Done),
             },
-            Chore::CreateDirectory { path } => {
+            BlockingOp::CreateDirectory { path } => {
                 self.host_mut(host).tree.create_directory(&path).map(done)
             }
-            Chore::ReadDirectory { path } => self.host(host).tree.list(&path).map(Outcome::Entries),
-            Chore::ZeroFrom {
+            BlockingOp::ReadDirectory { path } => {
+                self.host(host).tree.list(&path).map(Outcome::Entries)
+            }
+            BlockingOp::ZeroFrom {
                 path,
                 at,
                 durability,
             } => self.zero_from(host, &path, at, durability).map(done),
             // The pages of a heap block are there.
-            Chore::Touch { region } | Chore::Free { region } => {
+            BlockingOp::Touch { region } | BlockingOp::Free { region } => {
                 drop(region);
                 Ok(Outcome::Done)
             }
-            Chore::Bind { local, options } => {
+            BlockingOp::Bind { local, options } => {
                 let place = (host, process);
                 let rng = &mut self.random.network;
                 let (handle, local, options) = self.network.bind(place, local, &options, rng)?;
@@ -289,8 +297,8 @@ impl Inner {
                     is_offloaded: true,
                 }))
             }
-            Chore::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),
-            Chore::ListInterfaces => Ok(Outcome::Interfaces(self.network.interfaces_of(host))),
+            BlockingOp::Resolve { host } => self.resolve(&host).map(Outcome::Addresses),
+            BlockingOp::ListInterfaces => Ok(Outcome::Interfaces(self.network.interfaces_of(host))),
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use super::{
-    HostId, ProcessId, backend::SimBackend, host_disk::HostDisk, names::HostNames,
+    HostId, ProcessId, backend::SimBackend, host_disk::HostDisk, names::HostRegions,
     one_thread::OneThread, schedule::Schedule, world::World,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     halt::Halt,
     invoker::{BackendMaker, FaultHandler},
     io::Disk,
-    mem::{NameSource, Names},
+    mem::{RegionMapper, RegionSource},
 };
 
 /// One life of a process in the world: makes a backend per thread, and gives names, random numbers and the halt.
@@ -57,13 +57,13 @@ impl Place {
     }
 
     /// Shared memory on its host.
-    pub fn names(&self) -> Names {
-        Names::new(self.name_source())
+    pub fn names(&self) -> RegionMapper {
+        RegionMapper::new(self.name_source())
     }
 
     /// The same as where they lead, for start-up code, which may create.
-    pub fn name_source(&self) -> Arc<dyn NameSource> {
-        Arc::new(HostNames::new(self.world.clone(), self.host))
+    pub fn name_source(&self) -> Arc<dyn RegionSource> {
+        Arc::new(HostRegions::new(self.world.clone(), self.host))
     }
 
     /// The durable files of its host, for start-up code.

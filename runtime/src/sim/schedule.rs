@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{ProcessId, one_thread::OneThread, world::World};
-use crate::invoker::{Cycled, Invoker, WrongThread};
+use crate::invoker::{CycleStatus, Invoker, WrongThread};
 
 /// The threads of all processes.
 #[derive(Default)]
@@ -98,10 +98,10 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
         work += turn(world, schedule, key);
     }
     sweep(world, schedule);
-    let (wake_ns, limit_ns, is_nested, is_rung) = schedule.with(|schedule| {
+    let (wake_ns, limit_ns, is_nested, is_woken) = schedule.with(|schedule| {
         let wake_ns = schedule.next_wake_ns(world);
-        let is_rung = schedule.is_anybody_awake(world);
-        (wake_ns, schedule.limit_ns, schedule.running > 0, is_rung)
+        let is_woken = schedule.is_anybody_awake(world);
+        (wake_ns, schedule.limit_ns, schedule.running > 0, is_woken)
     });
     world.with(|world| {
         world.look_at_last_words();
@@ -112,7 +112,7 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
             world.settings.patience_ns
         );
         // Mail ends a park at once. (Beneath a callback it may be for an agent that has no turn; jumps are short there.)
-        if work == 0 && (is_nested || !(is_rung || world.has_mail())) {
+        if work == 0 && (is_nested || !(is_woken || world.has_mail())) {
             world.jump(until_ns, wake_ns);
         }
     });
@@ -135,7 +135,7 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
     let wake_ns = invoker
         .next_wake_ns()
         .map(|mono_ns| world.with(|world| world.virtual_ns(world.process(process).host, mono_ns)));
-    let ends = cycled == Cycled::Ended || !is_alive;
+    let ends = cycled == CycleStatus::Ended || !is_alive;
     let mut gone = Some(invoker);
     let was_last = schedule.with(|schedule| {
         schedule.running -= 1;
@@ -149,8 +149,9 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
             thread.waits_until_ns = may_wait.then_some(until_ns);
             let now_ns = world.with(|world| world.now_ns);
             // Beneath a callback that idles, agents that may idle have no turn, whatever they asked for.
-            let is_idle =
-                !is_nested && cycled == Cycled::Worked(0) && wake_ns.is_some_and(|ns| ns <= now_ns);
+            let is_idle = !is_nested
+                && cycled == CycleStatus::Worked(0)
+                && wake_ns.is_some_and(|ns| ns <= now_ns);
             thread.idle_turns = if is_idle { thread.idle_turns + 1 } else { 0 };
             assert!(
                 thread.idle_turns < IDLE_TURNS_MAX,
@@ -166,13 +167,13 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
         world.with(|world| world.exit(process));
     }
     match cycled {
-        Cycled::Worked(work) => work,
-        Cycled::Ended => 1,
+        CycleStatus::Worked(work) => work,
+        CycleStatus::Ended => 1,
     }
 }
 
 /// A cycle, after which the thread may wait if it has bells and nothing happened.
-fn look(invoker: &mut Invoker) -> Result<(Cycled, bool), WrongThread> {
+fn look(invoker: &mut Invoker) -> Result<(CycleStatus, bool), WrongThread> {
     if invoker.listens().is_none() {
         return Ok((invoker.go_round()?, false));
     }

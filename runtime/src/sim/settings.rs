@@ -25,7 +25,7 @@ pub struct Settings {
     /// Longest jump of time while nothing happens, in nanoseconds: a thread parks no longer than that (a millisecond),
     /// because shared memory does not wake it.
     pub longest_idle_ns: u64,
-    /// Whether the threads of a process wake each other ([`crate::bells`]): then one that has no work has no turn until somebody rings,
+    /// Whether the threads of a process wake each other ([`crate::wakers`]): then one that has no work has no turn until somebody rings,
     /// something comes in for it, or that time is over. One that nobody rings though there is work for it stalls for as long.
     pub bells: bool,
     /// How long beyond the end of a run a callback may idle, in virtual nanoseconds, before it counts as stuck.

@@ -8,7 +8,7 @@ use super::{
     act::Act,
     agenda::Event,
     disk::DiskFaults,
-    names::HostNames,
+    names::HostRegions,
     network::{CutBug, Wire},
     one_thread::OneThread,
     place::Place,
@@ -22,7 +22,7 @@ use crate::{
     clock::Now,
     invoker::Invoker,
     io::{Entry, IoFailure, Opening},
-    mem::{Names, Region},
+    mem::{Region, RegionMapper},
 };
 
 /// A world with its hosts and processes, run by whoever holds it.
@@ -259,8 +259,8 @@ impl Simulation {
     }
 
     /// Shared memory of a host, for start-up code and checkers.
-    pub fn names(&self, host: HostId) -> Names {
-        Names::new(Arc::new(HostNames::new(self.world.clone(), host)))
+    pub fn names(&self, host: HostId) -> RegionMapper {
+        RegionMapper::new(Arc::new(HostRegions::new(self.world.clone(), host)))
     }
 
     /// A host's file system fails and is mounted again. As in a power cut, the host's processes die

@@ -15,10 +15,10 @@ use super::{
     world::Inner,
 };
 use crate::io::{
-    AgentId, Chore, Desk, Durability, File, FileAccess, FileToken, Interest, Outcome, Socket,
-    Ticket,
+    AgentId, BlockingOp, Durability, File, FileAccess, FileToken, Interest, IoQueues, Outcome,
+    Socket, Ticket,
+    completions::Received,
     files::{FileOp, FileSource},
-    mail::Received,
     net::{NetOp, Payload, Send},
     socket::SocketSource,
 };
@@ -34,32 +34,32 @@ const DIRECT_ALIGNMENT: usize = 4096;
 /// A thread's side of the world.
 impl Inner {
     /// Takes everything an agent staged, one by one: its process may be killed at any of them.
-    pub(super) fn submit(&mut self, thread: u32, desk: &mut Desk) {
-        let agent = desk.agent;
-        let small = std::mem::take(&mut desk.net.small);
-        let mut net = std::mem::take(&mut desk.net.staged);
+    pub(super) fn submit(&mut self, thread: u32, queues: &mut IoQueues) {
+        let agent = queues.agent;
+        let small = std::mem::take(&mut queues.net.small);
+        let mut net = std::mem::take(&mut queues.net.staged);
         let mut full = BTreeSet::new();
         for op in net.drain(..) {
             if self.goes_on(thread) {
                 self.net_op(thread, agent, op, &small, &mut full);
             }
         }
-        let mut files = std::mem::take(&mut desk.files.staged);
+        let mut files = std::mem::take(&mut queues.files.staged);
         for op in files.drain(..) {
             if self.goes_on(thread) {
                 self.file_op(thread, agent, op);
             }
         }
-        for (ticket, chore) in desk.chores.staged.drain(..) {
+        for (ticket, blocking_op) in queues.chores.staged.drain(..) {
             if self.goes_on(thread) {
-                self.chore_op(thread, ticket, chore);
+                self.blocking_op_op(thread, ticket, blocking_op);
             }
         }
-        desk.net.small = small;
-        desk.net.staged = net;
-        desk.net.taken();
-        desk.files.staged = files;
-        desk.files.taken();
+        queues.net.small = small;
+        queues.net.staged = net;
+        queues.net.taken();
+        queues.files.staged = files;
+        queues.files.taken();
     }
 
     /// Moves datagrams from sockets into the mail, within the bounds of a turn.
@@ -371,30 +371,31 @@ impl Inner {
         self.now_ns.max(self.host(host).device.stalled_until_ns)
     }
 
-    fn chore_op(&mut self, thread: u32, ticket: Ticket, chore: Chore) {
-        let is_lookup = matches!(chore, Chore::Resolve { .. });
-        let is_unknown = matches!(&chore, Chore::Resolve { host } if self.resolve(host).is_err());
+    fn blocking_op_op(&mut self, thread: u32, ticket: Ticket, blocking_op: BlockingOp) {
+        let is_lookup = matches!(blocking_op, BlockingOp::Resolve { .. });
+        let is_unknown =
+            matches!(&blocking_op, BlockingOp::Resolve { host } if self.resolve(host).is_err());
         let takes = if is_unknown {
             self.settings.unknown_name
         } else {
             self.settings.chore
         };
         let delay = takes.draw(&mut self.random.chores);
-        let from_ns = match chore {
-            Chore::OpenFile { .. } | Chore::Rename { .. } | Chore::ZeroFrom { .. } => {
-                self.disk_goes_on_ns(thread)
-            }
+        let from_ns = match blocking_op {
+            BlockingOp::OpenFile { .. }
+            | BlockingOp::Rename { .. }
+            | BlockingOp::ZeroFrom { .. } => self.disk_goes_on_ns(thread),
             _ => self.now_ns,
         };
         let io = self.thread(thread);
         let until_ns = if is_lookup {
             &mut io.lookups_until_ns
         } else {
-            &mut io.chores_until_ns
+            &mut io.blocking_ops_until_ns
         };
         let at = (*until_ns).max(from_ns) + delay;
         *until_ns = at;
-        self.plan(thread, at, ticket, Work::Chore(chore));
+        self.plan(thread, at, ticket, Work::BlockingOp(blocking_op));
     }
 
     fn plan(&mut self, thread: u32, at: u64, ticket: Ticket, work: Work) {

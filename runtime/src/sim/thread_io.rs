@@ -2,7 +2,9 @@
 //! agents.
 
 use super::{ProcessId, disk::SimFile, network::SocketId};
-use crate::io::{AgentId, Desk, File, FileAccess, Interest, IoWork, Mail, Outcome, Socket, Ticket};
+use crate::io::{
+    AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket, Ticket,
+};
 
 /// A thread of a process.
 pub(super) struct ThreadIo {
@@ -12,7 +14,7 @@ pub(super) struct ThreadIo {
     pub(super) work: IoWork,
     pub(super) agents: Vec<AgentIo>,
     /// When the last chore asked for takes place: they do so in order.
-    pub(super) chores_until_ns: u64,
+    pub(super) blocking_ops_until_ns: u64,
     /// The same for names, which are looked up beside the others.
     pub(super) lookups_until_ns: u64,
     pub(super) first: usize,
@@ -21,8 +23,8 @@ pub(super) struct ThreadIo {
 /// What it holds for one agent.
 pub(super) struct AgentIo {
     pub(super) agent: AgentId,
-    pub(super) inbox: Mail,
-    chores_ended: usize,
+    pub(super) inbox: CompletionQueue,
+    blocking_ops_ended: usize,
     pub(super) sockets: Vec<Option<OpenSocket>>,
     pub(super) files: Vec<Option<OpenFile>>,
     /// When the last send's completion is there: they come in order.
@@ -52,7 +54,7 @@ impl ThreadIo {
             number,
             work: IoWork::default(),
             agents: Vec::new(),
-            chores_until_ns: 0,
+            blocking_ops_until_ns: 0,
             lookups_until_ns: 0,
             first: 0,
         }
@@ -64,21 +66,23 @@ impl ThreadIo {
     }
 
     /// Puts an outcome into its agent's inbox; an agent that is gone gets none.
-    pub(super) fn post(&mut self, ticket: Ticket, outcome: Outcome, is_chore: bool) {
+    pub(super) fn post(&mut self, ticket: Ticket, outcome: Outcome, is_blocking_op: bool) {
         let agent = self.agents.iter_mut().find(|io| io.agent == ticket.agent());
         if let Some(io) = agent {
             io.inbox.push_completion(ticket, outcome);
-            io.chores_ended += usize::from(is_chore);
+            io.blocking_ops_ended += usize::from(is_blocking_op);
         }
     }
 
     /// Gives an agent its inbox.
-    pub(super) fn deliver(&mut self, desk: &mut Desk) {
+    pub(super) fn deliver(&mut self, queues: &mut IoQueues) {
         // Receive buffers are as long as their datagram, so they are no use for another.
-        desk.mail.recycle(&mut Vec::new());
-        let io = self.agent(desk.agent);
-        std::mem::swap(&mut desk.mail, &mut io.inbox);
-        desk.chores.ended(std::mem::take(&mut io.chores_ended));
+        queues.mail.recycle(&mut Vec::new());
+        let io = self.agent(queues.agent);
+        std::mem::swap(&mut queues.mail, &mut io.inbox);
+        queues
+            .chores
+            .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 
     /// Takes an agent out; gives the sockets it still held.
@@ -99,8 +103,8 @@ impl ThreadIo {
         let at = at.unwrap_or_else(|| {
             self.agents.push(AgentIo {
                 agent,
-                inbox: Mail::default(),
-                chores_ended: 0,
+                inbox: CompletionQueue::default(),
+                blocking_ops_ended: 0,
                 sockets: Vec::new(),
                 files: Vec::new(),
                 sends_until_ns: 0,

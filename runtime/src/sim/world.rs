@@ -23,11 +23,11 @@ use super::{
     words::{Memory, Watched, Words},
 };
 use crate::{
-    bells::Bells,
     clock::Now,
     halt::Halt,
-    io::{IoFailure, Ticket, chores::LOOK_AGAIN_NS},
+    io::{IoFailure, Ticket, blocking::LOOK_AGAIN_NS},
     mem::Region,
+    wakers::Wakers,
 };
 
 /// A handle on the world; the world ends with the last one.
@@ -161,15 +161,15 @@ impl Inner {
 
     pub(super) fn add_process(&mut self, name: &str, host: HostId) -> ProcessId {
         let id = ProcessId(u32::try_from(self.processes.len()).expect("fewer than 2³² processes"));
-        let bells = if self.settings.bells {
-            Bells::new()
+        let wakers = if self.settings.bells {
+            Wakers::new()
         } else {
-            Bells::none()
+            Wakers::none()
         };
         self.processes.push(Process {
             name: name.to_owned(),
             host,
-            halt: Halt::with_bells(&bells),
+            halt: Halt::with_wakers(&wakers),
             is_alive: true,
             steps_left: None,
             stalled_until_ns: 0,
@@ -432,7 +432,7 @@ impl Inner {
             self.agenda.plan(again, Event::Finish(operation));
             return;
         }
-        let is_chore = operation.work.is_chore();
+        let is_blocking_op = operation.work.is_blocking_op();
         let (outcome, bytes) = self.perform(operation.process, operation.work);
         let (thread, ticket) = (operation.thread, operation.ticket);
         if let Some(numbers) = self
@@ -443,7 +443,7 @@ impl Inner {
             self.note_completion(thread, ticket, &numbers, &bytes);
         }
         if let Some(thread) = self.threads.get_mut(&thread) {
-            thread.post(ticket, outcome, is_chore);
+            thread.post(ticket, outcome, is_blocking_op);
         }
     }
 

@@ -1,12 +1,13 @@
 //! Test doubles for an I/O backend. They hold queued operations so that a test can complete them
 //! late, out of order, partially or never.
 
+pub use crate::compat::held::*;
 use std::{net::SocketAddr, os::fd::OwnedFd};
 
 use crate::{
     io::{
-        AgentId, Chore, Chores, Durability, File, FileAccess, FileOps, FileToken, NetOut, Socket,
-        Ticket,
+        AgentId, BlockingOp, BlockingOps, Durability, File, FileAccess, FileOps, FileToken, NetOut,
+        Socket, Ticket,
         files::{FileOp, FileSource},
         net::{NetOp, Payload},
     },
@@ -16,21 +17,21 @@ use crate::{
 /// Takes what code under test stages, in place of a backend. Completions are made by the test.
 ///
 /// ```
-/// use taranis_runtime::{io::{Durability, FileAccess}, mem::Region, testing::held::{HeldDesk, HeldOp}};
+/// use taranis_runtime::{io::{Durability, FileAccess}, mem::Region, testing::held::{HeldQueues, HeldOp}};
 ///
-/// let mut desk = HeldDesk::new();
-/// let file = desk.files.adopt(HeldDesk::token(FileAccess::Buffered, 0))?;
-/// desk.files.write(file, Region::heap(8).span(0, 8)?, 64, Durability::Taken)?;
-/// let ops = desk.take_file_ops();
+/// let mut queues = HeldQueues::new();
+/// let file = queues.files.adopt(HeldQueues::token(FileAccess::Buffered, 0))?;
+/// queues.files.write(file, Region::heap(8).span(0, 8)?, 64, Durability::Taken)?;
+/// let ops = queues.take_file_ops();
 /// assert!(matches!(ops[..], [HeldOp::Adopt { .. }, HeldOp::Write { at: 64, .. }]));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
-pub struct HeldDesk {
+pub struct HeldQueues {
     /// Where file operations are staged.
     pub files: FileOps,
     /// Where chores are staged.
-    pub chores: Chores,
+    pub chores: BlockingOps,
 }
 
 /// A staged file operation.
@@ -81,7 +82,7 @@ pub enum HeldOp {
     },
 }
 
-impl HeldDesk {
+impl HeldQueues {
     /// An empty desk.
     pub fn new() -> Self {
         let agent = AgentId {
@@ -90,7 +91,7 @@ impl HeldDesk {
         };
         Self {
             files: FileOps::of(agent),
-            chores: Chores::of(agent),
+            chores: BlockingOps::of(agent),
         }
     }
 
@@ -116,14 +117,14 @@ impl HeldDesk {
     }
 
     /// Takes the staged chores, in order. They count as ended.
-    pub fn take_chores(&mut self) -> Vec<(Ticket, Chore)> {
+    pub fn take_blocking_ops(&mut self) -> Vec<(Ticket, BlockingOp)> {
         let chores: Vec<_> = self.chores.staged.drain(..).collect();
         self.chores.ended(chores.len());
         chores
     }
 }
 
-impl Default for HeldDesk {
+impl Default for HeldQueues {
     fn default() -> Self {
         Self::new()
     }

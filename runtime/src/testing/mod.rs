@@ -21,6 +21,7 @@ pub mod sealed;
 pub mod skip;
 pub mod waiting;
 
+pub use crate::compat::waiting::*;
 pub use alloc::{CountingAllocator, allocations};
 pub use dir::FreshDir;
 #[cfg(target_os = "linux")]
@@ -28,4 +29,4 @@ pub use instructions::instructions;
 pub use ports::free_ports;
 #[expect(deprecated, reason = "it is released API")]
 pub use waiting::turn;
-pub use waiting::{PATIENCE, until, wait_for};
+pub use waiting::{TIMEOUT, until, wait_for};

@@ -7,6 +7,7 @@
     reason = "other threads and processes live in real time, and take turns"
 )]
 
+pub use crate::compat::waiting::*;
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
     thread,
@@ -14,15 +15,15 @@ use std::{
 };
 
 /// Longer than whatever a test waits for takes on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 const LOOK_AGAIN: Duration = Duration::from_micros(200);
 
 /// Waits until the condition gives something.
 ///
 /// # Panics
-/// With `what` when it gave nothing for [`PATIENCE`].
+/// With `what` when it gave nothing for [`TIMEOUT`].
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = condition() {
             return value;

@@ -7,10 +7,11 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     io::{
-        Chore, Durability, FileAccess, Interest, Opening, Outcome, Socket, SocketOptions, Ticket,
+        BlockingOp, Durability, FileAccess, Interest, Opening, Outcome, Socket, SocketOptions,
+        Ticket,
     },
     mem::Region,
 };
@@ -89,20 +90,20 @@ impl Agent for Datagrams {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         for _ in 0..2 {
-            let chore = Chore::Bind {
+            let blocking_op = BlockingOp::Bind {
                 local,
                 options: SocketOptions::UNICAST,
             };
             self.asked
-                .push(cycle.chores.ask(chore).map_err(Fault::stop)?);
+                .push(cycle.chores.ask(blocking_op).map_err(Fault::stop)?);
         }
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.take_mail(cycle);
         if self.sockets.len() < 2 {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         }
         // At most eight in flight, so that no socket buffer can overflow; half are named, half are copied.
         let mut work = 0;
@@ -127,9 +128,9 @@ impl Agent for Datagrams {
             self.tell
                 .send(Seen::Numbers(std::mem::take(&mut self.arrived)))
                 .expect("the test listens");
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 }
 
@@ -184,7 +185,7 @@ impl Writer {
         )
     }
 
-    fn on(&mut self, outcome: Outcome, cycle: &mut Cycle<'_>) -> Result<Option<Turn>, Fault> {
+    fn on(&mut self, outcome: Outcome, cycle: &mut Cycle<'_>) -> Result<Option<WorkStatus>, Fault> {
         match (&mut self.state, outcome) {
             (Step::Opening, Outcome::File(token)) => {
                 let file = cycle.files.adopt(token).expect("room");
@@ -225,13 +226,13 @@ impl Writer {
                     read_back: wrote == read,
                 };
                 self.tell.send(seen).expect("the test listens");
-                return Ok(Some(Turn::Finished));
+                return Ok(Some(WorkStatus::Finished));
             }
             (_, other) => {
                 self.tell
                     .send(Seen::Failed(format!("{other:?}")))
                     .expect("the test listens");
-                return Ok(Some(Turn::Finished));
+                return Ok(Some(WorkStatus::Finished));
             }
         }
         Ok(None)
@@ -247,16 +248,16 @@ impl Agent for Writer {
         let opening = Opening::New {
             len: (self.pages * PAGE) as u64,
         };
-        let chore = Chore::OpenFile {
+        let blocking_op = BlockingOp::OpenFile {
             path: self.path.clone(),
             access: self.access,
             opening,
         };
-        cycle.chores.ask(chore).map_err(Fault::stop)?;
+        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let outcomes: Vec<_> = cycle
             .mail
             .take_completions()
@@ -268,6 +269,6 @@ impl Agent for Writer {
                 return Ok(turn);
             }
         }
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 }

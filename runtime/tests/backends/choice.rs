@@ -5,7 +5,7 @@ use std::thread;
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
     io::{BackendChoice, Backends, uring::RingSizes},
-    mem::Names,
+    mem::RegionMapper,
     testing::{refuse::refusing, skip},
 };
 use tracing::{
@@ -27,7 +27,7 @@ fn a_thread_gets_what_was_chosen() {
     for (choice, kind) in choices {
         let backends = Backends::choose(choice).unwrap();
         assert_eq!((backends.kind(), backends.refusal()), (kind, None));
-        let maker = backends.maker(Names::of_files(), None).unwrap();
+        let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
         // A ring is bound to the thread that makes the backend of it, not to the one that chose.
         let made = thread::scope(|scope| scope.spawn(|| maker().kind()).join().unwrap());
         assert_eq!(made, kind);
@@ -48,7 +48,7 @@ fn where_seccomp_refuses_the_ring_there_are_plain_calls_and_one_warning() {
             assert_eq!(backends.kind(), "plain");
             assert_eq!(backends.refusal(), Some(&refused));
             for _ in 0..2 {
-                let maker = backends.maker(Names::of_files(), None).unwrap();
+                let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
                 let work = conformance::carries_datagrams_in_order(maker);
                 assert_eq!((work.ring_entries, work.datagrams_sent), (0, 1_000));
             }
@@ -66,11 +66,14 @@ fn a_later_ring_that_is_refused_falls_back_with_one_warning_unless_rings_are_req
     let [auto, required] =
         [BackendChoice::Auto, BackendChoice::Ring].map(|choice| Backends::choose(choice).unwrap());
     refusing(libc::SYS_io_uring_setup, libc::ENOMEM, || {
-        let refused = required.maker(Names::of_files(), None).err().unwrap();
+        let refused = required
+            .maker(RegionMapper::of_files(), None)
+            .err()
+            .unwrap();
         let (tell, told) = unbounded();
         tracing::subscriber::with_default(Warnings { tell }, || {
             for backends in [&auto.clone(), &auto] {
-                let maker = backends.maker(Names::of_files(), None).unwrap();
+                let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
                 assert_eq!(maker().kind(), "plain");
             }
         });

@@ -6,7 +6,6 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod agents;
-mod bells;
 mod choice;
 mod conformance;
 mod plain;
@@ -14,3 +13,4 @@ mod ring;
 mod seat;
 mod sim;
 mod threads;
+mod wakers;

@@ -4,18 +4,17 @@ use std::fs;
 
 use taranis_runtime::{
     invoker::BackendMaker,
-    io::{ChoreCounter, FileAccess, plain::PlainBackend},
-    mem::Names,
+    io::{BlockingOpCounter, FileAccess, plain::PlainBackend},
+    mem::RegionMapper,
 };
 
 use crate::{
-    bells,
     conformance::{self, conforms, directory},
-    threads,
+    threads, wakers,
 };
 
-fn make(chores: Option<ChoreCounter>) -> BackendMaker {
-    Box::new(|| Box::new(PlainBackend::new(Names::of_files(), chores)))
+fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
+    Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), chores)))
 }
 
 conforms!(super::make);
@@ -38,7 +37,7 @@ fn writes_and_reads_back_buffered_and_direct() {
 
 #[test]
 fn does_what_is_asked_for_at_the_end() {
-    conformance::chores::does_what_is_asked_for_at_the_end(make);
+    conformance::blocking::does_what_is_asked_for_at_the_end(make);
 }
 
 #[test]
@@ -78,25 +77,25 @@ fn a_thread_without_sockets_parks_as_long_as_it_likes() {
 
 #[test]
 fn whoever_worked_wakes_whoever_waits() {
-    bells::whoever_worked_wakes_whoever_waits(make);
+    wakers::whoever_worked_wakes_whoever_waits(make);
 }
 
 #[test]
 fn whoever_knocks_wakes_whoever_waits() {
-    bells::whoever_knocks_wakes_whoever_waits(make);
+    wakers::whoever_knocks_wakes_whoever_waits(make);
 }
 
 #[test]
 fn a_halt_wakes_everybody() {
-    bells::a_halt_wakes_everybody(make);
+    wakers::a_halt_wakes_everybody(make);
 }
 
 #[test]
 fn an_idle_thread_hardly_wakes() {
-    bells::an_idle_thread_hardly_wakes(make);
+    wakers::an_idle_thread_hardly_wakes(make);
 }
 
 #[test]
 fn a_lonely_datagram_costs_few_calls() {
-    bells::a_lonely_datagram_costs_few_calls(make);
+    wakers::a_lonely_datagram_costs_few_calls(make);
 }

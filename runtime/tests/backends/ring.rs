@@ -5,29 +5,28 @@ use std::{collections::BTreeSet, fs};
 use taranis_runtime::{
     invoker::BackendMaker,
     io::{
-        ChoreCounter, Durability, FileAccess, Interest, Opening,
+        BlockingOpCounter, Durability, FileAccess, Interest, Opening,
         uring::{DormantRing, RingBackend, RingSizes},
     },
-    mem::{Names, Region},
+    mem::{Region, RegionMapper},
     testing::skip,
 };
 
 use crate::{
-    bells,
     conformance::{self, SYSTEM, conforms, directory},
     seat::Seats,
-    threads,
+    threads, wakers,
 };
 
 const PAGE: usize = 4096;
 
-fn make(chores: Option<ChoreCounter>) -> BackendMaker {
+fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
     sized(RingSizes::default(), chores)
 }
 
-fn sized(sizes: RingSizes, chores: Option<ChoreCounter>) -> BackendMaker {
+fn sized(sizes: RingSizes, chores: Option<BlockingOpCounter>) -> BackendMaker {
     let ring = DormantRing::create(sizes).unwrap();
-    Box::new(|| Box::new(RingBackend::new(ring, Names::of_files(), chores).unwrap()))
+    Box::new(|| Box::new(RingBackend::new(ring, RegionMapper::of_files(), chores).unwrap()))
 }
 
 /// Whether the kernel gives rings. If not, it has been said why.
@@ -41,7 +40,7 @@ conforms!(super::make, super::SYSTEM, super::is_here);
 mod small {
     use super::*;
 
-    fn make(chores: Option<ChoreCounter>) -> BackendMaker {
+    fn make(chores: Option<BlockingOpCounter>) -> BackendMaker {
         let sizes = RingSizes {
             entries: 4,
             completions: 4,
@@ -224,7 +223,7 @@ fn does_what_is_asked_for_at_the_end() {
     if !is_here() {
         return;
     }
-    conformance::chores::does_what_is_asked_for_at_the_end(make);
+    conformance::blocking::does_what_is_asked_for_at_the_end(make);
 }
 
 #[test]
@@ -280,7 +279,7 @@ fn whoever_worked_wakes_whoever_waits() {
     if !is_here() {
         return;
     }
-    bells::whoever_worked_wakes_whoever_waits(make);
+    wakers::whoever_worked_wakes_whoever_waits(make);
 }
 
 #[test]
@@ -288,7 +287,7 @@ fn whoever_knocks_wakes_whoever_waits() {
     if !is_here() {
         return;
     }
-    bells::whoever_knocks_wakes_whoever_waits(make);
+    wakers::whoever_knocks_wakes_whoever_waits(make);
 }
 
 #[test]
@@ -296,7 +295,7 @@ fn a_halt_wakes_everybody() {
     if !is_here() {
         return;
     }
-    bells::a_halt_wakes_everybody(make);
+    wakers::a_halt_wakes_everybody(make);
 }
 
 #[test]
@@ -304,7 +303,7 @@ fn an_idle_thread_hardly_wakes() {
     if !is_here() {
         return;
     }
-    bells::an_idle_thread_hardly_wakes(make);
+    wakers::an_idle_thread_hardly_wakes(make);
 }
 
 #[test]
@@ -312,5 +311,5 @@ fn a_lonely_datagram_costs_few_calls() {
     if !is_here() {
         return;
     }
-    bells::a_lonely_datagram_costs_few_calls(make);
+    wakers::a_lonely_datagram_costs_few_calls(make);
 }

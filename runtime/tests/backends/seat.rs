@@ -4,13 +4,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::{Cycle, Rng},
     halt::Halt,
-    invoker::{BackendMaker, Cycled, Invoker},
+    invoker::{BackendMaker, CycleStatus, Invoker},
     io::{
-        Chore, File, FileAccess, FileToken, Interest, IoFailure, IoWork, Opening, Outcome, Socket,
-        SocketOptions, Ticket,
+        BlockingOp, File, FileAccess, FileToken, Interest, IoFailure, IoWork, Opening, Outcome,
+        Socket, SocketOptions, Ticket,
     },
 };
 
@@ -38,7 +38,7 @@ pub(crate) struct Arrived {
     pub(crate) bytes: Vec<u8>,
 }
 
-type Job = Box<dyn FnOnce(&mut Cycle<'_>) -> Turn + Send>;
+type Job = Box<dyn FnOnce(&mut Cycle<'_>) -> WorkStatus + Send>;
 
 enum Seen {
     Completion(Ticket, Outcome),
@@ -76,7 +76,7 @@ impl Seats {
         let (tell, result) = unbounded();
         let job = move |cycle: &mut Cycle<'_>| {
             tell.send(job(cycle)).unwrap();
-            Turn::Worked(1)
+            WorkStatus::Worked(1)
         };
         self.seats[seat].jobs.send(Box::new(job)).unwrap();
         self.cycle();
@@ -85,12 +85,12 @@ impl Seats {
 
     /// One cycle, after which the agent at `seat` is gone.
     pub(crate) fn finish(&mut self, seat: usize) {
-        let job: Job = Box::new(|_| Turn::Finished);
+        let job: Job = Box::new(|_| WorkStatus::Finished);
         self.seats[seat].jobs.send(job).unwrap();
         self.cycle();
     }
 
-    pub(crate) fn cycle(&mut self) -> Cycled {
+    pub(crate) fn cycle(&mut self) -> CycleStatus {
         let cycled = self.invoker.cycle().unwrap();
         for seat in &mut self.seats {
             for seen in seat.seen.try_iter() {
@@ -114,7 +114,7 @@ impl Seats {
             if let Some(at) = completions.iter().position(|(done, _)| *done == ticket) {
                 return completions.remove(at).1;
             }
-            if self.cycle() == Cycled::Worked(0) {
+            if self.cycle() == CycleStatus::Worked(0) {
                 self.park();
             }
         }
@@ -153,7 +153,7 @@ impl Seats {
             if self.seats[seat].datagrams.len() >= count {
                 return std::mem::take(&mut self.seats[seat].datagrams);
             }
-            if self.cycle() == Cycled::Worked(0) {
+            if self.cycle() == CycleStatus::Worked(0) {
                 self.park();
             }
         }
@@ -169,8 +169,8 @@ impl Seats {
         self.invoker.io_work().unwrap().1
     }
 
-    pub(crate) fn ask(&mut self, seat: usize, chore: Chore) -> Outcome {
-        let ticket = self.turn(seat, |cycle| cycle.chores.ask(chore).unwrap());
+    pub(crate) fn ask(&mut self, seat: usize, blocking_op: BlockingOp) -> Outcome {
+        let ticket = self.turn(seat, |cycle| cycle.chores.ask(blocking_op).unwrap());
         self.outcome(seat, ticket)
     }
 
@@ -195,7 +195,7 @@ impl Seats {
         (local, options): (SocketAddr, SocketOptions),
         interest: Interest,
     ) -> Result<(Socket, SocketAddr), IoFailure> {
-        match self.ask(seat, Chore::Bind { local, options }) {
+        match self.ask(seat, BlockingOp::Bind { local, options }) {
             Outcome::Socket(token) => {
                 let address = token.local_address();
                 let socket = self.turn(seat, move |cycle| cycle.net.adopt(token, interest));
@@ -227,12 +227,12 @@ impl Seats {
         opening: Opening,
     ) -> FileToken {
         let path = path.into();
-        let chore = Chore::OpenFile {
+        let blocking_op = BlockingOp::OpenFile {
             path,
             access,
             opening,
         };
-        match self.ask(seat, chore) {
+        match self.ask(seat, blocking_op) {
             Outcome::File(token) => token,
             other => panic!("{other:?} for an open"),
         }
@@ -249,7 +249,7 @@ impl Agent for Sitter {
         "sitter"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         for datagram in cycle.mail.datagrams() {
             let arrived = Arrived {
                 socket: datagram.socket,
@@ -265,6 +265,6 @@ impl Agent for Sitter {
         Ok(self
             .work
             .try_recv()
-            .map_or(Turn::Worked(0), |job| job(cycle)))
+            .map_or(WorkStatus::Worked(0), |job| job(cycle)))
     }
 }

@@ -4,7 +4,7 @@ use std::{cell::RefCell, path::Path};
 
 use taranis_runtime::{
     invoker::BackendMaker,
-    io::{ChoreCounter, FileAccess},
+    io::{BlockingOpCounter, FileAccess},
     sim::{HostId, Settings, Simulation},
 };
 
@@ -31,7 +31,7 @@ fn with_world<R>(use_it: impl FnOnce(&mut Simulation, HostId) -> R) -> R {
 }
 
 /// Chores are the world's, so a counter has no use here.
-fn make(_chores: Option<ChoreCounter>) -> BackendMaker {
+fn make(_blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
     with_world(|simulation, host| simulation.place("agents", host).backend())
 }
 

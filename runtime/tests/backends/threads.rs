@@ -10,17 +10,17 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
     halt::{Halt, HaltReason},
     idle::IdleStrategy,
     invoker::{BackendMaker, Invoker},
     io::{
-        Chore, ChoreDesk, FileAccess, Interest, Opening, Outcome, SocketOptions,
+        BlockingOp, BlockingWorker, FileAccess, Interest, Opening, Outcome, SocketOptions,
         plain::PlainBackend,
     },
-    mem::Names,
+    mem::RegionMapper,
     pin::{Core, allowed_cores, pin_current_thread, present_cores},
     runner::{Runners, ThreadPlan},
 };
@@ -32,7 +32,7 @@ use crate::{
 };
 
 fn invoker(agents: Vec<Box<dyn Agent>>, halt: &Halt) -> Invoker {
-    let plain = Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None)) as _);
+    let plain = Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None)) as _);
     invoker_on(plain, agents, halt)
 }
 
@@ -64,9 +64,9 @@ impl Agent for Whereabouts {
         "whereabouts"
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.tell.send(present_cores()).unwrap();
-        Ok(Turn::Finished)
+        Ok(WorkStatus::Finished)
     }
 }
 
@@ -159,9 +159,9 @@ impl Agent for Hurried {
         "hurried"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         cycle.wake.at(cycle.now.mono_ns);
-        Ok(Turn::Finished)
+        Ok(WorkStatus::Finished)
     }
 }
 
@@ -181,7 +181,7 @@ struct Probe {
     name: &'static str,
     turns: usize,
     closing_turns: usize,
-    third: fn() -> Result<Turn, Fault>,
+    third: fn() -> Result<WorkStatus, Fault>,
     log: Sender<String>,
 }
 
@@ -190,24 +190,24 @@ impl Agent for Probe {
         self.name
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.turns += 1;
         if self.turns == 3 {
             (self.third)()
         } else {
-            Ok(Turn::Worked(0))
+            Ok(WorkStatus::Worked(0))
         }
     }
 
-    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.log
             .send(format!("{} closing", self.name))
             .expect("the test listens");
         self.closing_turns -= 1;
         Ok(if self.closing_turns == 0 {
-            Turn::Finished
+            WorkStatus::Finished
         } else {
-            Turn::Worked(1)
+            WorkStatus::Worked(1)
         })
     }
 
@@ -220,7 +220,7 @@ impl Agent for Probe {
 
 fn probe(
     name: &'static str,
-    third: fn() -> Result<Turn, Fault>,
+    third: fn() -> Result<WorkStatus, Fault>,
     log: &Sender<String>,
 ) -> Box<dyn Agent> {
     Box::new(Probe {
@@ -232,8 +232,8 @@ fn probe(
     })
 }
 
-fn goes_on() -> Result<Turn, Fault> {
-    Ok(Turn::Worked(1))
+fn goes_on() -> Result<WorkStatus, Fault> {
+    Ok(WorkStatus::Worked(1))
 }
 
 #[test]
@@ -301,11 +301,11 @@ impl Agent for Asks {
         "asks"
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.tell.send(()).unwrap();
         // The other side is gone when the test is over.
         let _ = self.answer.recv();
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 
     fn may_be_left(&self) -> bool {
@@ -331,7 +331,7 @@ fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
 /// Runs agents on a thread until one of them panics.
 fn run_to_panic(agents: Vec<Box<dyn Agent>>) -> HaltReason {
     run_to_panic_on(
-        Box::new(|| Box::new(PlainBackend::new(Names::of_files(), None)) as _),
+        Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None)) as _),
         agents,
     )
 }
@@ -361,17 +361,18 @@ fn a_panic_stops_the_node_and_closes_nothing_on_its_thread() {
 
 /// Other threads may need their chores to close in an orderly way.
 #[test]
-fn a_panic_beside_the_chore_agent_leaves_no_chore_undone() {
-    let (desk, counter) = ChoreDesk::new();
-    let backend = Box::new(|| Box::new(PlainBackend::new(Names::of_files(), Some(counter))) as _);
+fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
+    let (queues, counter) = BlockingWorker::new();
+    let backend =
+        Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), Some(counter))) as _);
     let mut seats = Seats::new(1, backend);
     let (log, _lines) = unbounded();
     run_to_panic(vec![
-        Box::new(desk),
+        Box::new(queues),
         probe("bad", || panic!("planned"), &log),
     ]);
     let host = "localhost".to_owned();
-    let outcome = seats.ask(0, Chore::Resolve { host });
+    let outcome = seats.ask(0, BlockingOp::Resolve { host });
     assert!(matches!(outcome, Outcome::Addresses(_)), "{outcome:?}");
 }
 
@@ -389,8 +390,11 @@ impl Agent for Clumsy {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
-        cycle.chores.ask(Chore::Bind { local, options }).unwrap();
-        let file = Chore::OpenFile {
+        cycle
+            .chores
+            .ask(BlockingOp::Bind { local, options })
+            .unwrap();
+        let file = BlockingOp::OpenFile {
             path: self.file.clone(),
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
@@ -399,7 +403,7 @@ impl Agent for Clumsy {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         assert!(self.holds < 2, "planned");
         for done in cycle.mail.take_completions() {
             match done.outcome {
@@ -414,7 +418,7 @@ impl Agent for Clumsy {
             }
             self.holds += 1;
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 
@@ -480,9 +484,9 @@ impl Agent for Named {
         self.0
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.1.send(self.0).unwrap();
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 
     fn may_idle(&self) -> bool {
@@ -527,13 +531,13 @@ impl Agent for Eager {
         "eager"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.tell
             .send(cycle.mail.take_completions().count())
             .unwrap();
         let path = PathBuf::from("/nowhere/to/be/found");
-        cycle.chores.ask(Chore::OpenShared { path }).unwrap();
-        Ok(Turn::Worked(1))
+        cycle.chores.ask(BlockingOp::OpenShared { path }).unwrap();
+        Ok(WorkStatus::Worked(1))
     }
 
     fn may_idle(&self) -> bool {

@@ -6,12 +6,12 @@
 #![cfg(loom)]
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
-mod bells;
 mod broadcast;
 mod counters;
 mod error_log;
 mod rings;
 mod seqlock;
+mod wakers;
 
 /// Runs a scene in all interleavings in which threads are preempted at most `preemptions` times.
 fn explore(preemptions: usize, scene: impl Fn() + Send + Sync + 'static) {

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use taranis_runtime::mem::{
-    FileNames, NameSource, Pages, Region,
+    FileRegions, Pages, Region, RegionSource,
     dir_lock::Owner,
     mark_file::{
         Activation, Kind, MarkFile, MarkFileError, MarkFileReader, Readiness,
@@ -242,13 +242,13 @@ fn files_too_short_are_refused() {
 fn a_mark_file_lives_on_a_disk() {
     let directory = FreshDir::on_disk("mark");
     let path = directory.join("archive-mark.dat");
-    let region = FileNames
+    let region = FileRegions
         .create(&path, layout::file_len(4096, 4096), Pages::Sparse)
         .unwrap();
     let mark = MarkFile::create(region, Kind::Archive, OWNER, 4096).unwrap();
     mark.signal_ready(9);
     mark.flush().unwrap();
-    let reader = MarkFileReader::open(FileNames.open(&path).unwrap(), Kind::Archive).unwrap();
+    let reader = MarkFileReader::open(FileRegions.open(&path).unwrap(), Kind::Archive).unwrap();
     assert!(reader.is_active(9, TIMEOUT_MS));
     assert_eq!(std::fs::read(&path).unwrap()[8..12], [0, 1, 3, 0]);
 }

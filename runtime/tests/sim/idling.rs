@@ -2,7 +2,7 @@
 
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Turn},
+    agent::{Agent, WorkStatus},
     cycle::Stopping,
     io::{Interest, Outcome},
     mem::Word32,
@@ -33,7 +33,7 @@ fn idler(
             }
         };
         tell.send((ended, cycle.now.mono_ns - begun)).unwrap();
-        Ok(Turn::Finished)
+        Ok(WorkStatus::Finished)
     })
 }
 
@@ -52,7 +52,7 @@ fn receiver(tell: Sender<u8>) -> Box<dyn Agent> {
         for datagram in cycle.mail.datagrams() {
             tell.send(datagram.bytes[0]).unwrap();
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     })
 }
 
@@ -73,7 +73,7 @@ fn ticker() -> Box<dyn Agent> {
             next_ns = cycle.now.mono_ns + 1_000_000;
         }
         cycle.wake.at(next_ns);
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     })
 }
 
@@ -177,6 +177,6 @@ fn counting_idler(running: Word32, tell: Sender<i32>) -> Box<dyn Agent> {
             cycle.run_peers().unwrap();
         }
         running.fetch_add(-1);
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     })
 }

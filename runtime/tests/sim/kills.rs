@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, path::Path};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
-    io::{Chore, Durability, FileAccess, Interest, Opening, Outcome},
+    io::{BlockingOp, Durability, FileAccess, Interest, Opening, Outcome},
     mem::Region,
     sim::{Act, HostId, ProcessId, Settings, Simulation},
 };
@@ -114,9 +114,9 @@ fn sync_directory(simulation: &mut Simulation, host: HostId) {
             }
             let done = cycle.mail.take_completions().count() > 0;
             Ok(if done {
-                Turn::Finished
+                WorkStatus::Finished
             } else {
-                Turn::Worked(0)
+                WorkStatus::Worked(0)
             })
         }
     });
@@ -126,8 +126,8 @@ fn sync_directory(simulation: &mut Simulation, host: HostId) {
         .unwrap();
 }
 
-fn open(path: &str, len: u64) -> Chore {
-    Chore::OpenFile {
+fn open(path: &str, len: u64) -> BlockingOp {
+    BlockingOp::OpenFile {
         path: path.into(),
         access: FileAccess::Buffered,
         opening: Opening::New { len },
@@ -199,7 +199,7 @@ fn a_write_in_flight_is_whole_a_prefix_or_absent_after_a_kill() {
 fn write_once(
     region: Region,
     tell: Sender<()>,
-) -> impl FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send {
+) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
     let mut asked = false;
     move |cycle| {
         if !std::mem::replace(&mut asked, true) {
@@ -216,10 +216,10 @@ fn write_once(
                 write.map_err(Fault::stop)?;
                 tell.send(()).unwrap();
                 // So that the test has its say before time goes on.
-                return Ok(Turn::Worked(1));
+                return Ok(WorkStatus::Worked(1));
             }
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 
@@ -231,9 +231,9 @@ impl Agent for Witness {
         "witness"
     }
 
-    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.0.send("work").unwrap();
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
@@ -298,7 +298,7 @@ fn a_kill_may_come_between_two_operations_of_one_turn() {
     assert_eq!(seen, (0..=4).collect());
 }
 
-fn receive_all(tell: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send {
+fn receive_all(tell: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
     let mut asked = false;
     move |cycle| {
         if !std::mem::replace(&mut asked, true) {
@@ -315,11 +315,11 @@ fn receive_all(tell: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<Turn, F
         for datagram in cycle.mail.datagrams() {
             tell.send(datagram.bytes[0]).unwrap();
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 
-fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send {
+fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
     let mut asked = false;
     move |cycle| {
         if !std::mem::replace(&mut asked, true) {
@@ -337,6 +337,6 @@ fn send_four() -> impl FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send {
                 }
             }
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }

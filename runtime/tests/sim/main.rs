@@ -5,7 +5,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-mod bells;
 mod determinism;
 mod idling;
 mod kills;
@@ -15,3 +14,4 @@ mod network;
 mod no_system_calls;
 mod script;
 mod story;
+mod wakers;

@@ -4,25 +4,25 @@ use std::path::PathBuf;
 
 use crossbeam_channel::unbounded;
 use taranis_runtime::{
-    agent::Turn,
-    io::{Chore, Outcome},
+    agent::WorkStatus,
+    io::{BlockingOp, Outcome},
     sim::{Delay, HostId, Settings, Simulation},
 };
 
 use crate::script::{SECOND_NS, Script, at, bind, ip, start};
 
 /// What comes of chores that are asked for in one turn, in the order it comes, within ten seconds.
-fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<Chore>) -> Vec<Outcome> {
+fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<BlockingOp>) -> Vec<Outcome> {
     let (tell, told) = unbounded();
     let mut chores = Some(chores);
     let agent = Script::agent(move |cycle| {
-        for chore in chores.take().into_iter().flatten() {
-            cycle.chores.ask(chore).unwrap();
+        for blocking_op in chores.take().into_iter().flatten() {
+            cycle.chores.ask(blocking_op).unwrap();
         }
         for completion in cycle.mail.take_completions() {
             tell.send(completion.outcome).unwrap();
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     });
     start(simulation, "asks", host, vec![agent]);
     simulation.run_for(10 * SECOND_NS);
@@ -30,16 +30,16 @@ fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<Chore>) -> Ve
 }
 
 #[test]
-fn a_slow_name_server_holds_up_no_other_chore() {
+fn a_slow_name_server_holds_up_no_other_blocking_op() {
     let mut settings = Settings::seeded(3);
     settings.unknown_name = Delay::between(5 * SECOND_NS, 5 * SECOND_NS + 1);
     let mut simulation = Simulation::new(settings);
     let host = simulation.add_host("one", &[ip(1)]);
     let path = PathBuf::from("/made");
-    let unknown = Chore::Resolve {
+    let unknown = BlockingOp::Resolve {
         host: "nobody".to_owned(),
     };
-    let chores = vec![unknown, Chore::CreateDirectory { path }];
+    let chores = vec![unknown, BlockingOp::CreateDirectory { path }];
     let outcomes = outcomes(&mut simulation, host, chores);
     assert!(
         matches!(outcomes[..], [Outcome::Done, Outcome::Failed(_)]),
@@ -52,7 +52,7 @@ fn a_machine_that_moved_has_its_new_address_alone_and_its_name_leads_there() {
     let mut simulation = Simulation::new(Settings::seeded(4));
     let hosts = [1, 2].map(|host| simulation.add_host(&format!("host{host}"), &[ip(host)]));
     simulation.move_host(hosts[0], &[ip(9)]);
-    let lookup = Chore::Resolve {
+    let lookup = BlockingOp::Resolve {
         host: "host1".to_owned(),
     };
     let chores = vec![lookup, bind(at(1, 7)), bind(at(9, 7))];

@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Turn},
+    agent::{Agent, WorkStatus},
     cycle::Cycle,
-    io::{Chore, Interest, Multicast, Outcome, Socket, SocketOptions},
+    io::{BlockingOp, Interest, Multicast, Outcome, Socket, SocketOptions},
     mem::Region,
     sim::{Act, Delay, Fate, HostId, MILLION, Settings, Simulation},
 };
@@ -29,7 +29,7 @@ fn endpoint(
     then: impl FnOnce(&mut Cycle<'_>, Socket) + Send + 'static,
 ) -> Box<dyn Agent> {
     let mut then = Some(then);
-    let mut bind = Some(Chore::Bind { local, options });
+    let mut bind = Some(BlockingOp::Bind { local, options });
     Script::agent(move |cycle| {
         if let Some(bind) = bind.take() {
             cycle.chores.ask(bind).unwrap();
@@ -54,7 +54,7 @@ fn endpoint(
                 other => panic!("{other:?}"),
             }
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     })
 }
 
@@ -168,7 +168,7 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
             }
             // The token falls.
             cycle.mail.take_completions().for_each(drop);
-            Ok(Turn::Worked(0))
+            Ok(WorkStatus::Worked(0))
         }
     });
     start(
@@ -254,7 +254,7 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
     };
     let (tell, told) = unbounded();
     let (mut socket, mut next_ns) = (None, 0);
-    let mut bind = Some(Chore::Bind {
+    let mut bind = Some(BlockingOp::Bind {
         local: at(1, 7),
         options,
     });
@@ -275,7 +275,7 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
             cycle.net.send_copy(socket, &[1], None).unwrap();
             next_ns = cycle.now.mono_ns + 1_000_000;
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     });
     start(&mut net.simulation, "connected", net.hosts[0], vec![agent]);
     net.simulation.run_for(3_500_000);
@@ -429,17 +429,17 @@ fn host_names_resolve_from_a_table_that_may_change() {
         let mut host = Some(name.to_owned());
         let agent = Script::agent(move |cycle| {
             if let Some(host) = host.take() {
-                cycle.chores.ask(Chore::Resolve { host }).unwrap();
+                cycle.chores.ask(BlockingOp::Resolve { host }).unwrap();
             }
             let Some(completion) = cycle.mail.take_completions().next() else {
-                return Ok(Turn::Worked(0));
+                return Ok(WorkStatus::Worked(0));
             };
             let answer = match completion.outcome {
                 Outcome::Addresses(ips) => Some(ips),
                 _ => None,
             };
             tell.send(answer).unwrap();
-            Ok(Turn::Finished)
+            Ok(WorkStatus::Finished)
         });
         start(&mut net.simulation, "asking", net.hosts[0], vec![agent]);
         let answered = |_: &mut Simulation| !told.is_empty();

@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     invoker::Invoker,
-    io::{Chore, SocketOptions},
+    io::{BlockingOp, SocketOptions},
     sim::{HostId, Place, ProcessId, Simulation},
 };
 
@@ -18,7 +18,7 @@ pub(crate) struct Script<F> {
 
 impl<F> Script<F>
 where
-    F: FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send + 'static,
+    F: FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send + 'static,
 {
     pub(crate) fn agent(turn: F) -> Box<dyn Agent> {
         Box::new(Self {
@@ -37,13 +37,13 @@ where
 
 impl<F> Agent for Script<F>
 where
-    F: FnMut(&mut Cycle<'_>) -> Result<Turn, Fault> + Send,
+    F: FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send,
 {
     fn name(&self) -> &str {
         "script"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         (self.turn)(cycle)
     }
 
@@ -82,8 +82,8 @@ pub(crate) fn at(host: u8, port: u16) -> SocketAddr {
     SocketAddr::new(ip(host), port)
 }
 
-pub(crate) fn bind(local: SocketAddr) -> Chore {
-    Chore::Bind {
+pub(crate) fn bind(local: SocketAddr) -> BlockingOp {
+    BlockingOp::Bind {
         local,
         options: SocketOptions::UNICAST,
     }

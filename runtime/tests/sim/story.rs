@@ -7,11 +7,11 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     io::{
-        Chore, Durability, File, FileAccess, Interest, Opening, Outcome, Socket, SocketOptions,
-        Ticket,
+        BlockingOp, Durability, File, FileAccess, Interest, Opening, Outcome, Socket,
+        SocketOptions, Ticket,
     },
     mem::{Pages, Region, Word64},
     sim::{Delay, HostId, ProcessId, Settings, Simulation, Words},
@@ -99,13 +99,13 @@ impl Agent for Source {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        let shared = Chore::CreateShared {
+        let shared = BlockingOp::CreateShared {
             path: self.counter.clone(),
             len: 64,
             pages: Pages::Populated,
         };
         cycle.chores.ask(shared).map_err(Fault::stop)?;
-        let bind = Chore::Bind {
+        let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
@@ -113,14 +113,14 @@ impl Agent for Source {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.take_mail(cycle);
         let (Some(socket), Some(word)) = (self.socket, &self.acknowledged_word) else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         word.store_release(self.acknowledged.into());
         if self.acknowledged == self.total {
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
         if cycle.now.mono_ns - self.last_news_ns > RESEND_NS {
             self.next = self.acknowledged;
@@ -136,7 +136,7 @@ impl Agent for Source {
             work += 1;
         }
         cycle.wake.at(self.last_news_ns + RESEND_NS);
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 }
 
@@ -221,13 +221,13 @@ impl Agent for Keeper {
     }
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
-        let open = Chore::OpenFile {
+        let open = BlockingOp::OpenFile {
             path: self.path.clone(),
             access: FileAccess::Buffered,
             opening: Opening::OrEmpty,
         };
         cycle.chores.ask(open).map_err(Fault::stop)?;
-        let bind = Chore::Bind {
+        let bind = BlockingOp::Bind {
             local: self.local,
             options: SocketOptions::UNICAST,
         };
@@ -235,11 +235,11 @@ impl Agent for Keeper {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let before = self.kept;
         self.take_completions(cycle);
         let (Some(socket), Some(file), None) = (self.socket, self.file, &self.reading) else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         let mut source = None;
         for datagram in cycle.mail.datagrams() {
@@ -262,7 +262,7 @@ impl Agent for Keeper {
             sent.map_err(Fault::stop)?;
         }
         let work = self.kept - before + u32::from(source.is_some());
-        Ok(Turn::Worked(work as usize))
+        Ok(WorkStatus::Worked(work as usize))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use taranis_runtime::{
     clock::Now,
-    mem::{Names, counters::CountersReader},
+    mem::{RegionMapper, counters::CountersReader},
 };
 
 use super::{
@@ -62,7 +62,7 @@ impl Connect {
     pub fn poll(
         &mut self,
         now: Now,
-        names: &Names,
+        names: &RegionMapper,
     ) -> Result<Option<(Aeron, ClientConductor)>, ClientError> {
         if self.parts.is_none() {
             return Err(ClientError::Closed);

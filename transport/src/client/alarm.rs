@@ -4,28 +4,28 @@
 //! submit a request, and when they are waiting and see that the driver has broadcast new events.
 //! The conductor finds any other work when its sleep ends.
 
-use taranis_runtime::{bells::Bells, mem::Word64};
+use taranis_runtime::{mem::Word64, wakers::Wakers};
 
 #[derive(Debug)]
 pub(super) struct Alarm {
-    bells: Bells,
+    wakers: Wakers,
     /// How far the driver's events go, and how far they went at the last ring for them.
     tail: Word64,
     rung_at: Word64,
 }
 
 impl Alarm {
-    pub(super) fn new(bells: Bells, tail: Word64) -> Self {
+    pub(super) fn new(wakers: Wakers, tail: Word64) -> Self {
         let rung_at = Word64::alone(tail.load_acquire());
         Self {
-            bells,
+            wakers,
             tail,
             rung_at,
         }
     }
 
-    pub(super) fn ring(&self) {
-        self.bells.ring();
+    pub(super) fn wake(&self) {
+        self.wakers.wake();
     }
 
     /// Two loads, unless there are new events.
@@ -35,7 +35,7 @@ impl Alarm {
         // Relaxed: of two threads that both ring, one does so in vain.
         if tail != self.rung_at.load_relaxed() {
             self.rung_at.store_relaxed(tail);
-            self.ring();
+            self.wake();
         }
     }
 }
@@ -44,22 +44,22 @@ impl Alarm {
 mod tests {
     use std::sync::Arc;
 
-    use taranis_runtime::bells::Listener;
+    use taranis_runtime::wakers::Listener;
 
     use super::*;
     use crate::client::Pending;
 
     #[test]
     fn who_polls_for_an_answer_wakes_the_conductor_once_when_the_driver_has_spoken() {
-        let (bells, tail) = (Bells::new(), Word64::alone(64));
-        let conductor = bells.hang(Listener::Worker).unwrap();
-        let alarm = Arc::new(Alarm::new(bells, tail.clone()));
+        let (wakers, tail) = (Wakers::new(), Word64::alone(64));
+        let conductor = wakers.register(Listener::Worker).unwrap();
+        let alarm = Arc::new(Alarm::new(wakers, tail.clone()));
         let (_reply, mut pending) = Pending::<()>::new(7, Some(&alarm));
         let woken = [64, 128, 128].map(|position| {
             conductor.announce();
             tail.store_release(position);
             assert!(matches!(pending.poll(), Ok(None)));
-            conductor.is_rung()
+            conductor.is_woken()
         });
         assert_eq!(woken, [false, true, false]);
     }

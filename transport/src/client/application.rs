@@ -4,7 +4,7 @@
 
 use std::{thread, time::Duration};
 
-use taranis_runtime::{agent::Turn, clock::Now, mem::Names, runner::ThreadPlan};
+use taranis_runtime::{agent::WorkStatus, clock::Now, mem::RegionMapper, runner::ThreadPlan};
 
 use super::{
     aeron::{Aeron, Connect},
@@ -58,7 +58,7 @@ enum Turns {
 #[derive(Debug)]
 struct Owned {
     conductor: ClientConductor,
-    names: Names,
+    names: RegionMapper,
 }
 
 impl Client {
@@ -89,7 +89,7 @@ impl Client {
     /// # Errors
     /// When there is no driver, or the settings can't be used.
     pub fn invoked(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
-        let names = Names::of_files();
+        let names = RegionMapper::of_files();
         let (aeron, conductor) = connect(context, handlers, &names)?;
         Ok(Self {
             aeron,
@@ -205,7 +205,7 @@ impl Drop for Client {
     fn drop(&mut self) {
         if let Turns::Owner(owned) = &mut self.turns {
             self.aeron.close();
-            while owned.turn() != Turn::Finished {}
+            while owned.turn() != WorkStatus::Finished {}
         }
     }
 }
@@ -226,7 +226,7 @@ impl From<&SharedClient> for Client {
 }
 
 impl Owned {
-    fn turn(&mut self) -> Turn {
+    fn turn(&mut self) -> WorkStatus {
         self.conductor.turn(Now::read(), &self.names)
     }
 }
@@ -234,7 +234,7 @@ impl Owned {
 pub(super) fn connect(
     context: Context,
     handlers: Handlers,
-    names: &Names,
+    names: &RegionMapper,
 ) -> Result<(Aeron, ClientConductor), ClientError> {
     let mut connect = Connect::new(context, handlers, Now::read())?;
     loop {

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keep_alive_as_rare_as_the_drivers_patience_is_refused() {
+    fn a_keep_alive_as_rare_as_the_drivers_timeout_is_refused() {
         let context = Context::new("/tmp");
         assert!(context.check_against(500 * NS_PER_MS + 1).is_ok());
         assert!(context.check_against(500 * NS_PER_MS).is_err());
@@ -210,7 +210,7 @@ mod tests {
 
     /// It would end itself at its first look.
     #[test]
-    fn looks_as_rare_as_the_drivers_patience_are_refused() {
+    fn looks_as_rare_as_the_drivers_timeout_are_refused() {
         let context = Context {
             idle_sleep: Nanos(NS_PER_S),
             ..Context::new("/tmp")

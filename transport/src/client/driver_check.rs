@@ -5,12 +5,12 @@ use std::path::Path;
 
 use taranis_runtime::{
     clock::Now,
-    mem::{Names, ring::mpsc},
+    mem::{RegionMapper, ring::mpsc},
 };
 
 use super::error::ClientError;
 use crate::{
-    cnc::{AttachError, CNC_FILE, Glance, attach, glance},
+    cnc::{AttachError, CNC_FILE, CncProbe, attach, probe_cnc},
     command::{Command, CommandBody, commands::NULL_ID},
 };
 
@@ -32,15 +32,15 @@ pub enum DriverState {
 /// # Errors
 /// [`AttachError`] when its CnC file can't be read or is of another version.
 pub fn driver_state(
-    names: &Names,
+    names: &RegionMapper,
     aeron_dir: &Path,
     driver_timeout_ns: i64,
     now: Now,
 ) -> Result<DriverState, AttachError> {
-    Ok(match glance(names, &aeron_dir.join(CNC_FILE))? {
-        Glance::Missing => DriverState::Absent,
-        Glance::Unversioned | Glance::Short => DriverState::Starting,
-        Glance::Found(cnc) => {
+    Ok(match probe_cnc(names, &aeron_dir.join(CNC_FILE))? {
+        CncProbe::Missing => DriverState::Absent,
+        CncProbe::Unversioned | CncProbe::Short => DriverState::Starting,
+        CncProbe::Found(cnc) => {
             let heartbeat_ms = cnc.driver_heartbeat_ms();
             if attach::is_stale(heartbeat_ms, now.epoch_ms(), driver_timeout_ns) {
                 DriverState::Inactive
@@ -58,11 +58,11 @@ pub fn driver_state(
 /// [`ClientError::Attach`] when the CnC file can't be read or is of another version, [`ClientError::CommandTooLong`] for such
 /// a token.
 pub fn request_driver_termination(
-    names: &Names,
+    names: &RegionMapper,
     aeron_dir: &Path,
     token: &[u8],
 ) -> Result<bool, ClientError> {
-    let Glance::Found(cnc) = glance(names, &aeron_dir.join(CNC_FILE))? else {
+    let CncProbe::Found(cnc) = probe_cnc(names, &aeron_dir.join(CNC_FILE))? else {
         return Ok(false);
     };
     let ring =

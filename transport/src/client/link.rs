@@ -7,7 +7,7 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
-use taranis_runtime::{bells::Knocker, mem::counters::CountersReader};
+use taranis_runtime::{mem::counters::CountersReader, wakers::RemoteWaker};
 
 use super::{
     alarm::Alarm,
@@ -35,7 +35,7 @@ pub(super) struct Link {
     pub(super) counters: CountersReader,
     pub(super) signals: Signals,
     /// Wakes a driver of ours in another process.
-    pub(super) knocker: Option<Arc<Knocker>>,
+    pub(super) remote_waker: Option<Arc<RemoteWaker>>,
     /// Where the conductor sleeps on a thread of its own.
     pub(super) alarm: OnceLock<Arc<Alarm>>,
     requests: Sender<Request>,
@@ -46,7 +46,7 @@ impl Link {
         client_id: i64,
         cnc: Cnc,
         counters: CountersReader,
-        knocker: Option<Arc<Knocker>>,
+        remote_waker: Option<Arc<RemoteWaker>>,
     ) -> (Arc<Self>, Receiver<Request>) {
         let (requests, receiver) = bounded(REQUESTS_MAX);
         let link = Self {
@@ -54,7 +54,7 @@ impl Link {
             cnc,
             counters,
             signals: Signals::new(),
-            knocker,
+            remote_waker,
             alarm: OnceLock::new(),
             requests,
         };
@@ -85,7 +85,7 @@ impl Link {
     /// The conductor has something to do that somebody waits for.
     pub(super) fn wake(&self) {
         if let Some(alarm) = self.alarm.get() {
-            alarm.ring();
+            alarm.wake();
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::{
     atomic::{Ordering, compiler_fence},
 };
 
-use taranis_runtime::{bells::Knocker, mem::Word64};
+use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::{
     error::ClientError,
@@ -30,7 +30,7 @@ pub struct PublicationFacts {
     lifeline: Lifeline,
     link: Arc<Link>,
     /// Has the driver send what was appended, or those read it who share its threads.
-    knocker: Option<Arc<Knocker>>,
+    remote_waker: Option<Arc<RemoteWaker>>,
     /// Zero while none of them waits.
     sleepers: Word64,
     is_ipc: bool,
@@ -56,15 +56,17 @@ impl PublicationFacts {
         link: Arc<Link>,
     ) -> Self {
         let is_ipc = ids.stream.channel.starts_with(IPC);
-        let knocker = link.knocker.clone();
-        let sleepers = knocker.as_ref().map(|knocker| knocker.sleepers(is_ipc));
+        let remote_waker = link.remote_waker.clone();
+        let sleepers = remote_waker
+            .as_ref()
+            .map(|remote_waker| remote_waker.sleepers(is_ipc));
         Self {
             ids,
             shape: *log.shape(),
             status: log.status().clone(),
             limit,
             lifeline,
-            knocker,
+            remote_waker,
             sleepers: sleepers.unwrap_or_else(|| Word64::alone(0)),
             is_ipc,
             link,
@@ -165,8 +167,8 @@ impl PublicationFacts {
     /// Who is to hear of what is appended.
     #[inline]
     pub(super) fn news(&self) -> Option<News<'_>> {
-        self.knocker.as_deref().map(|knocker| News {
-            knocker,
+        self.remote_waker.as_deref().map(|remote_waker| News {
+            remote_waker,
             is_ipc: self.is_ipc,
         })
     }
@@ -174,7 +176,7 @@ impl PublicationFacts {
     /// Says that something was appended, or would have been: who waits may be what it waits for.
     #[inline]
     pub(super) fn tell(&self) {
-        // Why this is enough: see `Knocker::knock`.
+        // Why this is enough: see `RemoteWaker::wake`.
         compiler_fence(Ordering::SeqCst);
         if self.sleepers.load_relaxed() != 0 {
             self.tell_somebody();

@@ -3,14 +3,14 @@
 use std::{mem, sync::Arc};
 
 use taranis_runtime::{
-    bells::Bells,
     config::system_environment,
     halt::Halt,
     idle::{Backoff, IdleStrategy},
     invoker::Invoker,
     io::plain::PlainBackend,
-    mem::Names,
+    mem::RegionMapper,
     runner::{Runners, ThreadPlan},
+    wakers::Wakers,
 };
 
 use super::{
@@ -50,7 +50,7 @@ impl SharedClient {
             core: None,
             idle: IdleStrategy::Backoff(Backoff::new(0, 0, sleep_ns, sleep_ns)),
         };
-        Self::start(plan, context, handlers, ClientConductor::hang_bells)
+        Self::start(plan, context, handlers, ClientConductor::register_wakers)
     }
 
     /// The same on a thread of that name, core and idle strategy.
@@ -62,18 +62,18 @@ impl SharedClient {
         context: Context,
         handlers: Handlers,
     ) -> Result<Self, ClientError> {
-        Self::start(plan, context, handlers, |_| Bells::none())
+        Self::start(plan, context, handlers, |_| Wakers::none())
     }
 
     fn start(
         plan: ThreadPlan,
         context: Context,
         handlers: Handlers,
-        bells: fn(&ClientConductor) -> Bells,
+        wakers: fn(&ClientConductor) -> Wakers,
     ) -> Result<Self, ClientError> {
-        let names = Names::of_files();
+        let names = RegionMapper::of_files();
         let (aeron, conductor) = connect(context, handlers, &names)?;
-        let halt = Halt::with_bells(&bells(&conductor));
+        let halt = Halt::with_wakers(&wakers(&conductor));
         let invoker = Invoker::new(
             vec![Box::new(conductor)],
             Box::new(move || Box::new(PlainBackend::new(names, None))),

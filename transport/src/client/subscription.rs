@@ -359,7 +359,7 @@ impl Drop for Subscription {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        mem::{FileNames, Region, counters::CountersReader},
+        mem::{FileRegions, Region, counters::CountersReader},
         testing::FreshDir,
     };
 
@@ -378,7 +378,7 @@ mod tests {
             pid: 0,
         };
         let path = dir.join("cnc.dat");
-        let cnc = NewCnc::create(&FileNames, &path, Lengths::default(), identity).unwrap();
+        let cnc = NewCnc::create(&FileRegions, &path, Lengths::default(), identity).unwrap();
         let cnc = cnc.cnc().clone();
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
         let counters = CountersReader::open(values.clone(), metadata.clone()).unwrap();

@@ -76,9 +76,9 @@ impl Publication {
     /// Offers until the message is taken, waiting for a subscriber or for room. For an application's own thread, never an agent's.
     ///
     /// # Errors
-    /// A refusal that is final, at once; a temporary one when `patience` is over.
-    pub fn offer_within(&self, patience: Duration, message: &[u8]) -> Result<i64, Refused> {
-        within(patience, || self.offer(message))
+    /// A refusal that is final, at once; a temporary one when `timeout` is over.
+    pub fn offer_within(&self, timeout: Duration, message: &[u8]) -> Result<i64, Refused> {
+        within(timeout, || self.offer(message))
     }
 }
 
@@ -87,13 +87,13 @@ impl ExclusivePublication {
     ///
     /// # Errors
     /// The same.
-    pub fn offer_within(&mut self, patience: Duration, message: &[u8]) -> Result<i64, Refused> {
-        within(patience, || self.offer(message))
+    pub fn offer_within(&mut self, timeout: Duration, message: &[u8]) -> Result<i64, Refused> {
+        within(timeout, || self.offer(message))
     }
 }
 
 fn within(
-    patience: Duration,
+    timeout: Duration,
     mut offer: impl FnMut() -> Result<i64, Refused>,
 ) -> Result<i64, Refused> {
     let (mut idle, mut since_ns) = (IdleStrategy::BACKOFF, None);
@@ -103,7 +103,7 @@ fn within(
             done => return done,
         };
         let now_ns = Now::read().mono_ns;
-        if Nanos(now_ns - *since_ns.get_or_insert(now_ns)) >= patience.into() {
+        if Nanos(now_ns - *since_ns.get_or_insert(now_ns)) >= timeout.into() {
             return Err(refused);
         }
         idle.pause(0);

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::mem::{Names, OutOfRegion, Region};
+use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
 
 use super::{
     Cnc,
@@ -125,18 +125,18 @@ impl Attach {
     /// [`AttachError`]; final, except that a caller may begin anew.
     pub fn poll(
         &mut self,
-        names: &Names,
+        names: &RegionMapper,
         mono_ns: i64,
         epoch_ms: i64,
     ) -> Result<Option<Cnc>, AttachError> {
         if mono_ns < self.next_look_ns {
             return Ok(None);
         }
-        let (waited_for, retry_ns) = match glance(names, &self.path)? {
-            Glance::Missing => (WaitedFor::File, FILE_RETRY_NS),
-            Glance::Unversioned => (WaitedFor::Version, READY_RETRY_NS),
-            Glance::Short => (WaitedFor::Sections, READY_RETRY_NS),
-            Glance::Found(cnc) => match cnc.driver_heartbeat_ms() {
+        let (waited_for, retry_ns) = match probe_cnc(names, &self.path)? {
+            CncProbe::Missing => (WaitedFor::File, FILE_RETRY_NS),
+            CncProbe::Unversioned => (WaitedFor::Version, READY_RETRY_NS),
+            CncProbe::Short => (WaitedFor::Sections, READY_RETRY_NS),
+            CncProbe::Found(cnc) => match cnc.driver_heartbeat_ms() {
                 0 => (WaitedFor::Heartbeat, READY_RETRY_NS),
                 beat if is_stale(beat, epoch_ms, self.driver_timeout_ns) => {
                     (WaitedFor::Heartbeat, STALE_RETRY_NS)
@@ -168,7 +168,7 @@ pub fn is_stale(heartbeat_ms: i64, epoch_ms: i64, driver_timeout_ns: i64) -> boo
 
 /// What one look at the file finds.
 #[derive(Debug)]
-pub enum Glance {
+pub enum CncProbe {
     /// No file, none that may be read, or one shorter than a header.
     Missing,
     /// A file without a version yet.
@@ -183,7 +183,7 @@ pub enum Glance {
 ///
 /// # Errors
 /// All [`AttachError`]s but the timeout.
-pub fn glance(names: &Names, path: &Path) -> Result<Glance, AttachError> {
+pub fn probe_cnc(names: &RegionMapper, path: &Path) -> Result<CncProbe, AttachError> {
     let region = match names.open(path) {
         Ok(region) => region,
         Err(error) => {
@@ -191,7 +191,7 @@ pub fn glance(names: &Names, path: &Path) -> Result<Glance, AttachError> {
                 // `InvalidData`: the file is empty.
                 io::ErrorKind::NotFound
                 | io::ErrorKind::PermissionDenied
-                | io::ErrorKind::InvalidData => Ok(Glance::Missing),
+                | io::ErrorKind::InvalidData => Ok(CncProbe::Missing),
                 _ => Err(AttachError::Io {
                     path: path.to_owned(),
                     source: error,
@@ -200,19 +200,19 @@ pub fn glance(names: &Names, path: &Path) -> Result<Glance, AttachError> {
         }
     };
     if region.len() < layout::HEADER_LENGTH {
-        return Ok(Glance::Missing);
+        return Ok(CncProbe::Missing);
     }
     read(&region, path)
 }
 
-fn read(region: &Region, path: &Path) -> Result<Glance, AttachError> {
+fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
     let Ok(header) = Header::read(region) else {
-        return Ok(Glance::Missing);
+        return Ok(CncProbe::Missing);
     };
     let file = SemanticVersion::from_wire(header.version);
     let app = layout::CNC_VERSION;
     if header.version == 0 {
-        return Ok(Glance::Unversioned);
+        return Ok(CncProbe::Unversioned);
     }
     if file.major() != app.major() {
         return Err(AttachError::Incompatible {
@@ -230,10 +230,10 @@ fn read(region: &Region, path: &Path) -> Result<Glance, AttachError> {
     }
     // A negative or short sum: the file is not complete yet.
     let Some(sum) = header.sections_sum() else {
-        return Ok(Glance::Short);
+        return Ok(CncProbe::Short);
     };
     if region.len() - layout::HEADER_LENGTH < sum {
-        return Ok(Glance::Short);
+        return Ok(CncProbe::Short);
     }
     let malformed = |refused| AttachError::Malformed {
         path: path.to_owned(),
@@ -247,7 +247,7 @@ fn read(region: &Region, path: &Path) -> Result<Glance, AttachError> {
             rule: "as long as its sections",
         })
     })?;
-    Ok(Glance::Found(Box::new(Cnc {
+    Ok(CncProbe::Found(Box::new(Cnc {
         version: file,
         lengths,
         client_liveness_timeout_ns: header.client_liveness_timeout_ns,
@@ -353,7 +353,7 @@ impl Header {
 mod tests {
     use std::{fs, sync::Arc};
 
-    use taranis_runtime::mem::{FileNames, NameSource, Pages};
+    use taranis_runtime::mem::{FileRegions, Pages, RegionSource};
 
     use super::*;
     use crate::cnc::{CNC_FILE, NewCnc, create::DriverIdentity};
@@ -382,7 +382,7 @@ mod tests {
                 start_epoch_ms: 6,
                 pid: 7,
             };
-            NewCnc::create(&FileNames, &self.cnc(), Lengths::default(), identity).unwrap()
+            NewCnc::create(&FileRegions, &self.cnc(), Lengths::default(), identity).unwrap()
         }
     }
 
@@ -392,8 +392,8 @@ mod tests {
         }
     }
 
-    fn names() -> Names {
-        Names::new(Arc::new(FileNames))
+    fn names() -> RegionMapper {
+        RegionMapper::new(Arc::new(FileRegions))
     }
 
     fn header_only(fields: &[(usize, i32)]) -> Region {
@@ -504,7 +504,7 @@ mod tests {
         ];
         assert!(matches!(
             read(&header_only(good), path),
-            Ok(Glance::Found(_))
+            Ok(CncProbe::Found(_))
         ));
         for at in 0..52 {
             for bit in 0..8 {
@@ -512,7 +512,7 @@ mod tests {
                 let mut byte = [0];
                 region.read(at, &mut byte).unwrap();
                 region.write(at, &[byte[0] ^ (1 << bit)]).unwrap();
-                if let Ok(Glance::Found(cnc)) = read(&region, path) {
+                if let Ok(CncProbe::Found(cnc)) = read(&region, path) {
                     cnc.next_correlation_id();
                     assert!(cnc.lengths().sections_end() <= region.len());
                 }
@@ -521,7 +521,7 @@ mod tests {
         for bad in [(4, i32::MAX), (4, -8), (20, i32::MIN)] {
             let region = header_only(good);
             region.word32(bad.0).unwrap().store_relaxed(bad.1);
-            assert!(matches!(read(&region, path), Ok(Glance::Short)));
+            assert!(matches!(read(&region, path), Ok(CncProbe::Short)));
         }
         for bad in [
             (4, 1000 + 768),
@@ -546,15 +546,15 @@ mod tests {
     fn a_file_that_is_no_file_is_a_final_error() {
         let directory = Directory::fresh("nofile");
         fs::create_dir(directory.cnc()).unwrap();
-        let error = glance(&names(), &directory.cnc()).unwrap_err();
+        let error = probe_cnc(&names(), &directory.cnc()).unwrap_err();
         assert!(error.to_string().starts_with("cannot open CnC file: "));
         fs::remove_dir(directory.cnc()).unwrap();
-        FileNames
+        FileRegions
             .create(&directory.cnc(), 64, Pages::Sparse)
             .unwrap();
         assert!(matches!(
-            glance(&names(), &directory.cnc()),
-            Ok(Glance::Missing)
+            probe_cnc(&names(), &directory.cnc()),
+            Ok(CncProbe::Missing)
         ));
     }
 }

@@ -4,8 +4,8 @@ use std::{io, path::Path};
 
 use taranis_runtime::{
     clock::Now,
-    mem::{NameSource, Pages, Region, Word32, Word64},
-    pulse::SignOfLife,
+    heartbeat::HeartbeatWriter,
+    mem::{Pages, Region, RegionSource, Word32, Word64},
 };
 
 use super::{
@@ -41,7 +41,7 @@ impl NewCnc {
     /// # Errors
     /// As the system reports it; [`io::ErrorKind::InvalidInput`] when a length breaks a rule (see [`Lengths::check`]).
     pub fn create(
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         path: &Path,
         lengths: Lengths,
         identity: DriverIdentity,
@@ -110,12 +110,12 @@ impl NewCnc {
 
     /// A sign of life; once per timer interval.
     pub fn heartbeat(&self, epoch_ms: i64) {
-        self.heart().beat(epoch_ms);
+        self.driver_heartbeat().beat(epoch_ms);
     }
 
     /// For whoever starts the driver's process.
-    pub fn heart(&self) -> Heart {
-        Heart(self.cnc.heartbeat.clone())
+    pub fn driver_heartbeat(&self) -> DriverHeartbeat {
+        DriverHeartbeat(self.cnc.heartbeat.clone())
     }
 
     /// Says that the driver is gone, so that clients close at once and a successor need not wait.
@@ -126,9 +126,9 @@ impl NewCnc {
 
 /// Gives a driver's sign of life while it has no turns: its process may have more to open than clients wait for, and its thread may be held up.
 #[derive(Clone, Debug)]
-pub struct Heart(Word64);
+pub struct DriverHeartbeat(Word64);
 
-impl Heart {
+impl DriverHeartbeat {
     /// A sign of life now.
     pub fn beat(&self, epoch_ms: i64) {
         // SYNC driver-heartbeat: pairs with `Cnc::driver_heartbeat_ms`.
@@ -136,7 +136,7 @@ impl Heart {
     }
 }
 
-impl SignOfLife for Heart {
+impl HeartbeatWriter for DriverHeartbeat {
     /// A driver that closes at this moment stays closed.
     fn beat(&mut self, now: Now) -> bool {
         let before = self.0.load_acquire();
@@ -159,15 +159,16 @@ mod tests {
     #[test]
     fn a_driver_that_has_closed_is_not_brought_back_by_who_gives_its_signs_of_life() {
         let word = Word64::alone(1);
-        let mut heart: Box<dyn SignOfLife> = Box::new(Heart(word.clone()));
+        let mut driver_heartbeat: Box<dyn HeartbeatWriter> =
+            Box::new(DriverHeartbeat(word.clone()));
         let now = Now {
             mono_ns: 0,
             epoch_ns: 5_000_000,
         };
-        assert!(heart.beat(now));
+        assert!(driver_heartbeat.beat(now));
         assert_eq!(word.load_acquire(), 5);
         word.store_release(layout::HEARTBEAT_CLOSED);
-        assert!(!heart.beat(now));
+        assert!(!driver_heartbeat.beat(now));
         assert_eq!(word.load_acquire(), layout::HEARTBEAT_CLOSED);
     }
 }

@@ -11,10 +11,11 @@ pub mod create;
 pub mod layout;
 mod version;
 
+pub use crate::compat::cnc::*;
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
-pub use attach::{Attach, AttachError, Glance, glance};
-pub use create::{Heart, NewCnc};
+pub use attach::{Attach, AttachError, CncProbe, probe_cnc};
+pub use create::{DriverHeartbeat, NewCnc};
 pub use layout::{Lengths, LengthsRefused};
 pub use version::SemanticVersion;
 

@@ -10,20 +10,20 @@ use std::{
 };
 
 use taranis_runtime::{
-    bells::GATE_FILES,
     clock::Now,
     io::{Disk, OsDisk},
     mem::{
-        Names,
+        RegionMapper,
         dir_lock::{LOCK_FILE_NAME, Predecessors},
         error_log::ErrorLogReader,
     },
+    wakers::GATE_FILES,
 };
 
 use super::{DriverSettings, error_file};
 use crate::cnc::{
-    AttachError, CNC_FILE, Cnc, Glance,
-    attach::{glance, is_stale},
+    AttachError, CNC_FILE, Cnc, CncProbe,
+    attach::{is_stale, probe_cnc},
 };
 
 /// Folders of log buffers.
@@ -116,7 +116,7 @@ impl Takeover {
     /// # Errors
     /// [`DirectoryError`]. Nothing was changed for [`DirectoryError::Active`] and [`DirectoryError::Foreign`].
     pub fn poll(&self, now: Now) -> Result<Option<Prepared>, DirectoryError> {
-        self.poll_on(&Names::of_files(), &mut OsDisk, now)
+        self.poll_on(&RegionMapper::of_files(), &mut OsDisk, now)
     }
 
     /// As [`Self::poll`], where the directory is on: the system, or a simulated host.
@@ -125,16 +125,16 @@ impl Takeover {
     /// As [`Self::poll`].
     pub fn poll_on(
         &self,
-        names: &Names,
+        names: &RegionMapper,
         disk: &mut dyn Disk,
         now: Now,
     ) -> Result<Option<Prepared>, DirectoryError> {
-        let saved_errors = match glance(names, &self.directory.join(CNC_FILE)) {
-            Ok(Glance::Found(cnc)) => self.judge(&cnc, disk, now)?,
-            Ok(Glance::Unversioned | Glance::Short) if now.mono_ns < self.deadline_ns => {
+        let saved_errors = match probe_cnc(names, &self.directory.join(CNC_FILE)) {
+            Ok(CncProbe::Found(cnc)) => self.judge(&cnc, disk, now)?,
+            Ok(CncProbe::Unversioned | CncProbe::Short) if now.mono_ns < self.deadline_ns => {
                 return Ok(None);
             }
-            Ok(Glance::Unversioned | Glance::Short | Glance::Missing) => None,
+            Ok(CncProbe::Unversioned | CncProbe::Short | CncProbe::Missing) => None,
             Err(_) if self.deletes => None,
             Err(error) => return Err(error.into()),
         };
@@ -253,7 +253,7 @@ fn unless_absent(removed: io::Result<()>, path: &Path) -> Result<(), DirectoryEr
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        mem::{FileNames, dir_lock::Owner, error_log::DistinctErrorLog},
+        mem::{FileRegions, dir_lock::Owner, error_log::DistinctErrorLog},
         testing::{FreshDir, refuse::refusing},
     };
 
@@ -275,7 +275,8 @@ mod tests {
             pid: 77,
         };
         let lengths = DriverSettings::default().cnc_lengths();
-        let cnc = NewCnc::create(&FileNames, &directory.join(CNC_FILE), lengths, identity).unwrap();
+        let cnc =
+            NewCnc::create(&FileRegions, &directory.join(CNC_FILE), lengths, identity).unwrap();
         if heartbeat_ms != 0 {
             cnc.ready(heartbeat_ms);
         }

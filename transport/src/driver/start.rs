@@ -12,7 +12,7 @@ use taranis_runtime::{
     cycle::Rng,
     idmap::IdMap,
     mem::{
-        NameSource, OutOfRegion, Pages,
+        OutOfRegion, Pages, RegionSource,
         broadcast::{BadBroadcast, Transmitter},
         counters::BadCounters,
         error_log::DistinctErrorLog,
@@ -93,7 +93,7 @@ impl MediaDriver {
     pub fn new(
         settings: DriverSettings,
         directory: &Path,
-        names: &dyn NameSource,
+        names: &dyn RegionSource,
         seeds: (Now, Rng),
         on_terminate: TerminationValidator,
     ) -> Result<Self, StartError> {
@@ -115,7 +115,7 @@ impl MediaDriver {
     pub fn of_process(
         pid: u32,
         settings: DriverSettings,
-        (directory, names): (&Path, &dyn NameSource),
+        (directory, names): (&Path, &dyn RegionSource),
         (now, mut rng): (Now, Rng),
         on_terminate: TerminationValidator,
     ) -> Result<Self, StartError> {
@@ -183,7 +183,7 @@ impl MediaDriver {
             next_receiver_id: rng.i64(1..),
             to_sender: sender_near.outbox,
             to_receiver: receiver_near.outbox,
-            loose_chores: std::collections::VecDeque::new(),
+            loose_blocking_ops: std::collections::VecDeque::new(),
             is_storage_low: false,
             wants_end: false,
             rng,
@@ -210,7 +210,7 @@ impl MediaDriver {
 fn check_page_size(
     settings: &DriverSettings,
     directory: &Path,
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
 ) -> Result<(), StartError> {
     let page = settings.file_page_size;
     let Some(huge) = names
@@ -257,7 +257,7 @@ fn create_network(
 fn create_loss_report(
     settings: &DriverSettings,
     directory: &Path,
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
 ) -> Result<LossReport, StartError> {
     let path = directory.join(LOSS_REPORT_FILE);
     let len = settings
@@ -273,7 +273,7 @@ fn create_loss_report(
 fn create_cnc(
     settings: &DriverSettings,
     directory: &Path,
-    names: &dyn NameSource,
+    names: &dyn RegionSource,
     (now, pid): (Now, u32),
 ) -> Result<NewCnc, StartError> {
     let path = directory.join(CNC_FILE);
@@ -395,7 +395,7 @@ fn layout<E: std::error::Error>(error: E) -> StartError {
 #[cfg(test)]
 mod tests {
     use taranis_runtime::{
-        mem::{FileNames, Region},
+        mem::{FileRegions, Region},
         testing::FreshDir,
     };
 
@@ -406,20 +406,20 @@ mod tests {
     /// Files with the rule of hugetlbfs for their lengths.
     struct HugePages;
 
-    impl NameSource for HugePages {
+    impl RegionSource for HugePages {
         fn open(&self, path: &Path) -> io::Result<Region> {
-            FileNames.open(path)
+            FileRegions.open(path)
         }
 
         fn create(&self, path: &Path, len: usize, _: Pages) -> io::Result<Region> {
             if !(len as u64).is_multiple_of(HUGE_PAGE) {
                 return Err(io::ErrorKind::InvalidInput.into());
             }
-            FileNames.create(path, len, Pages::Sparse)
+            FileRegions.create(path, len, Pages::Sparse)
         }
 
         fn unlink(&self, path: &Path) -> io::Result<()> {
-            FileNames.unlink(path)
+            FileRegions.unlink(path)
         }
 
         fn huge_page_size(&self, _: &Path) -> Option<u64> {

@@ -3,12 +3,12 @@
 //! For a network publication it wakes a parked driver to send the data. For an IPC publication the
 //! driver has nothing to send, so it wakes the readers that share the driver's threads.
 
-use taranis_runtime::bells::Knocker;
+use taranis_runtime::wakers::RemoteWaker;
 
 /// Has a driver send it that waits; within the machine, where a driver has no work by it, those read it who share its threads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct News<'a> {
-    pub(crate) knocker: &'a Knocker,
+    pub(crate) remote_waker: &'a RemoteWaker,
     pub(crate) is_ipc: bool,
 }
 
@@ -16,9 +16,9 @@ impl News<'_> {
     #[inline]
     pub(crate) fn tell(self) {
         if self.is_ipc {
-            self.knocker.knock_for_readers();
+            self.remote_waker.wake_readers();
         } else {
-            self.knocker.knock();
+            self.remote_waker.wake();
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use taranis_runtime::{bells::Knocker, mem::Word64};
+use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::{
     block::Block,
@@ -59,9 +59,9 @@ impl Reader {
 
     /// From now on a driver that waits hears of it when the reader has got on.
     #[must_use]
-    pub fn knocking(mut self, is_ipc: bool, knocker: Arc<Knocker>) -> Self {
+    pub fn with_remote_waker(mut self, is_ipc: bool, remote_waker: Arc<RemoteWaker>) -> Self {
         let stride = strides::stride(is_ipc, self.shape().term_length());
-        self.strides = Strides::new(stride, knocker);
+        self.strides = Strides::new(stride, remote_waker);
         self
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use taranis_runtime::bells::Knocker;
+use taranis_runtime::wakers::RemoteWaker;
 
 /// How far a reader gets before a driver that waits is to hear of it: an eighth of the way that its publisher may be ahead. Over IPC that
 /// is half a term at least; over a network it is the receiver's window, 128 KiB unless told, and no more than half a term.
@@ -21,7 +21,7 @@ pub(super) fn stride(is_ipc: bool, term_length: i32) -> i32 {
 pub(super) struct Strides {
     /// Positions of one stride are equal without that many bits.
     shift: u32,
-    knocker: Option<Arc<Knocker>>,
+    remote_waker: Option<Arc<RemoteWaker>>,
 }
 
 impl Strides {
@@ -29,29 +29,29 @@ impl Strides {
     pub(super) fn silent() -> Self {
         Self {
             shift: i64::BITS - 1,
-            knocker: None,
+            remote_waker: None,
         }
     }
 
     /// Strides of about so many bytes.
-    pub(super) fn new(bytes: i32, knocker: Arc<Knocker>) -> Self {
+    pub(super) fn new(bytes: i32, remote_waker: Arc<RemoteWaker>) -> Self {
         Self {
             shift: bytes.cast_unsigned().max(1).ilog2(),
-            knocker: Some(knocker),
+            remote_waker: Some(remote_waker),
         }
     }
 
     #[inline]
     pub(super) fn moved(&self, from: i64, to: i64) {
         if (from ^ to) >> self.shift != 0 {
-            self.knock();
+            self.wake();
         }
     }
 
     #[cold]
-    fn knock(&self) {
-        if let Some(knocker) = &self.knocker {
-            knocker.knock();
+    fn wake(&self) {
+        if let Some(remote_waker) = &self.remote_waker {
+            remote_waker.wake();
         }
     }
 }

@@ -8,21 +8,22 @@
 //!
 //! The traits have Aeron's names. None of them may block: an [`Authenticator`] is polled once per
 //! duty cycle until it reaches a decision. [`UserAuthenticator`] is the implementation that a
-//! node's settings configure. It has a worker agent ([`PasswordDesk`]) verify passwords against a
+//! node's settings configure. It has a worker agent ([`PasswordWorker`]) verify passwords against a
 //! file of [`Users`].
 
+mod access_control;
 mod authenticator;
 mod authorisation;
 mod credentials;
-mod guards;
 mod passwords;
 mod secret;
 mod users;
 
+pub use crate::compat::security::*;
+pub use access_control::AccessControl;
 pub use authenticator::{Authenticator, PRINCIPAL_MAX, Verdict};
 pub use authorisation::AuthorisationService;
 pub use credentials::CredentialsSupplier;
-pub use guards::Guards;
-pub use passwords::{PasswordCounter, PasswordDesk, UserAuthenticator};
+pub use passwords::{PasswordCounter, PasswordWorker, UserAuthenticator};
 pub use secret::Secret;
 pub use users::{Users, UsersError};

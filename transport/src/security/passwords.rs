@@ -1,11 +1,11 @@
 //! Password authentication. Verifying a bcrypt hash is deliberately slow, so a separate worker
-//! agent (`PasswordDesk`) does it, and the agent that accepts sessions does not block.
+//! agent (`PasswordWorker`) does it, and the agent that accepts sessions does not block.
 
 use std::sync::{Arc, Weak};
 
 use crossbeam_channel::{Receiver, Sender, TrySendError, bounded, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
 };
@@ -21,7 +21,7 @@ const QUEUE: usize = 64;
 /// overload, the oldest request is the one whose client is about to time out, or has done so
 /// unnoticed. In order of arrival, every check would come too late.
 #[derive(Debug)]
-pub struct PasswordDesk {
+pub struct PasswordWorker {
     requests: Receiver<Request>,
     /// The oldest comes first.
     waiting: Vec<Request>,
@@ -48,7 +48,7 @@ impl std::fmt::Debug for Request {
     }
 }
 
-impl PasswordDesk {
+impl PasswordWorker {
     /// A desk, and the way to it.
     pub fn new() -> (Self, PasswordCounter) {
         let (sender, requests) = bounded(QUEUE);
@@ -75,14 +75,14 @@ impl PasswordDesk {
     }
 }
 
-impl Agent for PasswordDesk {
+impl Agent for PasswordWorker {
     fn name(&self) -> &str {
         "passwords"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         cycle.wake.tick(cycle.now);
-        Ok(Turn::Worked(self.turn()))
+        Ok(WorkStatus::Worked(self.turn()))
     }
 
     fn only_serves(&self) -> bool {
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn the_newest_request_is_checked_first_and_an_abandoned_one_never() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
-        let (mut desk, counter) = PasswordDesk::new();
+        let (mut desk, counter) = PasswordWorker::new();
         let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
         for id in 0..4 {
             door.on_connect_request(id, b"ann:secret", 0);
@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn whoever_asks_hears_of_it_after_the_desk_had_its_turn() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
-        let (mut desk, counter) = PasswordDesk::new();
+        let (mut desk, counter) = PasswordWorker::new();
         let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
         let last = QUEUE as i64 + 1;
         for id in 0..=last {

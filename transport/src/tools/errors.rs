@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, path::Path};
 
-use taranis_runtime::mem::{Names, error_log::ErrorLogReader};
+use taranis_runtime::mem::{RegionMapper, error_log::ErrorLogReader};
 
 use super::{
     date, printable,
@@ -14,7 +14,7 @@ use super::{
 ///
 /// # Errors
 /// [`StatError`].
-pub fn report(names: &Names, aeron_dir: &Path) -> Result<(usize, String), StatError> {
+pub fn report(names: &RegionMapper, aeron_dir: &Path) -> Result<(usize, String), StatError> {
     let (_, cnc) = driver_in(names, aeron_dir)?;
     Ok(report_of(&ErrorLogReader::new(cnc.error_log().clone())))
 }

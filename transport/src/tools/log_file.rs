@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use taranis_runtime::mem::Names;
+use taranis_runtime::mem::RegionMapper;
 
 use crate::{
     frame::DataHeader,
@@ -59,7 +59,7 @@ impl LogFile {
         if !found.is_file() || found.len() == 0 {
             return Err(refused("it is empty, or no file"));
         }
-        let region = Names::of_files_to_read().open(path)?;
+        let region = RegionMapper::of_files_to_read().open(path)?;
         let log = LogBuffer::attach(region).map_err(|error| refused(&error.to_string()))?;
         Ok(Self {
             path: path.to_owned(),

@@ -11,7 +11,7 @@ use std::{
 use taranis_runtime::{
     clock::Now,
     mem::{
-        Names,
+        RegionMapper,
         counters::{BadCounters, CountersReader},
         error_log::ErrorLogReader,
     },
@@ -23,7 +23,7 @@ use super::{
     printable,
     sample::{Life, Reading, Sample},
 };
-use crate::cnc::{AttachError, CNC_FILE, Cnc, Glance, glance};
+use crate::cnc::{AttachError, CNC_FILE, Cnc, CncProbe, probe_cnc};
 
 /// Columns of a value, thousands separators included.
 const VALUE_WIDTH: usize = 26;
@@ -67,7 +67,7 @@ impl Stat {
     ///
     /// # Errors
     /// [`StatError`].
-    pub fn open(names: &Names, aeron_dir: &Path) -> Result<Self, StatError> {
+    pub fn open(names: &RegionMapper, aeron_dir: &Path) -> Result<Self, StatError> {
         let (path, cnc) = driver_in(names, aeron_dir)?;
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
         let counters = CountersReader::open(values.clone(), metadata.clone())
@@ -159,12 +159,15 @@ impl Stat {
 }
 
 /// The CnC file of the driver in a directory, and its path.
-pub(super) fn driver_in(names: &Names, aeron_dir: &Path) -> Result<(PathBuf, Cnc), StatError> {
+pub(super) fn driver_in(
+    names: &RegionMapper,
+    aeron_dir: &Path,
+) -> Result<(PathBuf, Cnc), StatError> {
     let path = aeron_dir.join(CNC_FILE);
-    let found = match glance(names, &path)? {
-        Glance::Found(cnc) => return Ok((path, *cnc)),
-        Glance::Missing => "there is no such file",
-        Glance::Unversioned | Glance::Short => "its driver has not finished starting",
+    let found = match probe_cnc(names, &path)? {
+        CncProbe::Found(cnc) => return Ok((path, *cnc)),
+        CncProbe::Missing => "there is no such file",
+        CncProbe::Unversioned | CncProbe::Short => "its driver has not finished starting",
     };
     Err(StatError::NoDriver { path, found })
 }

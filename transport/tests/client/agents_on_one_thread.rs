@@ -6,13 +6,13 @@ use std::sync::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::{Cycle, Rng},
     halt::Halt,
     invoker::Invoker,
     io::plain::PlainBackend,
-    mem::Names,
+    mem::RegionMapper,
 };
 use taranis_transport::client::{
     Aeron, Connect, Handlers, ImageChange, ImageHandlers, Pending, Publication, Subscription,
@@ -62,7 +62,7 @@ impl Agent for Pinger {
         "pinger"
     }
 
-    fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         match &mut self.stage {
             Stage::Asking(asked_publication, asked_subscription, publication, subscription) => {
                 if publication.is_none() {
@@ -79,9 +79,9 @@ impl Agent for Pinger {
                         number: 0,
                         is_sent: false,
                     };
-                    return Ok(Turn::Worked(1));
+                    return Ok(WorkStatus::Worked(1));
                 }
-                Ok(Turn::Worked(0))
+                Ok(WorkStatus::Worked(0))
             }
             Stage::Playing {
                 publication,
@@ -91,7 +91,7 @@ impl Agent for Pinger {
             } => {
                 if *number == PINGS {
                     let _ = self.tell.send(*number);
-                    return Ok(Turn::Finished);
+                    return Ok(WorkStatus::Finished);
                 }
                 let mut work = 0;
                 if !*is_sent && publication.offer(&number.to_le_bytes()).is_ok() {
@@ -103,7 +103,7 @@ impl Agent for Pinger {
                     *number += 1;
                     *is_sent = false;
                 });
-                Ok(Turn::Worked(work))
+                Ok(WorkStatus::Worked(work))
             }
         }
     }
@@ -122,31 +122,31 @@ impl Agent for Echo {
         "echo"
     }
 
-    fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, _: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         if let Some(asked) = &mut self.asked {
             let Some(mut subscription) = asked.poll().map_err(Fault::stop)? else {
-                return Ok(Turn::Worked(0));
+                return Ok(WorkStatus::Worked(0));
             };
             subscription.track_images();
             self.subscription = Some(subscription);
             self.asked = None;
         }
         let Some(subscription) = &mut self.subscription else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         while let Some(change) = subscription.next_image_change() {
             match change {
                 ImageChange::Available(info) => {
                     self.image = subscription.take_image(info.correlation_id())
                 }
-                ImageChange::Unavailable(_) => return Ok(Turn::Finished),
+                ImageChange::Unavailable(_) => return Ok(WorkStatus::Finished),
             }
         }
         let Some(image) = &mut self.image else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         let back = &self.back;
-        Ok(Turn::Worked(image.controlled_poll(
+        Ok(WorkStatus::Worked(image.controlled_poll(
             10,
             |message| match back.offer(message.payload) {
                 Ok(_) => taranis_transport::client::Action::Continue,
@@ -161,7 +161,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
     let Some(driver) = JavaDriver::start("agents") else {
         return;
     };
-    let names = Names::of_files();
+    let names = RegionMapper::of_files();
     let mut connect = Connect::new(driver.context(), Handlers::default(), Now::read()).unwrap();
     let (aeron, mut conductor) = until("there is a driver", || {
         connect.poll(Now::read(), &names).unwrap()

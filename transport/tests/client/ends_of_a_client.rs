@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use taranis_runtime::{agent::Turn, config::Nanos};
+use taranis_runtime::{agent::WorkStatus, config::Nanos};
 use taranis_transport::{
     client::{
         Aeron, ClientConductor, ClientError, Context, Counter, Handlers, Image, ImageHandlers,
@@ -100,7 +100,7 @@ impl World {
 
     fn run_to_end(&mut self) {
         for _ in 0..3 {
-            if self.driver.turn(&mut self.conductor) == Turn::Finished {
+            if self.driver.turn(&mut self.conductor) == WorkStatus::Finished {
                 return;
             }
         }
@@ -150,7 +150,7 @@ fn a_silent_driver_ends_it_after_the_driver_timeout() {
         world.driver.pass_in_silence(500);
         assert!(matches!(
             world.driver.turn(&mut world.conductor),
-            Turn::Worked(_)
+            WorkStatus::Worked(_)
         ));
     }
     assert_eq!(world.told(), [""; 0]);
@@ -258,7 +258,10 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
             .unwrap()
             .contains("correlation_id: -1, body: ClientClose")
     );
-    assert_eq!(world.driver.turn(&mut world.conductor), Turn::Finished);
+    assert_eq!(
+        world.driver.turn(&mut world.conductor),
+        WorkStatus::Finished
+    );
 }
 
 /// 05 §3.8: what was not sent is not sent, although the client's end alone would have the driver send it.
@@ -471,7 +474,7 @@ fn a_handler_can_ask_but_not_wait() {
 }
 
 #[test]
-fn a_keep_alive_rarer_than_the_drivers_patience_is_refused_at_the_start() {
+fn a_keep_alive_rarer_than_the_drivers_timeout_is_refused_at_the_start() {
     let driver = ScriptedDriver::start();
     let context = Context {
         keep_alive_interval: Nanos(LIVENESS_MS * MS),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use taranis_runtime::{
     config::Nanos,
-    testing::{FreshDir, PATIENCE, peer::Peer},
+    testing::{FreshDir, TIMEOUT, peer::Peer},
 };
 use taranis_transport::client::{Client, Context, Handlers};
 
@@ -64,7 +64,7 @@ impl JavaDriver {
 
     /// Waits for the line that begins with `answer`.
     pub(crate) fn answer(&mut self, answer: &str) -> String {
-        let line = self.peer.line(PATIENCE * 3).unwrap();
+        let line = self.peer.line(TIMEOUT * 3).unwrap();
         match line.strip_prefix(answer) {
             Some(rest) => rest.trim().to_owned(),
             None => panic!("expected a line that begins with {answer}, got {line:?}"),
@@ -94,6 +94,6 @@ fn start_peer(dir: &std::path::Path, settings: &[&str]) -> Option<Peer> {
     let mut arguments = vec![dir.to_str().unwrap()];
     arguments.extend_from_slice(settings);
     let mut peer = Peer::java("tests/peers/DriverPeer.java", &arguments)?;
-    peer.ready(PATIENCE).unwrap();
+    peer.ready(TIMEOUT).unwrap();
     Some(peer)
 }

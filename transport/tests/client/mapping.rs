@@ -7,8 +7,8 @@ use taranis_runtime::{
     cycle::Rng,
     halt::Halt,
     invoker::Invoker,
-    io::{ChoreCounter, ChoreDesk, plain::PlainBackend},
-    mem::{FileNames, Names},
+    io::{BlockingOpCounter, BlockingWorker, plain::PlainBackend},
+    mem::{FileRegions, RegionMapper},
     testing::FreshDir,
 };
 use taranis_transport::{
@@ -22,10 +22,10 @@ const CHANNEL: &str = "aeron:ipc?term-length=64k";
 /// Cycles in which everything happens that needs no chore.
 const ENOUGH: usize = 100;
 
-fn invoker(agents: Vec<Box<dyn Agent>>, chores: Option<ChoreCounter>) -> Invoker {
+fn invoker(agents: Vec<Box<dyn Agent>>, chores: Option<BlockingOpCounter>) -> Invoker {
     Invoker::new(
         agents,
-        Box::new(move || Box::new(PlainBackend::new(Names::of_files(), chores))),
+        Box::new(move || Box::new(PlainBackend::new(RegionMapper::of_files(), chores))),
         Rng::with_seed(1),
         Halt::new(),
         Box::new(|agent, fault| panic!("{agent}: {fault}")),
@@ -42,7 +42,7 @@ fn driver(dir: &FreshDir) -> Invoker {
     };
     let seeds = (Now::read(), Rng::with_seed(2));
     let validator = Box::new(|_: &[u8]| false);
-    let driver = MediaDriver::new(settings, dir.path(), &FileNames, seeds, validator).unwrap();
+    let driver = MediaDriver::new(settings, dir.path(), &FileRegions, seeds, validator).unwrap();
     invoker(
         vec![
             Box::new(driver.sender),
@@ -64,12 +64,12 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
         pre_touch_mapped_memory: true,
         ..Context::new(dir.path())
     };
-    let names = Names::of_files();
+    let names = RegionMapper::of_files();
     let mut connect = Connect::new(context, Handlers::default(), Now::read()).unwrap();
     let (aeron, conductor) = until("there is a driver", || {
         connect.poll(Now::read(), &names).unwrap()
     });
-    let (desk, chores) = ChoreDesk::new();
+    let (desk, chores) = BlockingWorker::new();
     let mut desk = invoker(vec![Box::new(desk)], None);
     let mut client = invoker(vec![Box::new(conductor)], Some(chores));
     let mut others = move || {

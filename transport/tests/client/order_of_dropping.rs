@@ -1,7 +1,7 @@
 //! Handles may be dropped in any order, the driver alive or dead, and a claim that is dropped blocks nobody (case: order of
 //! dropping, leaks, double frees; 05 §9.2).
 
-use taranis_runtime::agent::Turn;
+use taranis_runtime::agent::WorkStatus;
 use taranis_transport::client::{
     Aeron, ClientConductor, Counter, ExclusivePublication, Handlers, ImageHandlers, ImageInfo,
     Pending, Publication, Subscription,
@@ -183,7 +183,7 @@ fn a_conductor_ends_while_its_handles_wait() {
     let handles = Handles::new(&mut driver);
     let mut conductor = handles.conductor.unwrap();
     conductor.close();
-    while driver.turn(&mut conductor) != Turn::Finished {}
+    while driver.turn(&mut conductor) != WorkStatus::Finished {}
     assert!(conductor.is_at_end());
     let mut pending = handles.pending.unwrap();
     assert!(pending.poll().is_err());

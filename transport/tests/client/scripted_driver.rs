@@ -15,10 +15,10 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::Turn,
+    agent::WorkStatus,
     clock::Now,
     mem::{
-        NameSource, Names, Pages, Region,
+        Pages, Region, RegionMapper, RegionSource,
         broadcast::Transmitter,
         counters::CountersManager,
         ring::mpsc::{Consumer, Producer},
@@ -42,7 +42,7 @@ const TERM_LENGTH: i32 = 64 * 1024;
 #[derive(Default)]
 struct HeapNames(Mutex<BTreeMap<PathBuf, Region>>);
 
-impl NameSource for HeapNames {
+impl RegionSource for HeapNames {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let files = self.0.lock().unwrap();
         files
@@ -67,7 +67,7 @@ impl NameSource for HeapNames {
 }
 
 pub(crate) struct ScriptedDriver {
-    pub(crate) names: Names,
+    pub(crate) names: RegionMapper,
     source: Arc<HeapNames>,
     pub(crate) now_ms: i64,
     pub(crate) cnc: NewCnc,
@@ -95,7 +95,7 @@ struct ServedSubscription {
 impl ScriptedDriver {
     pub(crate) fn start() -> Self {
         let source = Arc::new(HeapNames::default());
-        let names = Names::new(Arc::clone(&source) as Arc<dyn NameSource>);
+        let names = RegionMapper::new(Arc::clone(&source) as Arc<dyn RegionSource>);
         let lengths = Lengths {
             counters_values: 1 << 20,
             ..Lengths::default()
@@ -174,7 +174,7 @@ impl ScriptedDriver {
     }
 
     /// A turn of the conductor, and nothing of the driver.
-    pub(crate) fn turn(&self, conductor: &mut ClientConductor) -> Turn {
+    pub(crate) fn turn(&self, conductor: &mut ClientConductor) -> WorkStatus {
         conductor.turn(self.now(), &self.names)
     }
 

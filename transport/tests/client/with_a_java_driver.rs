@@ -12,7 +12,7 @@ use std::{
 
 use taranis_runtime::{
     clock::Now,
-    mem::Names,
+    mem::RegionMapper,
     testing::{
         allocations,
         peer::{aeron_is_at_least, needs_aeron},
@@ -428,7 +428,7 @@ fn session_ids_are_given_out_once() {
 #[test]
 fn a_driver_can_be_looked_at_and_asked_to_end_without_a_client() {
     let Some(mut driver) = driver() else { return };
-    let names = Names::of_files();
+    let names = RegionMapper::of_files();
     let state = |dir: &Path| driver_state(&names, dir, 10_000_000_000, Now::read()).unwrap();
     assert_eq!(state(&driver.dir), DriverState::Active);
     assert_eq!(state(Path::new("/absent")), DriverState::Absent);

@@ -6,7 +6,7 @@ use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
 use taranis_transport::{client::Client, counters::SystemCounter};
 
 use crate::{
-    harness::{OurDriver, PATIENCE, answer, until},
+    harness::{OurDriver, TIMEOUT, answer, until},
     multicast::group_of_this_machine,
     relay::Relay,
     responses::naming,
@@ -23,7 +23,7 @@ const WAY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 fn java_driver(fresh: &FreshDir) -> Option<Peer> {
     let dir = fresh.join("driver");
     let mut peer = Peer::java("tests/peers/DriverPeer.java", &[dir.to_str().unwrap()])?;
-    peer.ready(PATIENCE).unwrap();
+    peer.ready(TIMEOUT).unwrap();
     Some(peer)
 }
 

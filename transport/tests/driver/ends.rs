@@ -13,7 +13,7 @@ fn a_stream_ends_without_its_untethered_readers() {
         "aeron:ipc?pub-wnd=32k|term-length=64k",
         "aeron:udp?endpoint=10.0.0.1:20000|ssc=true|linger=0",
     );
-    let patience =
+    let timeout =
         "tether=false|untethered-window-limit-timeout=200ms|untethered-linger-timeout=1000s";
     for (channel, prefix) in [(ipc, ""), (udp, "aeron-spy:"), (udp, "")] {
         // So far behind that it has lost its image before the end, or not.
@@ -23,7 +23,7 @@ fn a_stream_ends_without_its_untethered_readers() {
                 settings.rcv_status_message_timeout = Nanos(10 * MS as i64);
             });
             let mut reader = world.subscribe(0, &format!("{prefix}{channel}"), STREAM);
-            let mut idler = world.subscribe(0, &format!("{prefix}{channel}|{patience}"), STREAM);
+            let mut idler = world.subscribe(0, &format!("{prefix}{channel}|{timeout}"), STREAM);
             let mut publication = world.publish(0, channel, STREAM);
             world.run_for(20 * MS);
             for _ in 0..messages {

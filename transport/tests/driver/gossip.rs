@@ -13,7 +13,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    harness::{OurDriver, PATIENCE, answer, until},
+    harness::{OurDriver, TIMEOUT, answer, until},
     refusals::recorded,
     rows::{Row, SEED},
     world::{Node, SECOND, World},
@@ -154,7 +154,7 @@ fn a_java_driver_and_ours_know_each_other_by_name() {
     let Some(mut java) = Peer::java("tests/peers/DriverPeer.java", &arguments) else {
         return;
     };
-    java.ready(PATIENCE).unwrap();
+    java.ready(TIMEOUT).unwrap();
     let driver = OurDriver::start_with("java-gossip-ours", |settings| {
         settings.resolver_name = Some("ours".to_owned());
         settings.resolver_interface = Some(format!("127.0.0.1:{own}"));

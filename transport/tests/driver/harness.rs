@@ -11,7 +11,7 @@ use taranis_runtime::{
     idle::IdleStrategy,
     invoker::Invoker,
     io::plain::PlainBackend,
-    mem::{FileNames, Names},
+    mem::{FileRegions, RegionMapper},
     runner::{Runners, ThreadPlan},
     testing::{FreshDir, peer::Peer},
 };
@@ -20,7 +20,7 @@ use taranis_transport::{
     driver::{DriverSettings, MediaDriver},
 };
 
-pub(crate) use taranis_runtime::testing::{PATIENCE, until};
+pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
 /// A driver of ours on one thread.
 pub(crate) struct OurDriver {
@@ -77,7 +77,7 @@ impl OurDriver {
 /// Runs a driver on a thread, in a directory that is its own.
 pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
     let seeds = (Now::read(), Rng::new());
-    let driver = MediaDriver::new(settings, dir, &FileNames, seeds, Box::new(|_| false)).unwrap();
+    let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
     let agents: Vec<Box<dyn Agent>> = vec![
         Box::new(driver.sender),
         Box::new(driver.receiver),
@@ -85,7 +85,7 @@ pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
     ];
     let halt = Halt::new();
     let backend = Box::new(|| -> Box<dyn taranis_runtime::io::Backend> {
-        Box::new(PlainBackend::new(Names::of_files(), None))
+        Box::new(PlainBackend::new(RegionMapper::of_files(), None))
     });
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     let invoker = Invoker::new(agents, backend, Rng::new(), halt.clone(), on_fault);
@@ -105,13 +105,13 @@ pub(crate) fn java_client(dir: &Path) -> Option<Peer> {
         "tests/peers/DriverPeer.java",
         &[dir.to_str().unwrap(), "attach"],
     )?;
-    peer.ready(PATIENCE).unwrap();
+    peer.ready(TIMEOUT).unwrap();
     Some(peer)
 }
 
 /// Waits for the line that begins with `answer`; returns the rest of it.
 pub(crate) fn answer(peer: &mut Peer, answer: &str) -> String {
-    let line = peer.line(PATIENCE * 3).unwrap();
+    let line = peer.line(TIMEOUT * 3).unwrap();
     match line.strip_prefix(answer) {
         Some(rest) => rest.trim().to_owned(),
         None => panic!("expected a line that begins with {answer}, got {line:?}"),

@@ -3,7 +3,7 @@
 use taranis_runtime::testing::peer::Java;
 use taranis_transport::counters::SystemCounter;
 
-use crate::harness::{OurDriver, PATIENCE};
+use crate::harness::{OurDriver, TIMEOUT};
 
 const ANY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
@@ -39,10 +39,10 @@ fn aeron_stat_prints_our_counters() {
     else {
         return;
     };
-    stat.ready(PATIENCE).unwrap();
+    stat.ready(TIMEOUT).unwrap();
     let mut shown = Vec::new();
     loop {
-        let line = stat.line(PATIENCE).unwrap();
+        let line = stat.line(TIMEOUT).unwrap();
         if line == "DONE" {
             break;
         }

@@ -14,10 +14,10 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::Turn,
+    agent::WorkStatus,
     clock::Now,
     mem::{
-        Names,
+        RegionMapper,
         dir_lock::{DirectoryLock, Owner},
     },
     testing::{FreshDir, peer::Peer},
@@ -31,7 +31,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    harness::{self, PATIENCE, until},
+    harness::{self, TIMEOUT, until},
     held_files::{mappings_below, open_files_below},
 };
 
@@ -69,13 +69,13 @@ pub(crate) fn start_driver(dir: &Path) -> Peer {
         .args(["--ignored", "--nocapture"])
         .env(DIRECTORY, dir);
     let mut driver = Peer::start("driver", command).unwrap();
-    while driver.line(PATIENCE).unwrap() != "READY" {}
+    while driver.line(TIMEOUT).unwrap() != "READY" {}
     driver
 }
 
 /// A client with one of each, whose time the test can have pass.
 struct Client {
-    names: Names,
+    names: RegionMapper,
     skipped_ns: i64,
     aeron: Aeron,
     conductor: ClientConductor,
@@ -90,7 +90,7 @@ struct Handles {
 
 impl Client {
     fn connect(dir: &Path) -> Self {
-        let names = Names::of_files();
+        let names = RegionMapper::of_files();
         let (tell, errors) = channel();
         let handlers = Handlers {
             error: Some(Box::new(move |error| tell.send(error.to_string()).unwrap())),
@@ -109,7 +109,7 @@ impl Client {
         }
     }
 
-    fn turn(&mut self) -> Turn {
+    fn turn(&mut self) -> WorkStatus {
         let now = Now::read();
         let now = Now {
             mono_ns: now.mono_ns + self.skipped_ns,
@@ -144,7 +144,7 @@ impl Client {
     /// Seconds pass for the client until it notices that the driver's heartbeat stands still.
     fn outlive_driver(&mut self) -> i64 {
         let mut seconds = 0;
-        while self.turn() != Turn::Finished {
+        while self.turn() != WorkStatus::Finished {
             self.skipped_ns += SECOND;
             seconds += 1;
             assert!(seconds < 20, "the client does not notice");

@@ -57,7 +57,7 @@ fn more_commands_than_are_set_aside_keep_their_order() {
     assert_eq!(granted(&world), asked);
 }
 
-fn slow_chores() -> World {
+fn slow_blocking_ops() -> World {
     let mut settings = Settings::seeded(117);
     settings.chore = Delay::between(200 * MS, 250 * MS);
     let mut world = World::new(settings, 1, |_| {});
@@ -70,7 +70,7 @@ fn slow_chores() -> World {
 
 #[test]
 fn what_needs_no_log_passes_one_that_is_being_made() {
-    let mut world = slow_chores();
+    let mut world = slow_blocking_ops();
     let mut slow = world.drivers[0]
         .aeron
         .async_add_publication("aeron:ipc?term-length=64k", STREAM)
@@ -89,7 +89,7 @@ fn clients_that_ask_for_the_same_at_once_share_it() {
         "aeron:udp?endpoint=10.0.0.1:20000",
         "aeron:udp?endpoint=here.test:20000",
     ] {
-        let mut world = slow_chores();
+        let mut world = slow_blocking_ops();
         let asked = [0, 1].map(|client| {
             let aeron = &world.drivers[client].aeron;
             let publication = aeron.async_add_publication(channel, STREAM);
@@ -106,7 +106,7 @@ fn clients_that_ask_for_the_same_at_once_share_it() {
 #[test]
 fn another_stream_is_added_while_a_log_is_being_made() {
     for channel in ["aeron:ipc?term-length=64k", CHANNEL] {
-        let mut world = slow_chores();
+        let mut world = slow_blocking_ops();
         let add = |world: &World, client: usize, stream_id| {
             let aeron = &world.drivers[client].aeron;
             aeron.async_add_publication(channel, stream_id).unwrap()
@@ -123,7 +123,7 @@ fn another_stream_is_added_while_a_log_is_being_made() {
 #[test]
 fn a_session_is_taken_while_its_log_is_being_made() {
     for channel in ["aeron:ipc?term-length=64k", CHANNEL] {
-        let mut world = slow_chores();
+        let mut world = slow_blocking_ops();
         let (stream_id, channel) = (STREAM, &*format!("{channel}|session-id=7"));
         for client_id in [998, 999] {
             world.command(

@@ -4,12 +4,12 @@ use std::{ffi::OsStr, fs, os::unix::ffi::OsStrExt as _, path::PathBuf, sync::mps
 
 use taranis_runtime::{
     config::Nanos,
-    mem::{Names, broadcast::Receiver},
+    mem::{RegionMapper, broadcast::Receiver},
     testing::FreshDir,
 };
 use taranis_transport::{
     client::{Client, Context, Handlers, ImageChange, Refused},
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     command::Event,
     driver::DriverSettings,
 };
@@ -114,7 +114,8 @@ fn a_driver_in_a_relative_directory_gives_whole_paths() {
     let up: PathBuf = up.iter().skip(1).map(|_| "..").collect();
     let relative = up.join(fresh.path().strip_prefix("/").unwrap());
     let runners = run(DriverSettings::default(), &relative);
-    let Ok(Glance::Found(cnc)) = glance(&Names::of_files(), &relative.join(CNC_FILE)) else {
+    let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &relative.join(CNC_FILE))
+    else {
         panic!("the driver's file is there");
     };
     let mut events = Receiver::open(cnc.to_clients().clone()).unwrap();

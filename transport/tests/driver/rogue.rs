@@ -3,10 +3,10 @@
 use std::{collections::VecDeque, net::SocketAddr};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     invoker::Invoker,
-    io::{Chore, Interest, Outcome, Socket, SocketOptions},
+    io::{BlockingOp, Interest, Outcome, Socket, SocketOptions},
     sim::ProcessId,
 };
 
@@ -49,12 +49,12 @@ impl Agent for Rogue {
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let local = SocketAddr::from(([10, 0, 0, 99], 0));
         let options = SocketOptions::UNICAST;
-        let chore = Chore::Bind { local, options };
-        cycle.chores.ask(chore).map_err(Fault::stop)?;
+        let blocking_op = BlockingOp::Bind { local, options };
+        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {
                 let adopted = cycle.net.adopt(token, Interest::SendOnly);
@@ -62,17 +62,17 @@ impl Agent for Rogue {
             }
         }
         let Some(socket) = self.socket else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         for _ in 0..PER_TURN {
             let Some((to, bytes)) = self.datagrams.pop_front() else {
-                return Ok(Turn::Finished);
+                return Ok(WorkStatus::Finished);
             };
             let sent = cycle.net.send_copy(socket, &bytes, Some(to));
             sent.map_err(Fault::stop)?;
         }
         // Not so fast that a receiver's socket overflows: every one of them is to be judged.
         cycle.wake.at(cycle.now.mono_ns + 50_000);
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }

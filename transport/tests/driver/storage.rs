@@ -13,13 +13,13 @@ use std::{
 
 use taranis_runtime::{
     config::Nanos,
-    mem::{Names, error_log::ErrorLogReader, space::free_bytes},
+    mem::{RegionMapper, error_log::ErrorLogReader, space::free_bytes},
     runner::Runners,
     testing::{FreshDir, skip::left_out},
 };
 use taranis_transport::{
     client::{Client, ClientError, Context, Handlers, Publication, Subscription},
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     command::ErrorCode,
     driver::{DriverSettings, directory::FOLDERS},
 };
@@ -102,7 +102,9 @@ impl Small {
 
     /// Whether an entry of the error log has this text.
     fn has_recorded(&self, text: &str) -> bool {
-        let Ok(Glance::Found(cnc)) = glance(&Names::of_files(), &self.dir.join(CNC_FILE)) else {
+        let Ok(CncProbe::Found(cnc)) =
+            probe_cnc(&RegionMapper::of_files(), &self.dir.join(CNC_FILE))
+        else {
             panic!("the driver's file is there");
         };
         let mut is_there = false;

@@ -9,13 +9,13 @@ use std::{fs, net::UdpSocket, path::Path};
 
 use taranis_runtime::{
     config::Nanos,
-    mem::Names,
+    mem::RegionMapper,
     sim::{Delay, Settings},
     testing::FreshDir,
 };
 use taranis_transport::{
     client::{Client, Context, ExclusivePublication, Handlers, ImageHandlers, Subscription},
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
     command::CommandBody,
     counters::SystemCounter,
 };
@@ -103,8 +103,8 @@ fn a_message_goes(publication: &mut ExclusivePublication, subscription: &mut Sub
 }
 
 fn pid_of_driver(dir: &Path) -> i64 {
-    match glance(&Names::of_files(), &dir.join(CNC_FILE)) {
-        Ok(Glance::Found(cnc)) => cnc.pid(),
+    match probe_cnc(&RegionMapper::of_files(), &dir.join(CNC_FILE)) {
+        Ok(CncProbe::Found(cnc)) => cnc.pid(),
         other => panic!("{other:?}"),
     }
 }

@@ -6,9 +6,9 @@ use taranis_runtime::{
     config::Bytes,
     cycle::Rng,
     halt::Halt,
-    invoker::{Cycled, Invoker},
+    invoker::{CycleStatus, Invoker},
     io::{BackendChoice, Backends, IoWork},
-    mem::{FileNames, Names},
+    mem::{FileRegions, RegionMapper},
     testing::{FreshDir, allocations},
 };
 use taranis_transport::{
@@ -67,7 +67,7 @@ impl Turns {
         }
         let seeds = (Now::read(), Rng::new());
         let driver =
-            MediaDriver::new(settings, &dir, &FileNames, seeds, Box::new(|_| false)).unwrap();
+            MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
         let mut turns = Self {
             network: invoker(vec![Box::new(driver.sender), Box::new(driver.receiver)], io),
             conductor: invoker(vec![Box::new(driver.conductor)], io),
@@ -81,7 +81,9 @@ impl Turns {
         let mut connect = Connect::new(context, Handlers::default(), Now::read()).unwrap();
         while turns.client.is_none() {
             turns.turn();
-            turns.client = connect.poll(Now::read(), &Names::of_files()).unwrap();
+            turns.client = connect
+                .poll(Now::read(), &RegionMapper::of_files())
+                .unwrap();
         }
         turns
     }
@@ -96,11 +98,11 @@ impl Turns {
         });
         self.allocated += counted.here;
         if let Some((_, conductor)) = &mut self.client {
-            conductor.turn(Now::read(), &Names::of_files());
+            conductor.turn(Now::read(), &RegionMapper::of_files());
         }
         match self.conductor.cycle().unwrap() {
-            Cycled::Worked(work) => work,
-            Cycled::Ended => panic!("the conductor has ended"),
+            CycleStatus::Worked(work) => work,
+            CycleStatus::Ended => panic!("the conductor has ended"),
         }
     }
 
@@ -155,7 +157,7 @@ impl Turns {
 }
 
 fn invoker(agents: Vec<Box<dyn Agent>>, backends: &Backends) -> Invoker {
-    let backend = backends.maker(Names::of_files(), None).unwrap();
+    let backend = backends.maker(RegionMapper::of_files(), None).unwrap();
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     Invoker::new(agents, backend, Rng::new(), Halt::new(), on_fault)
 }

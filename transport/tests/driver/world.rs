@@ -14,14 +14,14 @@ use taranis_transport::{
         Aeron, ClientConductor, Connect, Context, ExclusivePublication, Handlers, ImageHandlers,
         Pending, Subscription,
     },
-    cnc::{CNC_FILE, Cnc, Glance, glance},
+    cnc::{CNC_FILE, Cnc, CncProbe, probe_cnc},
     command::{Command, CommandBody},
     counters::SystemCounter,
     driver::{DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS},
 };
 
 /// Longest virtual time that anything here takes.
-pub(crate) const PATIENCE_NS: u64 = 120_000_000_000;
+pub(crate) const TIMEOUT_NS: u64 = 120_000_000_000;
 pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000 * MS;
 /// Of each driver, on its host.
@@ -89,7 +89,7 @@ impl World {
             ..
         } = self;
         let mut found = None;
-        let reached = simulation.run_until(PATIENCE_NS, |simulation| {
+        let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
             for node in &mut *drivers {
                 node.turn(simulation);
             }
@@ -154,8 +154,8 @@ impl World {
     /// A driver's CnC file.
     pub(crate) fn cnc(&self, driver: usize) -> Cnc {
         let names = self.simulation.names(self.drivers[driver].host);
-        match glance(&names, &Path::new(DIRECTORY).join(CNC_FILE)) {
-            Ok(Glance::Found(cnc)) => *cnc,
+        match probe_cnc(&names, &Path::new(DIRECTORY).join(CNC_FILE)) {
+            Ok(CncProbe::Found(cnc)) => *cnc,
             other => panic!("{other:?}"),
         }
     }
@@ -280,7 +280,7 @@ fn connect(simulation: &mut Simulation, host: HostId, handlers: Handlers) -> Nod
     let mut connect = Connect::new(context, handlers, simulation.now_of(host)).unwrap();
     let mut connected = None;
     simulation
-        .run_until(PATIENCE_NS, |simulation| {
+        .run_until(TIMEOUT_NS, |simulation| {
             let (now, names) = (simulation.now_of(host), simulation.names(host));
             connected = connect.poll(now, &names).unwrap();
             connected.is_some()

@@ -32,12 +32,12 @@ impl Conductor {
 }
 
 /// Idle turns of one thread. A test ends, instead of hanging, when another thread failed or must have stopped.
-struct Patience<'a> {
+struct WaitPolicy<'a> {
     failed: &'a Latch,
     left: u64,
 }
 
-impl<'a> Patience<'a> {
+impl<'a> WaitPolicy<'a> {
     fn new(failed: &'a Latch) -> Self {
         Self {
             failed,
@@ -65,7 +65,7 @@ impl<'a> Patience<'a> {
     }
 }
 
-impl Drop for Patience<'_> {
+impl Drop for WaitPolicy<'_> {
     fn drop(&mut self) {
         if thread::panicking() {
             self.failed.close();
@@ -112,19 +112,19 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
         for publisher in 0..PUBLISHERS {
             let (appender, limit, failed) = (&appender, &limit, &failed);
             scope.spawn(move || {
-                let mut patience = Patience::new(failed);
+                let mut timeout = WaitPolicy::new(failed);
                 for number in 0..count {
                     let message = message(publisher, number, pad);
                     // Both ways of appending, where the message fits into a frame.
                     if number % 2 == 0 && message.len() <= appender.max_payload_length() {
-                        patience.persistently(|| {
+                        timeout.persistently(|| {
                             let mut claim =
                                 appender.try_claim(message.len(), limit.load_acquire())?;
                             claim.payload().copy_from_slice(&message);
                             Ok(claim.commit())
                         });
                     } else {
-                        patience.persistently(|| appender.offer(&message, limit.load_acquire()));
+                        timeout.persistently(|| appender.offer(&message, limit.load_acquire()));
                     }
                 }
             });
@@ -137,7 +137,7 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
         });
         let mut next = [0; PUBLISHERS as usize];
         let mut assembler = ImageAssembler::default();
-        let mut patience = Patience::new(&failed);
+        let mut timeout = WaitPolicy::new(&failed);
         while next.iter().sum::<u32>() < count * u32::from(PUBLISHERS) {
             let read = reader.poll(10, |fragment| {
                 assembler.on_fragment(fragment, |found| {
@@ -149,7 +149,7 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
                 });
             });
             if read == 0 {
-                patience.wait("messages");
+                timeout.wait("messages");
             }
         }
         finished.close();
@@ -190,12 +190,12 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
         let (limit, failed) = (&limit, &failed);
         let publisher = scope.spawn(move || {
             let mut end = 0;
-            let mut patience = Patience::new(failed);
+            let mut timeout = WaitPolicy::new(failed);
             for number in 0..count {
                 let message = message(1, number, pad);
-                end = patience.persistently(|| appender.offer(&message, limit.load_acquire()));
+                end = timeout.persistently(|| appender.offer(&message, limit.load_acquire()));
             }
-            patience.persistently(|| appender.offer(b"end", limit.load_acquire()));
+            timeout.persistently(|| appender.offer(b"end", limit.load_acquire()));
             end
         });
         let conducting = scope.spawn(|| {
@@ -207,34 +207,34 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
         let by_fragment = scope.spawn(move || {
             let mut read = Vec::new();
             let mut is_over = false;
-            let mut patience = Patience::new(failed);
+            let mut timeout = WaitPolicy::new(failed);
             while !is_over {
                 polling.poll(7, |fragment| {
                     is_over = fragment.payload == b"end";
                     read.extend_from_slice(fragment.payload);
                 });
-                patience.wait("the end");
+                timeout.wait("the end");
             }
             read
         });
         let by_block = scope.spawn(move || {
             let mut read = Vec::new();
             let mut is_over = false;
-            let mut patience = Patience::new(failed);
+            let mut timeout = WaitPolicy::new(failed);
             while !is_over {
                 blocks.block_poll(4096, |block| {
                     if !block.is_padding() {
                         is_over = read_frames(block.bytes(), &mut read);
                     }
                 });
-                patience.wait("the end");
+                timeout.wait("the end");
             }
             read
         });
         let by_peek = scope.spawn(move || {
             let mut read = Vec::new();
             let mut is_over = false;
-            let mut patience = Patience::new(failed);
+            let mut timeout = WaitPolicy::new(failed);
             let mut at = 0;
             while !is_over {
                 // Two blocks in flight, then both are done with.
@@ -247,7 +247,7 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
                     }
                 }
                 peeking.commit(at);
-                patience.wait("the end");
+                timeout.wait("the end");
             }
             read
         });
@@ -302,7 +302,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
             let mut source_cleaner = source.take_cleaner(0).unwrap();
             let scanner = source.scanner();
             let mut at = 0;
-            let mut patience = Patience::new(failed);
+            let mut timeout = WaitPolicy::new(failed);
             for number in 0..count {
                 let message = message(1, number, pad);
                 while appender.offer(&message, i64::MAX).is_err() {}
@@ -310,7 +310,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
                 while let Available::Bytes { length, padding } = scanner.scan(at, MTU) {
                     let packet = frame_bytes(&source, at, length as usize);
                     while at + TERM / 4 > window_begin.load_acquire() + WINDOW {
-                        patience.wait("the window");
+                        timeout.wait("the window");
                     }
                     if let Some((position, earlier)) = held.take() {
                         assert_eq!(inserter.insert(at, &packet), Inserted::Copied);
@@ -318,7 +318,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
                         // Two whole scans see the gap before it is closed. Relaxed: they are not to be ordered.
                         let before = scans.load_relaxed();
                         while scans.load_relaxed() < before + 2 {
-                            patience.wait("a scan");
+                            timeout.wait("a scan");
                         }
                         assert_eq!(inserter.insert(position, &earlier), Inserted::Copied);
                     } else {
@@ -336,7 +336,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
         // The conductor: rebuilds, cleans a term behind the subscriber, then opens the window.
         scope.spawn(move || {
             let mut rebuilt = 0;
-            let _patience = Patience::new(failed);
+            let _timeout = WaitPolicy::new(failed);
             while !finished.is_closed() && !failed.is_closed() {
                 let found = gaps.scan(rebuilt, high.load_acquire());
                 assert!(found.position >= rebuilt);
@@ -349,7 +349,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
             }
         });
         let mut assembler = ImageAssembler::default();
-        let mut patience = Patience::new(failed);
+        let mut timeout = WaitPolicy::new(failed);
         let mut number = 0;
         while number < count {
             let read = reader.poll(10, |fragment| {
@@ -360,7 +360,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
                 });
             });
             if read == 0 {
-                patience.wait("messages");
+                timeout.wait("messages");
             }
         }
         finished.close();

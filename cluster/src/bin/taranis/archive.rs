@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::node::{NodeError, Parts, Purpose};
+use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
 use taranis_runtime::config::Setting;
 
 use crate::{archive_tool::Tool, settings::SettingsFlags};
@@ -31,18 +31,18 @@ pub(crate) struct Archive {
 impl Archive {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if let Some(tool) = self.tool {
-            return Ok(crate::VOICE.conclude(tool.run(), |_| false));
+            return Ok(crate::CLI.conclude(tool.run(), |_| false));
         }
-        let Some(settings) = self.settings.load(Purpose::Archive)? else {
+        let Some(settings) = self.settings.load(ProcessRole::Archive)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = Parts::new()?;
+        let mut parts = NodeBuilder::new()?;
         if !self.no_driver {
             parts.add_driver(&settings)?;
         }
         parts.add_archive(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::VOICE.mention(&format!(
+        crate::CLI.mention(&format!(
             "archive in {} on {}: {}, {}\n",
             settings.archive.storage.dir.display(),
             settings.aeron_dir().display(),
@@ -50,7 +50,7 @@ impl Archive {
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::VOICE.mention(&format!("archive ended: {} {}\n", reason.by, reason.why));
+        crate::CLI.mention(&format!("archive ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use taranis_cluster::node::{NodeError, Parts, Purpose};
+use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
 use taranis_runtime::config::Setting;
 
 use crate::settings::SettingsFlags;
@@ -24,15 +24,15 @@ pub(crate) struct Backup {
 
 impl Backup {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) = self.settings.load(Purpose::Backup)? else {
+        let Some(settings) = self.settings.load(ProcessRole::Backup)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = Parts::new()?;
+        let mut parts = NodeBuilder::new()?;
         parts.add_driver(&settings)?;
         parts.add_archive(&settings)?;
         parts.add_backup(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::VOICE.mention(&format!(
+        crate::CLI.mention(&format!(
             "backup in {} and {} on {}: {}, {}\n",
             settings.cluster.context.dir.display(),
             settings.archive.storage.dir.display(),
@@ -41,7 +41,7 @@ impl Backup {
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::VOICE.mention(&format!("backup ended: {} {}\n", reason.by, reason.why));
+        crate::CLI.mention(&format!("backup ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -84,7 +84,7 @@ impl Bid {
 
     fn send(&self, (client, cluster): (Context, ClusterContext)) -> Result<(), Box<dyn Error>> {
         let cluster = AeronCluster::over(Client::launch(client, Handlers::default())?, cluster)?;
-        let tell = |line: &str| crate::VOICE.mention(line);
+        let tell = |line: &str| crate::CLI.mention(line);
         bidder::run(cluster, self.customer, self.price, self.bids, tell)
     }
 }

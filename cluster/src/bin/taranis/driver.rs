@@ -4,7 +4,7 @@
 use std::{env, ffi::OsString, path::Path, process::ExitCode};
 
 use clap::Args;
-use taranis_cluster::node::{NodeError, Parts, Purpose};
+use taranis_cluster::node::{NodeBuilder, NodeError, ProcessRole};
 use taranis_runtime::{config::Setting, signals::signal_number};
 
 use crate::settings::SettingsFlags;
@@ -41,25 +41,25 @@ impl Driver {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if self.aeron_version {
             let own = env!("CARGO_PKG_VERSION");
-            crate::VOICE.say(&format!(
+            crate::CLI.say(&format!(
                 "aeronmd 1.52.2 major 1 minor 52 patch 2 git taranis-{own}\n"
             ))?;
             return Ok(ExitCode::SUCCESS);
         }
-        let Some(settings) = self.settings.load(Purpose::Driver)? else {
+        let Some(settings) = self.settings.load(ProcessRole::Driver)? else {
             return Ok(ExitCode::SUCCESS);
         };
-        let mut parts = Parts::new()?;
+        let mut parts = NodeBuilder::new()?;
         parts.add_driver(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::VOICE.mention(&format!(
+        crate::CLI.mention(&format!(
             "media driver in {}: {}, {}\n",
             settings.aeron_dir().display(),
             settings.process.threading_mode.show(),
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::VOICE.mention(&format!(
+        crate::CLI.mention(&format!(
             "media driver ended: {} {}\n",
             reason.by, reason.why
         ));

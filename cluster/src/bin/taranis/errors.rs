@@ -15,7 +15,7 @@ use taranis_runtime::{
     clock::Now,
     config::{Nanos, Setting},
     mem::{
-        Names,
+        RegionMapper,
         error_log::ErrorLogReader,
         mark_file::{Kind, MarkFileReader},
     },
@@ -64,7 +64,7 @@ impl Errors {
         } else {
             text(&errors)
         };
-        crate::VOICE.say(&report)?;
+        crate::CLI.say(&report)?;
         Ok(ExitCode::from(status))
     }
 }
@@ -121,7 +121,7 @@ fn of_mark(dir: &Path, name: &str) -> io::Result<Vec<DistinctError>> {
     } else {
         Kind::Cluster
     };
-    let region = Names::of_files_to_read().open(&dir.join(name))?;
+    let region = RegionMapper::of_files_to_read().open(&dir.join(name))?;
     let log = MarkFileReader::open(region, kind)
         .ok()
         .and_then(|mark| mark.error_log());

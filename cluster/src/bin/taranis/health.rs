@@ -55,7 +55,7 @@ impl Health {
                 add(expected, false, "there is none on this driver");
             }
         }
-        crate::VOICE.say(&if self.json {
+        crate::CLI.say(&if self.json {
             crate::json::table(&table)
         } else {
             table.to_text()

@@ -60,13 +60,13 @@ impl Log {
             rows.add(self.row(frame));
         }
         let table = describe(&log, rows);
-        crate::VOICE.say(&if self.json {
+        crate::CLI.say(&if self.json {
             crate::json::table(&table)
         } else {
             table.to_text()
         })?;
         if let Some(next) = frames.get(self.frames) {
-            crate::VOICE.note(&format!("there is more: --from {}", next.position));
+            crate::CLI.note(&format!("there is more: --from {}", next.position));
         }
         Ok(ExitCode::SUCCESS)
     }

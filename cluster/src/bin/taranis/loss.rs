@@ -7,7 +7,7 @@ use taranis_cluster::{
     node::NodeError,
     operator::{Cell, Table},
 };
-use taranis_runtime::mem::Names;
+use taranis_runtime::mem::RegionMapper;
 use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
 use crate::stat::{Place, StreamFilter, driver_dir, has};
@@ -34,7 +34,7 @@ pub(crate) struct Loss {
 impl Loss {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         let dir = driver_dir(self.place.dir.clone())?;
-        let read = loss_report::read(&Names::of_files_to_read(), &dir);
+        let read = loss_report::read(&RegionMapper::of_files_to_read(), &dir);
         let mut entries = read.map_err(|cause| NodeError::System {
             what: dir.join(LOSS_REPORT_FILE).display().to_string(),
             cause,
@@ -50,7 +50,7 @@ impl Loss {
                 entries.len()
             )
         };
-        crate::VOICE.say(&text)?;
+        crate::CLI.say(&text)?;
         Ok(ExitCode::from(u8::from(self.check && !entries.is_empty())))
     }
 

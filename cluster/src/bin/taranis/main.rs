@@ -37,11 +37,11 @@ mod top;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use taranis_cluster::{command_line::Voice, demo::DemoError, node::NodeError};
+use taranis_cluster::{command_line::CliOutput, demo::DemoError, node::NodeError};
 use tracing_subscriber::filter::LevelFilter;
 
 /// How the command speaks.
-const VOICE: Voice = Voice("taranis");
+const CLI: CliOutput = CliOutput("taranis");
 
 /// Aeron Transport, Archive and Cluster.
 #[derive(Debug, Parser)]
@@ -87,7 +87,7 @@ enum Sub {
 fn main() -> ExitCode {
     let command = match Command::try_parse_from(driver::arguments()) {
         Ok(command) => command,
-        Err(error) => return VOICE.refuse(&error),
+        Err(error) => return CLI.refuse(&error),
     };
     // The elections of a simulation are no operator's.
     let quiet = matches!(command.subcommand, Sub::Sim(_)).then_some(LevelFilter::WARN);
@@ -102,7 +102,7 @@ fn main() -> ExitCode {
         Sub::Demo(demo) => {
             let done = demo.run();
             drop(log);
-            return VOICE.conclude(done, DemoError::is_of_settings);
+            return CLI.conclude(done, DemoError::is_of_settings);
         }
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
@@ -118,5 +118,5 @@ fn main() -> ExitCode {
     };
     // What was logged comes before what is said last.
     drop(log);
-    VOICE.conclude(done, NodeError::is_of_settings)
+    CLI.conclude(done, NodeError::is_of_settings)
 }

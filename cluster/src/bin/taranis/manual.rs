@@ -7,7 +7,7 @@ use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 use taranis_cluster::{command_line::OutputError, node::NodeError};
 
-use crate::{Command, VOICE};
+use crate::{CLI, Command};
 
 /// Print the script by which a shell completes commands and flags.
 #[derive(Debug, Args)]
@@ -30,8 +30,8 @@ impl Completions {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         // Into memory: the generator panics where a reader is gone.
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Command::command(), VOICE.0, &mut script);
-        VOICE.say(&String::from_utf8_lossy(&script))?;
+        clap_complete::generate(self.shell, &mut Command::command(), CLI.0, &mut script);
+        CLI.say(&String::from_utf8_lossy(&script))?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -49,7 +49,7 @@ impl Man {
             clap_mangen::Man::new(command)
                 .render(&mut page)
                 .map_err(OutputError::from)?;
-            VOICE.say(&String::from_utf8_lossy(&page))?;
+            CLI.say(&String::from_utf8_lossy(&page))?;
         }
         Ok(ExitCode::SUCCESS)
     }

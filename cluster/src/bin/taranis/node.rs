@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use taranis_cluster::{
-    node::{NodeError, NodeSettings, Parts, Purpose, ServiceChoice, begins_anew},
+    node::{NodeBuilder, NodeError, NodeSettings, ProcessRole, ServiceChoice, needs_restart},
     service::ClusteredService,
 };
 use taranis_runtime::{config::Setting, halt::HaltReason};
@@ -27,14 +27,14 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let Some(settings) = self.settings.load(Purpose::Node)? else {
+        let Some(settings) = self.settings.load(ProcessRole::Node)? else {
             return Ok(ExitCode::SUCCESS);
         };
         loop {
             let reason = run_once(&settings)?;
-            if !begins_anew(&reason) {
+            if !needs_restart(&reason) {
                 let HaltReason { by, why } = reason;
-                crate::VOICE.mention(&format!("node ended: {by} {why}\n"));
+                crate::CLI.mention(&format!("node ended: {by} {why}\n"));
                 return Ok(ExitCode::SUCCESS);
             }
             tracing::info!(target: taranis_cluster::NOTICE, "node begins anew: {} {}", reason.by, reason.why);
@@ -48,12 +48,12 @@ fn run_once(settings: &NodeSettings) -> Result<HaltReason, NodeError> {
         ServiceChoice::Auction => Some(Box::new(Auction::new())),
         ServiceChoice::None => None,
     };
-    let mut parts = Parts::new()?;
+    let mut parts = NodeBuilder::new()?;
     parts.add_driver(settings)?;
     parts.add_archive(settings)?;
     parts.add_member(settings, service)?;
     let running = parts.run(&settings.process)?;
-    crate::VOICE.mention(&format!(
+    crate::CLI.mention(&format!(
         "node {} on {}: {}, {}\n",
         settings.cluster.context.member_id,
         settings.aeron_dir().display(),

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use taranis_cluster::node::{Flag, NodeError, NodeSettings, Properties, Purpose, unused_variables};
+use taranis_cluster::node::{
+    Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables,
+};
 use taranis_runtime::config::{Settings, system_environment, system_variables};
 
 /// Where settings come from: files, over them the AERON_* variables, over them properties, over them flags.
@@ -31,26 +33,26 @@ pub(crate) struct SettingsFlags {
 
 impl SettingsFlags {
     /// The settings for a process of that purpose; `None` when they were to be printed, and were.
-    pub(crate) fn load(&self, purpose: Purpose) -> Result<Option<NodeSettings>, NodeError> {
+    pub(crate) fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
         let flags = self.flags()?;
         let properties = Properties::load(&self.define, &self.properties)?;
         let lookup = |name: &str| properties.get(name).or_else(|| system_environment(name));
         let placed = |error| properties.place(error);
         if self.print_config {
             let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
-            crate::VOICE.say(&without_passwords(&settings.to_toml()))?;
+            crate::CLI.say(&without_passwords(&settings.to_toml()))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
         match purpose {
-            Purpose::Node => settings.fill_from_members(),
-            Purpose::Backup => settings.fill_for_backup(),
-            Purpose::Driver | Purpose::Archive => {}
+            ProcessRole::Node => settings.fill_from_members(),
+            ProcessRole::Backup => settings.fill_for_backup(),
+            ProcessRole::Driver | ProcessRole::Archive => {}
         }
         settings.check(purpose)?;
         crate::log::pin_to(settings.process.chores_core);
         if settings.process.print_configuration {
-            crate::VOICE.mention(
+            crate::CLI.mention(
                 &(values("process", &settings.process) + &values("driver", &settings.driver)),
             );
         }

@@ -13,7 +13,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::{config::ConfigError, sim::Sink};
 
-use crate::{VOICE, application::auction, auction::Auction};
+use crate::{CLI, application::auction, auction::Auction};
 
 const BIDS: u32 = 2_000;
 
@@ -75,10 +75,10 @@ impl Sim {
         let mut bad = Vec::new();
         for seed in first..=last {
             match run(&self.options(seed), is_traced.then(sink)) {
-                Ok(outcome) => VOICE.say(&text(&outcome))?,
+                Ok(outcome) => CLI.say(&text(&outcome))?,
                 Err(error) => {
                     let again = self.again(seed);
-                    VOICE.complain(&format!("seed {seed}: {error}\ntry: taranis {again}"));
+                    CLI.complain(&format!("seed {seed}: {error}\ntry: taranis {again}"));
                     bad.push(seed);
                 }
             }
@@ -87,7 +87,7 @@ impl Sim {
             return Ok(ExitCode::SUCCESS);
         }
         if first < last {
-            VOICE.complain(&format!("no good end came of seeds {bad:?}"));
+            CLI.complain(&format!("no good end came of seeds {bad:?}"));
         }
         Ok(ExitCode::FAILURE)
     }

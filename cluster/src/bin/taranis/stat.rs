@@ -8,7 +8,7 @@ use taranis_cluster::{
     node::{Flag, NodeError, NodeSettings, StatView},
     operator::{Cell, Table},
 };
-use taranis_runtime::{clock::Now, config::system_environment, mem::Names};
+use taranis_runtime::{clock::Now, config::system_environment, mem::RegionMapper};
 use taranis_transport::tools::{
     prometheus,
     sample::{Life, Reading, Sample},
@@ -92,7 +92,7 @@ pub(crate) struct Place {
 impl Place {
     pub(crate) fn open(&self) -> Result<stat::Stat, NodeError> {
         let dir = driver_dir(self.dir.clone())?;
-        Ok(stat::Stat::open(&Names::of_files_to_read(), &dir)?)
+        Ok(stat::Stat::open(&RegionMapper::of_files_to_read(), &dir)?)
     }
 }
 
@@ -153,7 +153,7 @@ impl Look {
         let stat = self.place.open()?;
         let sample = sure_sample(&stat);
         let life = sample.life;
-        crate::VOICE.say(&report(&stat, sample))?;
+        crate::CLI.say(&report(&stat, sample))?;
         Ok(status_of(life))
     }
 }
@@ -171,7 +171,7 @@ pub(crate) fn status_of(life: Life) -> ExitCode {
     let Some(text) = obituary(life) else {
         return ExitCode::SUCCESS;
     };
-    crate::VOICE.complain(&text);
+    crate::CLI.complain(&text);
     ExitCode::FAILURE
 }
 

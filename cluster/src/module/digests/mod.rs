@@ -20,7 +20,7 @@ use crate::codecs::digest::ServiceDigest;
 /// Stretches of the log that are kept.
 const ROUNDS_MAX: usize = 64;
 /// Stretches of a service, behind the one that is compared, until members that have said nothing are taken to be away.
-const PATIENCE: usize = 8;
+const TIMEOUT: usize = 8;
 
 /// What members say of their services.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Digests {
         let its = |round: &&Vec<ServiceDigest>| {
             round.first().map(|first| first.service_id) == Some(said.service_id)
         };
-        if let Some(old) = self.rounds.iter().rev().filter(its).nth(PATIENCE) {
+        if let Some(old) = self.rounds.iter().rev().filter(its).nth(TIMEOUT) {
             // Whoever says nothing is not waited for.
             new.extend(
                 differences(old, old.len())

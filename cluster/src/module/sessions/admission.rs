@@ -1,7 +1,7 @@
 //! Client authentication. Once a client's response stream is connected, the authenticator decides
 //! whether the client gets a session (08 §7.4, 09 §6.3).
 
-use taranis_transport::security::{Guards, PRINCIPAL_MAX, Verdict};
+use taranis_transport::security::{AccessControl, PRINCIPAL_MAX, Verdict};
 
 use super::{
     fault::SessionFault,
@@ -35,7 +35,7 @@ impl Standing {
 
 impl Sessions {
     /// Guards the sessions from now on.
-    pub fn guard(&mut self, guards: Guards) {
+    pub fn guard(&mut self, guards: AccessControl) {
         self.guards = guards;
     }
 

@@ -8,18 +8,18 @@ use super::{
     log_publisher::LogPublisher,
     pending::{Connecting, is_over},
     session::{ClusterSession, SessionState, Untold},
-    table::{Post, Sessions, Time},
+    table::{SessionRole, Sessions, Time},
 };
 use crate::codecs::{CloseReason, EventCode, egress::NewLeaderEvent};
 
 impl Sessions {
     /// A service wants a session closed: on every member; the leader, in ACTIVE, appends it.
-    pub fn on_service_close(&mut self, cluster_session_id: i64, post: Post<'_>, time: Time) {
+    pub fn on_service_close(&mut self, cluster_session_id: i64, post: SessionRole<'_>, time: Time) {
         let Some(session) = self.by_id.get_mut(cluster_session_id) else {
             return;
         };
         session.close(CloseReason::ServiceAction);
-        if let Post::Leader(log) = post {
+        if let SessionRole::Leader(log) = post {
             self.append_close((cluster_session_id, CloseReason::ServiceAction), log, time);
         }
     }

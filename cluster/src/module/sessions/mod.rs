@@ -30,6 +30,7 @@ mod uncommitted;
 #[cfg(test)]
 mod tests;
 
+pub use crate::compat::sessions::*;
 pub use fault::SessionFault;
 pub(super) use ids::Entropy;
 pub use ingress::Ingress;
@@ -37,4 +38,4 @@ pub use log_publisher::{LogPublisher, NotAppended, TermBeginning};
 pub(super) use question::{Question, Wish};
 pub use session::{ClusterSession, SessionState};
 pub use settings::SessionSettings;
-pub use table::{Post, Sessions, Time};
+pub use table::{SessionRole, Sessions, Time};

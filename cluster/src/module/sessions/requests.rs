@@ -12,7 +12,7 @@ use super::{
     log_publisher::{LogPublisher, NotAppended},
     pending::{Answer, Connecting},
     session::Taken,
-    table::{PROTOCOL_VERSION, Post, Sessions, Time},
+    table::{PROTOCOL_VERSION, SessionRole, Sessions, Time},
 };
 use crate::codecs::{
     CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
@@ -30,11 +30,16 @@ impl Sessions {
     ///
     /// Nothing is read while the leader's log has not begun: it may answer nothing before. A message that the log does not
     /// take now stays in its image and comes again.
-    pub fn poll_ingress(&mut self, ingress: &mut Ingress, mut post: Post<'_>, time: Time) -> usize {
-        if matches!(&post, Post::Leader(log) if !log.has_begun()) {
+    pub fn poll_ingress(
+        &mut self,
+        ingress: &mut Ingress,
+        mut post: SessionRole<'_>,
+        time: Time,
+    ) -> usize {
+        if matches!(&post, SessionRole::Leader(log) if !log.has_begun()) {
             return 0;
         }
-        let is_leader = matches!(post, Post::Leader(_));
+        let is_leader = matches!(post, SessionRole::Leader(_));
         ingress.track(|image| {
             self.forget_requests_of(image);
             if is_leader {
@@ -70,7 +75,7 @@ impl Sessions {
         &mut self,
         fragment: &Fragment<'_>,
         image: &ImageInfo,
-        post: &mut Post<'_>,
+        post: &mut SessionRole<'_>,
         time: Time,
     ) -> Action {
         let taken = Taken::from(&fragment.header);
@@ -82,13 +87,17 @@ impl Sessions {
             }
         };
         match (message, post) {
-            (IngressMessage::SessionMessage(message), Post::Leader(log)) => {
+            (IngressMessage::SessionMessage(message), SessionRole::Leader(log)) => {
                 return self.on_message(&message, (image, taken), (log, time));
             }
             (IngressMessage::SessionConnectRequest(request), post) => {
-                self.on_connect(&request, image, (matches!(post, Post::Leader(_)), time));
+                self.on_connect(
+                    &request,
+                    image,
+                    (matches!(post, SessionRole::Leader(_)), time),
+                );
             }
-            (IngressMessage::SessionKeepAlive(sign), Post::Leader(log))
+            (IngressMessage::SessionKeepAlive(sign), SessionRole::Leader(log))
                 if sign.leadership_term_id == log.leadership_term_id() =>
             {
                 if let Some(session) = self.session_of(sign.cluster_session_id, image) {
@@ -96,7 +105,7 @@ impl Sessions {
                     session.taken = taken;
                 }
             }
-            (IngressMessage::SessionCloseRequest(request), Post::Leader(log))
+            (IngressMessage::SessionCloseRequest(request), SessionRole::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 let id = request.cluster_session_id;
@@ -106,14 +115,14 @@ impl Sessions {
                     self.append_close((id, CloseReason::ClientAction), log, time);
                 }
             }
-            (IngressMessage::AdminRequest(request), Post::Leader(log))
+            (IngressMessage::AdminRequest(request), SessionRole::Leader(log))
                 if request.leadership_term_id == log.leadership_term_id() =>
             {
                 if self.session_of(request.cluster_session_id, image).is_some() {
                     self.on_admin_request(&request);
                 }
             }
-            (IngressMessage::ChallengeResponse(response), Post::Leader(_)) => {
+            (IngressMessage::ChallengeResponse(response), SessionRole::Leader(_)) => {
                 self.on_response_from(Some(image.correlation_id()), &response, time);
             }
             // Of another term, or not for a follower; and what a newer client may say.

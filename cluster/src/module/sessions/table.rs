@@ -4,7 +4,7 @@
 use taranis_runtime::idmap::IdMap;
 use taranis_transport::{
     client::{Aeron, ImageInfo},
-    security::Guards,
+    security::AccessControl,
 };
 
 use super::{
@@ -46,7 +46,7 @@ pub struct Time {
 
 /// What this member may do with what clients send.
 #[derive(Debug)]
-pub enum Post<'a> {
+pub enum SessionRole<'a> {
     /// It leads: the log of its term.
     Leader(&'a mut LogPublisher),
     /// It follows: clients are sent on.
@@ -70,7 +70,7 @@ pub enum Post<'a> {
 pub struct Sessions {
     pub(super) settings: SessionSettings,
     pub(super) aeron: Aeron,
-    pub(super) guards: Guards,
+    pub(super) guards: AccessControl,
     /// Of [`Time::timestamp`]; an authenticator is told milliseconds.
     pub(in crate::module) time_unit: ClusterTimeUnit,
     pub(super) by_id: IdMap<ClusterSession>,
@@ -108,7 +108,7 @@ impl Sessions {
         Self {
             settings,
             aeron,
-            guards: Guards::default(),
+            guards: AccessControl::default(),
             time_unit: ClusterTimeUnit::Millis,
             by_id: IdMap::new(),
             connecting: Vec::new(),

@@ -1,14 +1,14 @@
 //! The steps of taking a snapshot, from the snapshot action in the log to the recording log entries
 //! that make the snapshot valid.
 
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 
 use super::content::{Content, Pieces};
 use crate::{
     codecs::service::ServiceAck,
     login::ArchiveLogin,
     module::{
-        archive_link::{END_PACER, Request},
+        archive_link::{END_BACKOFF, Request},
         error::ModuleError,
         files::ModuleFiles,
         node::Node,
@@ -44,7 +44,7 @@ enum Step {
     /// This module writes its own.
     Own(Box<SnapshotRecording>, Pieces, SnapshotSet),
     /// The archive says where each recording has ended.
-    Ends(SnapshotSet, usize, Request, Pacer),
+    Ends(SnapshotSet, usize, Request, RetryBackoff),
     Entries,
 }
 
@@ -135,10 +135,10 @@ impl Taking {
             });
             // Its publication ends with the step, and with that the recording.
             let set = set.clone();
-            self.step = Step::Ends(set, 0, Request::default(), END_PACER);
+            self.step = Step::Ends(set, 0, Request::default(), END_BACKOFF);
         }
-        if let Step::Ends(set, index, request, pacer) = &mut self.step {
-            if !look_up_ends(set, index, (request, pacer), node)? {
+        if let Step::Ends(set, index, request, backoff) = &mut self.step {
+            if !look_up_ends(set, index, (request, backoff), node)? {
                 return Ok(Took::Goes { holds: false });
             }
             files.log.write_snapshot(set);
@@ -240,22 +240,24 @@ fn write(
 fn look_up_ends(
     set: &mut SnapshotSet,
     index: &mut usize,
-    (request, pacer): (&mut Request, &mut Pacer),
+    (request, backoff): (&mut Request, &mut RetryBackoff),
     node: &mut Node,
 ) -> Result<bool, ModuleError> {
     while let Some(part) = set.parts.get_mut(*index) {
-        if !pacer.is_due(node.now.mono_ns) {
+        if !backoff.is_due(node.now.mono_ns) {
             return Ok(false);
         }
         let recording_id = part.recording_id;
         match node.archive.describe(request, recording_id)? {
             None => return Ok(false),
             Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
-            Some(Some(recording)) if recording.stop_position < 0 => pacer.failed(node.now.mono_ns),
+            Some(Some(recording)) if recording.stop_position < 0 => {
+                backoff.failed(node.now.mono_ns)
+            }
             Some(Some(recording)) => {
                 part.end = Some(recording.stop_position);
                 *index += 1;
-                *pacer = END_PACER;
+                *backoff = END_BACKOFF;
             }
         }
         *request = Request::default();

@@ -2,7 +2,7 @@
 //! (09 §13.6).
 
 use taranis_archive::client::Replay;
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 
 use crate::module::{
     channels,
@@ -12,7 +12,7 @@ use crate::module::{
 };
 
 /// The backoff after the archive has refused or lost a replay.
-const BACKOFF: Pacer = Pacer::new(100_000_000, 500_000_000);
+const BACKOFF: RetryBackoff = RetryBackoff::new(100_000_000, 500_000_000);
 
 /// The replays of a leader to its followers.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ struct Catchup {
     channel: String,
     position: i64,
     order: Order,
-    backoff: Pacer,
+    backoff: RetryBackoff,
     /// When the follower asked. It gives up and asks again after a heartbeat timeout.
     asked_ns: i64,
 }

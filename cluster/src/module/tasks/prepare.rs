@@ -1,7 +1,7 @@
 //! The task that prepares for a new election. It waits until nothing records the log any more, and
 //! finds the log's end position (09 §12.1).
 
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 use taranis_transport::{
     client::{Pending, Subscription},
     counters::type_id,
@@ -20,14 +20,14 @@ use crate::{
 /// How long the sockets of the last log are waited for.
 const SOCKETS_NS: i64 = 1_000_000_000;
 /// Of questions where the log ends: the next leader waits for that, and mostly it is a matter of one write.
-const PACER: Pacer = Pacer::forgiving(100_000, 100_000_000);
+const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000, 100_000_000);
 
 /// The log's streams are closed already; here their ends are waited for.
 #[derive(Debug)]
 pub(in crate::module) struct Prepare {
     step: Step,
     /// Of questions where the log ends, while an archive writes what it has.
-    pacer: Pacer,
+    backoff: RetryBackoff,
     /// Status counter of the closed log subscription, and until when its sockets are waited for.
     sockets: Option<(i32, i64)>,
     /// Destinations on their way out.
@@ -67,7 +67,7 @@ impl Prepare {
         node.recording.order = Order::new(Kind::Recording);
         Self {
             step: Step::Orders,
-            pacer: PACER,
+            backoff: BACKOFF,
             sockets,
             leaving,
             subscription,
@@ -105,7 +105,7 @@ impl Prepare {
                     self.step = Step::StopPosition(Request::default());
                 }
             }
-            Step::StopPosition(_) if !self.pacer.is_due(node.now.mono_ns) => {}
+            Step::StopPosition(_) if !self.backoff.is_due(node.now.mono_ns) => {}
             Step::StopPosition(request) => {
                 let ask = node
                     .archive
@@ -114,7 +114,7 @@ impl Prepare {
                     // Its end is on its way.
                     Some(-1) => {
                         *request = Request::default();
-                        self.pacer.failed(node.now.mono_ns);
+                        self.backoff.failed(node.now.mono_ns);
                     }
                     Some(position) => {
                         node.recording.stopped_at(position);

@@ -10,7 +10,7 @@ use crate::module::{
 };
 
 /// How long an archive may take to begin: as long as Aeron waits for any answer of it.
-const PATIENCE_NS: i64 = 10_000_000_000;
+const TIMEOUT_NS: i64 = 10_000_000_000;
 
 /// Has the log recording begin, or go on. A leader that waited for ever would be one that nobody replaces: it goes on telling that it is there.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Record {
         Self {
             channel,
             source,
-            until_ns: node.now.mono_ns.saturating_add(PATIENCE_NS),
+            until_ns: node.now.mono_ns.saturating_add(TIMEOUT_NS),
         }
     }
 
@@ -47,7 +47,7 @@ impl Record {
             return Ok(Some(id));
         }
         if node.now.mono_ns > self.until_ns {
-            let waited_ms = PATIENCE_NS / 1_000_000;
+            let waited_ms = TIMEOUT_NS / 1_000_000;
             return Err(ModuleError::NotRecording { waited_ms });
         }
         Ok(None)

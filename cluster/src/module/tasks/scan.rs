@@ -14,7 +14,7 @@ use crate::{
         node::Node,
         orders::{Kind, Order},
     },
-    term_ladder::TermEvent,
+    term_history::TermEvent,
 };
 
 /// Bytes of a first event in the log.

@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
 };
 use taranis_transport::client::Aeron;
@@ -59,7 +59,7 @@ impl ClusteredService for Counting {
         let answer = [&self.count.get().to_le_bytes(), &message[..8]].concat();
         self.count.add(1);
         while let Err(not_sent) = session.unwrap().offer(cluster, &answer)
-            && not_sent.is_worth_a_retry()
+            && not_sent.is_retryable()
         {
             cluster.idle()?;
         }
@@ -127,20 +127,20 @@ impl Agent for Caller {
         "caller"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let (now, Calls { left, longest_ns }) = (cycle.now, &self.calls);
         if left.get() == 0 {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         }
         cycle.wake.at(now.mono_ns + 200_000);
         let Some(session) = &mut self.session else {
             self.session = self.connect.poll(&self.aeron, now).unwrap();
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         let since_ns = *self.since_ns.get_or_insert(now.mono_ns);
         if !self.is_sent && session.offer(&[0; LENGTH], now).is_ok() {
             self.is_sent = true;
-            return Ok(Turn::Worked(1));
+            return Ok(WorkStatus::Worked(1));
         }
         let polled = session.poll(now, |egress| {
             self.is_sent &= matches!(egress, Egress::Session { .. });
@@ -150,7 +150,7 @@ impl Agent for Caller {
                 self.since_ns = None;
             }
         });
-        Ok(Turn::Worked(polled.unwrap()))
+        Ok(WorkStatus::Worked(polled.unwrap()))
     }
 }
 
@@ -181,16 +181,16 @@ impl Agent for Streamer {
         "streamer"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         let Some(session) = &mut self.session else {
             self.session = self.connect.poll(&self.aeron, now).unwrap();
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         if self.unsent.get() > 0 && session.offer(&[FILL; LENGTH], now).is_ok() {
             self.unsent.add(-1);
-            return Ok(Turn::Worked(1));
+            return Ok(WorkStatus::Worked(1));
         }
-        Ok(Turn::Worked(session.poll(now, |_| {}).unwrap()))
+        Ok(WorkStatus::Worked(session.poll(now, |_| {}).unwrap()))
     }
 }

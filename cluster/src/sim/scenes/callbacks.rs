@@ -2,7 +2,7 @@
 //! must not stop their nodes.
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     sim::Fate,
 };
@@ -265,16 +265,16 @@ impl Agent for Careless {
         "careless"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         if self.done.get() == 6 {
-            return Ok(Turn::Finished);
+            return Ok(WorkStatus::Finished);
         }
         cycle.wake.at(now.mono_ns + 200_000);
         let is_short = || self.done.get() % 2 == 0;
         let requester = if let Some(requester) = &mut self.requester {
             match requester.poll(now) {
-                Ok(None) => return Ok(Turn::Worked(0)),
+                Ok(None) => return Ok(WorkStatus::Worked(0)),
                 Ok(Some(_)) => assert!(!is_short()),
                 Err(ClusterError::Unanswerable { detail }) if is_short() => {
                     assert!(detail.ends_with("a request has 8 bytes"), "{detail}");
@@ -286,10 +286,10 @@ impl Agent for Careless {
         } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
             self.requester.insert(session.into())
         } else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         requester.begin(if is_short() { &[0; 7] } else { &[0; 8] }, now);
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }
 

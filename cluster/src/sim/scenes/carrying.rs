@@ -2,7 +2,7 @@
 //! successfully must be applied once and in order.
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
 };
@@ -50,12 +50,12 @@ impl Agent for Streamer {
         "streamer"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let (now, stream) = (cycle.now, &self.stream);
         cycle.wake.at(now.mono_ns + PACE_NS);
         let Some(session) = &mut self.session else {
             self.session = self.connect.poll(&self.aeron, now).unwrap();
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         let number = stream.offered.get();
         let is_due = number < stream.allowed.get() && now.mono_ns >= self.due_ns;
@@ -74,7 +74,7 @@ impl Agent for Streamer {
         } else {
             stream.poll(session, now)
         };
-        Ok(Turn::Worked(polled + usize::from(is_offered)))
+        Ok(WorkStatus::Worked(polled + usize::from(is_offered)))
     }
 }
 
@@ -254,12 +254,12 @@ impl Agent for Asker {
         "asker"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         cycle.wake.at(now.mono_ns + PACE_NS);
         let requester = if let Some(requester) = &mut self.requester {
             let Some(answer) = requester.poll(now).unwrap() else {
-                return Ok(Turn::Worked(0));
+                return Ok(WorkStatus::Worked(0));
             };
             assert_eq!(answer, self.answered.get().to_le_bytes().repeat(2));
             self.answered.add(1);
@@ -267,10 +267,10 @@ impl Agent for Asker {
         } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
             self.requester.insert(session.into())
         } else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         requester.begin(&message(self.answered.get()), now);
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }
 

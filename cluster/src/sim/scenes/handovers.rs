@@ -1,7 +1,7 @@
 //! Tests of a leadership transfer as a client sees it (09 §19.4 H).
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     sim::Act,
 };
@@ -56,12 +56,12 @@ impl Agent for Asker {
         "asker"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         cycle.wake.at(now.mono_ns + 100_000);
         let requester = if let Some(requester) = &mut self.requester {
             let Some(answer) = requester.poll(now).unwrap() else {
-                return Ok(Turn::Worked(0));
+                return Ok(WorkStatus::Worked(0));
             };
             let number = self.answered.get().to_le_bytes();
             assert_eq!(answer, number.repeat(2), "a request was applied twice");
@@ -70,10 +70,10 @@ impl Agent for Asker {
         } else if let Some(session) = self.connect.poll(&self.aeron, now).unwrap() {
             self.requester.insert(session.into())
         } else {
-            return Ok(Turn::Worked(0));
+            return Ok(WorkStatus::Worked(0));
         };
         requester.begin(&self.answered.get().to_le_bytes(), now);
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     config::Nanos,
     cycle::{Cycle, Rng},
@@ -111,7 +111,7 @@ impl ClusteredService for Ledger {
         }
         let answer = [id, number].map(i64::to_le_bytes).concat();
         while let Err(not_sent) = session.offer(cluster, &answer)
-            && not_sent.is_worth_a_retry()
+            && not_sent.is_retryable()
         {
             cluster.idle()?;
         }
@@ -308,13 +308,13 @@ impl Agent for Client {
         "load"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now = cycle.now;
         if !self.history.lock().unwrap().is_paused {
             cycle.wake.at(now.mono_ns + INTERVAL_NS);
         }
         let error = match self.work(now) {
-            Ok(work) => return Ok(Turn::Worked(work)),
+            Ok(work) => return Ok(WorkStatus::Worked(work)),
             Err(error) => error,
         };
         let may_reconnect = match error {
@@ -325,6 +325,6 @@ impl Agent for Client {
         assert!(may_reconnect, "the client failed: {error}");
         self.session = None;
         self.connect = Connect::new(self.context.clone(), now).unwrap();
-        Ok(Turn::Worked(1))
+        Ok(WorkStatus::Worked(1))
     }
 }

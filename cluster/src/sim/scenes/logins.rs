@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     sbe::Message as _,
 };
 use taranis_transport::{
     client::{ExclusivePublication, Pending},
-    security::{Authenticator, CredentialsSupplier, Guards, Verdict},
+    security::{AccessControl, Authenticator, CredentialsSupplier, Verdict},
 };
 
 use super::{
@@ -63,10 +63,10 @@ impl Authenticator for Door {
     }
 }
 
-fn door(judge: fn(i64, &[u8]) -> Verdict) -> Guards {
-    Guards {
+fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
+    AccessControl {
         authenticator: Some(Box::new(Door(BTreeMap::new(), judge))),
-        ..Guards::default()
+        ..AccessControl::default()
     }
 }
 
@@ -84,8 +84,8 @@ fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token()
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,
         }));
-        parts.show_to_archives(Credentials::new(Tokens));
-        parts.show_to_members(Credentials::new(Tokens));
+        parts.set_archive_credentials(Credentials::new(Tokens));
+        parts.set_backup_credentials(Credentials::new(Tokens));
     };
     let follower = (stage.start_all() + 1) % 3;
     stage.purge(&ALL);
@@ -110,7 +110,7 @@ impl Agent for Guesser {
         "guesser"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.adding.retain_mut(|pending| {
             let added = pending.poll().unwrap();
             added.map(|it| self.publications.push(it)).is_none()

@@ -11,13 +11,13 @@ use taranis_runtime::{
 };
 use taranis_transport::{
     client::Aeron,
-    cnc::{CNC_FILE, Glance, glance},
+    cnc::{CNC_FILE, CncProbe, probe_cnc},
 };
 
 use super::actors::{Caller, Calls, Counting, Shared, Streamer};
 use crate::{
     client::{ClusterContext, Connect},
-    node::{Members, NodeSettings, Parts, ThreadingMode},
+    node::{Members, NodeBuilder, NodeSettings, ThreadingMode},
     recording_log::layout::{self, Entry},
     service::ClusteredService,
     sim::{
@@ -43,7 +43,7 @@ pub(super) struct Stage {
     /// Of a service's snapshot.
     pub(super) pieces: usize,
     /// What a program does to its parts before it adds any.
-    pub(super) prepare: fn(&mut Parts),
+    pub(super) prepare: fn(&mut NodeBuilder),
     /// The same for its settings.
     pub(super) set: fn(&mut NodeSettings),
     /// Makes the service of each member that starts from now on.
@@ -184,7 +184,7 @@ impl Stage {
         while !holds(self) {
             self.simulation.run_for(LOOK_NS);
             for member in ALL {
-                if !self.is_alive(member) && self.machines[member].begins_anew() {
+                if !self.is_alive(member) && self.machines[member].needs_restart() {
                     self.start(member);
                 }
             }
@@ -212,7 +212,8 @@ impl Stage {
     /// The counters of a member's driver.
     pub(super) fn counters(&self, member: usize) -> CountersReader {
         let names = self.simulation.names(self.machines[member].host);
-        let Ok(Glance::Found(cnc)) = glance(&names, &Path::new(AERON_DIR).join(CNC_FILE)) else {
+        let Ok(CncProbe::Found(cnc)) = probe_cnc(&names, &Path::new(AERON_DIR).join(CNC_FILE))
+        else {
             panic!("member {member} has no CnC file");
         };
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());

@@ -9,8 +9,8 @@ use taranis::{
         AeronCluster, ClientSession, Cluster, ClusterContext, ClusterError, ClusteredService,
         ServiceError,
     },
-    node::{NodeSettings, Parts, Running},
-    runtime::testing::{PATIENCE, wait_for},
+    node::{NodeBuilder, NodeSettings, Running},
+    runtime::testing::{TIMEOUT, wait_for},
 };
 
 use crate::programs::Place;
@@ -27,7 +27,7 @@ impl ClusteredService for Lengths {
         message: &[u8],
     ) -> Result<(), ServiceError> {
         if let (Some(session), Ok(length)) = (session, str::from_utf8(message)?.parse()) {
-            session.offer_within(cluster, PATIENCE, &vec![0; length])?;
+            session.offer_within(cluster, TIMEOUT, &vec![0; length])?;
         }
         Ok(())
     }
@@ -49,7 +49,7 @@ pub fn start_with(
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());
     settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
-    let parts = Parts::of_node(&settings, service).unwrap();
+    let parts = NodeBuilder::of_node(&settings, service).unwrap();
     let node = parts.run(&settings.process).unwrap();
     let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
     (node, client.unwrap())
@@ -57,7 +57,7 @@ pub fn start_with(
 
 pub fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> AeronCluster<'static> {
     let context = ClusterContext {
-        message_timeout: PATIENCE.into(),
+        message_timeout: TIMEOUT.into(),
         request_timeout: timeout.into(),
         ..ClusterContext::new(&place.ingress)
     };
@@ -68,7 +68,7 @@ pub fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> Aeron
 fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_goes_on() {
     let place = Place::new("user-long");
     let (_node, client) = start(&place);
-    let mut cluster = connect(&client, &place, PATIENCE);
+    let mut cluster = connect(&client, &place, TIMEOUT);
     let expected = "8161 bytes to clusterSessionId=1 is too long; allowed are 8160";
     let error = cluster.request(b"8161").unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
@@ -85,8 +85,8 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
     let (_node, client) = start(&place);
     let context = ClusterContext {
         ingress_channel: "aeron:udp?term-length=2m".to_owned(),
-        message_timeout: PATIENCE.into(),
-        request_timeout: PATIENCE.into(),
+        message_timeout: TIMEOUT.into(),
+        request_timeout: TIMEOUT.into(),
         ..ClusterContext::new(&place.ingress)
     };
     let mut cluster = AeronCluster::over(&client, context).unwrap();
@@ -127,8 +127,7 @@ fn a_shared_client_serves_other_threads_and_closes_with_its_last_user() {
     let place = Place::new("user-shared");
     let (_node, client) = start(&place);
     let aeron = client.aeron().clone();
-    let connected =
-        thread::scope(|scope| scope.spawn(|| connect(&client, &place, PATIENCE)).join());
+    let connected = thread::scope(|scope| scope.spawn(|| connect(&client, &place, TIMEOUT)).join());
     let mut cluster = connected.unwrap();
     drop(client);
     cluster.idle_for(Duration::from_millis(1), |_| {}).unwrap();
@@ -146,7 +145,7 @@ fn replays_keep_to_their_bounds() {
         .start_recording("aeron:ipc", 1, SourceLocation::Local)
         .unwrap();
     let mut publication = client.add_exclusive_publication("aeron:ipc", 1).unwrap();
-    let [first, second] = [b"a", b"b"].map(|it| publication.offer_within(PATIENCE, it).unwrap());
+    let [first, second] = [b"a", b"b"].map(|it| publication.offer_within(TIMEOUT, it).unwrap());
     let id = archive
         .await_recorded(publication.session_id(), second)
         .unwrap();
@@ -158,7 +157,7 @@ fn replays_keep_to_their_bounds() {
         (all.lasting(ReplayLength::Live), "abc"),
     ];
     let replays = replays.map(|(replay, expected)| (archive.replay(&replay).unwrap(), expected));
-    publication.offer_within(PATIENCE, b"c").unwrap();
+    publication.offer_within(TIMEOUT, b"c").unwrap();
     drop(publication);
     for (mut replay, expected) in replays {
         let mut read = Vec::new();

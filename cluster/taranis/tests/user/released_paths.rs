@@ -7,8 +7,8 @@
 #[cfg(feature = "cli")]
 use taranis::command_line;
 use taranis::{
-    Bytes, Cycled, Halt, HaltReason, IdMap, IdleStrategy, Nanos, Now, Stopping, client, config,
-    driver, node, pin, runtime, security, transport, uri,
+    Bytes, CycleStatus, Halt, HaltReason, IdMap, IdleStrategy, Nanos, Now, Stopping, client,
+    config, driver, node, pin, runtime, security, transport, uri,
 };
 use taranis::{
     archive::{Archive, RecPos, RecordingSignal, SourceLocation, codecs as _, storage},

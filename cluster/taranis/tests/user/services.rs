@@ -4,7 +4,7 @@ use std::fs;
 
 use taranis::{
     cluster::{ClientSession, Cluster, ClusteredService, ServiceError},
-    runtime::testing::{PATIENCE, wait_for},
+    runtime::testing::{TIMEOUT, wait_for},
 };
 
 use crate::{
@@ -29,7 +29,7 @@ impl ClusteredService for OneTimerEach {
                 cluster.schedule_timer(self.0, cluster.time() + 60_000)?;
             }
             (b"query", Some(session)) => {
-                session.offer_within(cluster, PATIENCE, &self.0.to_le_bytes())?;
+                session.offer_within(cluster, TIMEOUT, &self.0.to_le_bytes())?;
             }
             _ => return Err("the service does not know this message".into()),
         }
@@ -45,7 +45,7 @@ fn a_node_survives_one_timer_for_each_message_and_their_replay() {
     let place = Place::new("user-timers");
     for orders in [ORDERS, 0] {
         let (node, client) = start_with(&place, OneTimerEach(0));
-        let mut cluster = connect(&client, &place, PATIENCE);
+        let mut cluster = connect(&client, &place, TIMEOUT);
         for _ in 0..orders {
             let sent = cluster.offer(b"order", |_| {});
             assert_eq!(node.reason(), None);
@@ -63,7 +63,7 @@ fn a_node_survives_one_timer_for_each_message_and_their_replay() {
 fn a_node_reports_the_failure_of_its_service_and_not_what_follows_from_it() {
     let place = Place::new("user-cause");
     let (node, client) = start_with(&place, OneTimerEach(0));
-    let mut cluster = connect(&client, &place, PATIENCE);
+    let mut cluster = connect(&client, &place, TIMEOUT);
     cluster.offer(b"nonsense", |_| {}).unwrap();
     wait_for("the consensus module has lost its service", || {
         let mark = fs::read(place.disk.join("cluster/cluster-mark.dat")).unwrap();

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::io::{
     backend::IoWork,
+    completions::CompletionQueue,
     file_call::{Act, FileCall, OpenFile},
     files::{File, FileOp, FileOps, FileToken},
     flushes::FlushLink,
-    mail::Mail,
 };
 
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl AgentFiles {
         &mut self,
         files: &mut FileOps,
         flushes: &mut FlushLink,
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
         for op in files.staged.drain(..) {

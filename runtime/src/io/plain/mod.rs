@@ -18,16 +18,16 @@ use self::{
 };
 use super::{
     backend::{Asking, Backend, IoWork, park_ns},
-    chores::{ChoreCounter, ChoreLink},
-    desk::Desk,
+    blocking::{BlockingOpCounter, BlockingOpLink},
+    completions::{CompletionQueue, Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     flushes::FlushLink,
-    mail::{Mail, Outcome, RECEIVE_BUFFER_BYTES, ReceiveBuffer},
+    queues::IoQueues,
     ticket::{AgentId, Ticket},
 };
 use crate::{
-    bells::Bell,
     clock::{Clocks, Now},
-    mem::Names,
+    mem::RegionMapper,
+    wakers::Waker,
 };
 
 /// Receive buffers of a thread: what may lie in its agents' mail at one time.
@@ -35,9 +35,9 @@ pub(crate) const RECEIVE_BUFFERS: usize = 256;
 
 /// System calls, made at the end of each agent's turn (sends, file operations) and at the start of a loop (receives).
 pub struct PlainBackend {
-    names: Names,
-    chores: ChoreLink,
-    chores_under_way: usize,
+    names: RegionMapper,
+    chores: BlockingOpLink,
+    blocking_ops_under_way: usize,
     flushes: FlushLink,
     agents: Vec<AgentIo>,
     pool: Vec<ReceiveBuffer>,
@@ -53,23 +53,23 @@ pub struct PlainBackend {
 /// What the backend holds for one agent.
 pub(crate) struct AgentIo {
     agent: AgentId,
-    inbox: Mail,
-    chores_ended: usize,
+    inbox: CompletionQueue,
+    blocking_ops_ended: usize,
     sockets: AgentSockets,
     files: AgentFiles,
 }
 
 impl PlainBackend {
     /// A backend for the calling thread. Without a counter, chores are done inline.
-    pub fn new(names: Names, chores: Option<ChoreCounter>) -> Self {
+    pub fn new(names: RegionMapper, chores: Option<BlockingOpCounter>) -> Self {
         let pool = (0..RECEIVE_BUFFERS)
             .map(|_| vec![0; RECEIVE_BUFFER_BYTES].into_boxed_slice())
             .collect();
         Self {
             names,
             flushes: FlushLink::new(chores.as_ref()),
-            chores: ChoreLink::new(chores),
-            chores_under_way: 0,
+            chores: BlockingOpLink::new(chores),
+            blocking_ops_under_way: 0,
             agents: Vec::new(),
             pool,
             watch: Watch::new(),
@@ -93,25 +93,25 @@ impl PlainBackend {
         }
         self.agents.push(AgentIo {
             agent,
-            inbox: Mail::default(),
-            chores_ended: 0,
+            inbox: CompletionQueue::default(),
+            blocking_ops_ended: 0,
             sockets: AgentSockets::default(),
             files: AgentFiles::default(),
         });
         self.agents.len() - 1
     }
 
-    fn chores_turn(&mut self) {
+    fn blocking_ops_turn(&mut self) {
         let Self {
             chores,
-            chores_under_way,
+            blocking_ops_under_way,
             agents,
             ..
         } = self;
         chores.turn(|ticket, outcome| {
-            *chores_under_way -= 1;
+            *blocking_ops_under_way -= 1;
             if let Some(io) = post(agents, ticket, outcome) {
-                io.chores_ended += 1;
+                io.blocking_ops_ended += 1;
             }
         });
     }
@@ -158,32 +158,32 @@ impl Backend for PlainBackend {
         self.clocks.now()
     }
 
-    fn names(&self) -> &Names {
+    fn names(&self) -> &RegionMapper {
         &self.names
     }
 
-    fn submit(&mut self, desk: &mut Desk) {
-        let at = self.agent(desk.agent);
+    fn submit(&mut self, queues: &mut IoQueues) {
+        let at = self.agent(queues.agent);
         let io = &mut self.agents[at];
-        let net = (desk.agent.slot, &mut desk.net);
+        let net = (queues.agent.slot, &mut queues.net);
         let (watch, work) = (&mut self.watch, &mut self.work);
         io.sockets.perform(net, &mut io.inbox, watch, work);
         io.files.perform(
-            &mut desk.files,
+            &mut queues.files,
             &mut self.flushes,
             &mut io.inbox,
             &mut self.work,
         );
-        if !desk.chores.is_empty() {
-            self.chores_under_way += desk.chores.staged.len();
-            self.chores.take(&mut desk.chores.staged);
+        if !queues.chores.is_empty() {
+            self.blocking_ops_under_way += queues.chores.staged.len();
+            self.chores.take(&mut queues.chores.staged);
             // At once: it may be the thread's last turn.
-            self.chores_turn();
+            self.blocking_ops_turn();
         }
     }
 
     fn collect(&mut self) {
-        self.chores_turn();
+        self.blocking_ops_turn();
         self.flushes_turn();
         match self.watch.look(&mut self.work) {
             Found::Anybody => self.receive(),
@@ -196,29 +196,31 @@ impl Backend for PlainBackend {
         if !self.watch.sees_all() {
             return self.collect();
         }
-        self.chores_turn();
+        self.blocking_ops_turn();
         self.flushes_turn();
         // What the last park found, if this is the first turn since.
         (0..self.watch.take_fresh()).for_each(|at| self.receive_on(at));
         self.first = self.first.wrapping_add(1);
     }
 
-    fn deliver(&mut self, desk: &mut Desk) {
-        desk.mail.recycle(&mut self.pool);
-        let at = self.agent(desk.agent);
+    fn deliver(&mut self, queues: &mut IoQueues) {
+        queues.mail.recycle(&mut self.pool);
+        let at = self.agent(queues.agent);
         let io = &mut self.agents[at];
-        std::mem::swap(&mut desk.mail, &mut io.inbox);
-        desk.chores.ended(std::mem::take(&mut io.chores_ended));
+        std::mem::swap(&mut queues.mail, &mut io.inbox);
+        queues
+            .chores
+            .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 
-    fn has_ended(&self, desk: &Desk) -> bool {
+    fn has_ended(&self, queues: &IoQueues) -> bool {
         let mut agents = self.agents.iter();
-        agents.any(|io| io.agent == desk.agent && !io.inbox.is_empty())
+        agents.any(|io| io.agent == queues.agent && !io.inbox.is_empty())
     }
 
-    fn retire(&mut self, mut desk: Desk) {
-        desk.mail.recycle(&mut self.pool);
-        let Some(at) = self.agents.iter().position(|io| io.agent == desk.agent) else {
+    fn retire(&mut self, mut queues: IoQueues) {
+        queues.mail.recycle(&mut self.pool);
+        let Some(at) = self.agents.iter().position(|io| io.agent == queues.agent) else {
             return;
         };
         let mut gone = self.agents.remove(at);
@@ -231,18 +233,18 @@ impl Backend for PlainBackend {
             return;
         }
         let all_end_it = self.watch.is_empty() || self.hears && self.watch.sees_all();
-        let is_quiet = all_end_it && self.chores_under_way == 0 && self.flushes.is_idle();
+        let is_quiet = all_end_it && self.blocking_ops_under_way == 0 && self.flushes.is_idle();
         self.watch.wait(park_ns(max_ns, is_quiet), &mut self.work);
         self.work.parks += 1;
     }
 
-    fn hear(&mut self, bell: &Rc<Bell>) -> bool {
-        self.hears = bell.descriptor().is_some_and(|fd| self.watch.hear(fd));
+    fn hear(&mut self, waker: &Rc<Waker>) -> bool {
+        self.hears = waker.descriptor().is_some_and(|fd| self.watch.hear(fd));
         // A gate that can't be watched costs a wait's length: clients are seen after it.
-        bell.gate_descriptor().map(|fd| self.watch.hear(fd));
+        waker.gate_descriptor().map(|fd| self.watch.hear(fd));
         if self.hears {
-            self.chores.ring_with(bell);
-            self.flushes.ring_with(bell);
+            self.chores.ring_with(waker);
+            self.flushes.ring_with(waker);
         }
         self.hears
     }

@@ -12,7 +12,7 @@ use super::{
 use crate::io::{
     backend::IoWork,
     burst::Burst,
-    mail::{Mail, Outcome, ReceiveBuffer, Received},
+    completions::{CompletionQueue, Outcome, ReceiveBuffer, Received},
     net::{NetOp, NetOut, Payload, Send},
     socket::{Interest, IoFailure, Socket, SocketToken},
 };
@@ -53,7 +53,7 @@ impl AgentSockets {
     pub(super) fn perform(
         &mut self,
         (agent, net): (u16, &mut NetOut),
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         watch: &mut Watch,
         work: &mut IoWork,
     ) {
@@ -95,7 +95,7 @@ impl AgentSockets {
     pub(super) fn receive(
         &mut self,
         turn: usize,
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         pool: &mut Vec<ReceiveBuffer>,
         work: &mut IoWork,
     ) {
@@ -110,7 +110,7 @@ impl AgentSockets {
     pub(super) fn receive_on(
         &mut self,
         (slot, turn): (usize, usize),
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         pool: &mut Vec<ReceiveBuffer>,
         work: &mut IoWork,
     ) {
@@ -256,7 +256,7 @@ impl OpenSocket {
     fn receive(
         &mut self,
         (turn, message): (usize, &mut Message),
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         pool: &mut Vec<ReceiveBuffer>,
         work: &mut IoWork,
     ) {

@@ -34,7 +34,7 @@ pub(super) enum Found {
 /// Sockets that one look finds; the kernel has others first next time.
 const FOUND_MAX: usize = 64;
 /// What the bell is registered as.
-const BELL: u64 = u64::MAX;
+const WAKER: u64 = u64::MAX;
 
 impl Watch {
     pub(super) fn new() -> Self {
@@ -77,8 +77,8 @@ impl Watch {
     }
 
     /// Has an eventfd that nobody reads end each wait that it is written in, or was written before.
-    pub(super) fn hear(&mut self, bell: RawFd) -> bool {
-        self.register(bell, (libc::EPOLLIN | libc::EPOLLET) as u32, BELL)
+    pub(super) fn hear(&mut self, waker: RawFd) -> bool {
+        self.register(waker, (libc::EPOLLIN | libc::EPOLLET) as u32, WAKER)
     }
 
     /// Whether all sockets end a wait.

@@ -18,17 +18,17 @@ use io_uring::{opcode, squeue::Entry};
 
 use super::ring::{Ring, Target, entry};
 use crate::{
-    bells::Bell,
     io::{
         backend::IoWork,
+        completions::Outcome,
         file_call::{Act, FileCall, OpenFile},
         files::{Durability, File, FileAccess, FileOp, FileOps, FileToken},
         flushes::FlushLink,
-        mail::Outcome,
         socket::IoFailure,
         ticket::Ticket,
     },
     mem::Span,
+    wakers::Waker,
 };
 
 /// The files of a thread's agents, and the transfers that are under way.
@@ -205,8 +205,8 @@ impl Files {
     }
 
     /// Has whoever makes calls that wait woken by this bell.
-    pub(super) fn ring_with(&mut self, bell: &Rc<Bell>) {
-        self.flushes.ring_with(bell);
+    pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
+        self.flushes.ring_with(waker);
     }
 
     /// Whether no call of another thread's is to be heard of; transfers on the ring end a park.
@@ -460,7 +460,7 @@ fn reads_wait(fd: RawFd) -> bool {
 mod tests {
     use super::*;
     use crate::{
-        io::{ChoreDesk, uring::RingSizes},
+        io::{BlockingWorker, uring::RingSizes},
         mem::Region,
         testing::{refuse::refusing, skip},
     };
@@ -551,14 +551,14 @@ mod tests {
     fn what_the_ring_can_t_read_at_once_is_read_where_all_wait_for_the_disk() {
         for result in [-libc::EAGAIN, 150] {
             refusing(libc::SYS_preadv2, libc::EAGAIN, || {
-                let (desk, counter) = ChoreDesk::new().1.with_flushes();
+                let (queues, counter) = BlockingWorker::new().1.with_flushes();
                 let Some(mut reading) = Reading::new(FlushLink::new(Some(&counter))) else {
                     return;
                 };
                 let heard = reading.end(result);
                 assert!(heard.is_none(), "{heard:?} before the desk had a turn");
                 // It does what it has.
-                drop(desk);
+                drop(queues);
                 let mut heard = None;
                 reading
                     .files

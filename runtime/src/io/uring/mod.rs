@@ -38,17 +38,17 @@ use self::{
 };
 use super::{
     backend::{Asking, Backend, IoWork, LONGEST_PARK_NS, park_ns},
-    chores::{ChoreCounter, ChoreLink},
-    desk::Desk,
+    blocking::{BlockingOpCounter, BlockingOpLink},
+    completions::{CompletionQueue, Outcome, Received},
     flushes::FlushLink,
-    mail::{Mail, Outcome, Received},
     plain::net::RECEIVES_PER_AGENT,
+    queues::IoQueues,
     ticket::{AgentId, Ticket},
 };
 use crate::{
-    bells::Bell,
     clock::{Clocks, Now},
-    mem::Names,
+    mem::RegionMapper,
+    wakers::Waker,
 };
 
 /// One ring for all agents of a thread.
@@ -66,9 +66,9 @@ use crate::{
 /// moves::<taranis_runtime::io::uring::RingBackend>();
 /// ```
 pub struct RingBackend {
-    names: Names,
-    chores: ChoreLink,
-    chores_under_way: usize,
+    names: RegionMapper,
+    chores: BlockingOpLink,
+    blocking_ops_under_way: usize,
     agents: Vec<AgentIo>,
     shared: ManuallyDrop<SharedWithKernel>,
     work: IoWork,
@@ -99,8 +99,8 @@ struct SharedWithKernel {
 /// What the backend holds for one agent.
 struct AgentIo {
     agent: AgentId,
-    inbox: Mail,
-    chores_ended: usize,
+    inbox: CompletionQueue,
+    blocking_ops_ended: usize,
     sockets: AgentSockets,
     files: Held,
     /// Receives asked for in the round that is being staged.
@@ -114,16 +114,16 @@ impl RingBackend {
     /// What the kernel says to enabling the ring.
     pub fn new(
         ring: DormantRing,
-        names: Names,
-        chores: Option<ChoreCounter>,
+        names: RegionMapper,
+        chores: Option<BlockingOpCounter>,
     ) -> std::io::Result<Self> {
         let files = Files::new(ring.sizes.transfers, FlushLink::new(chores.as_ref()));
         let ring = Ring::start(ring)?;
         let capacity = ring.round_capacity();
         Ok(Self {
             names,
-            chores: ChoreLink::new(chores),
-            chores_under_way: 0,
+            chores: BlockingOpLink::new(chores),
+            blocking_ops_under_way: 0,
             agents: Vec::new(),
             shared: ManuallyDrop::new(SharedWithKernel {
                 ring,
@@ -155,8 +155,8 @@ impl RingBackend {
         }
         self.agents.push(AgentIo {
             agent,
-            inbox: Mail::default(),
-            chores_ended: 0,
+            inbox: CompletionQueue::default(),
+            blocking_ops_ended: 0,
             sockets: AgentSockets::default(),
             files: Held::default(),
             asked: 0,
@@ -164,17 +164,17 @@ impl RingBackend {
         self.agents.len() - 1
     }
 
-    fn chores_turn(&mut self) {
+    fn blocking_ops_turn(&mut self) {
         let Self {
             chores,
-            chores_under_way,
+            blocking_ops_under_way,
             agents,
             ..
         } = self;
         chores.turn(|ticket, outcome| {
-            *chores_under_way -= 1;
+            *blocking_ops_under_way -= 1;
             if let Some(io) = post(agents, ticket, outcome) {
-                io.chores_ended += 1;
+                io.blocking_ops_ended += 1;
             }
         });
     }
@@ -324,12 +324,12 @@ impl Backend for RingBackend {
         self.clocks.now()
     }
 
-    fn names(&self) -> &Names {
+    fn names(&self) -> &RegionMapper {
         &self.names
     }
 
-    fn submit(&mut self, desk: &mut Desk) {
-        let at = self.agent(desk.agent);
+    fn submit(&mut self, queues: &mut IoQueues) {
+        let at = self.agent(queues.agent);
         let Self {
             agents,
             shared,
@@ -345,25 +345,25 @@ impl Backend for RingBackend {
             files: held,
             ..
         } = &mut agents[at];
-        if !desk.files.is_empty() {
+        if !queues.files.is_empty() {
             let mut post = |ticket, outcome| inbox.push_completion(ticket, outcome);
-            files.perform(&mut desk.files, held, ring, work, &mut post);
+            files.perform(&mut queues.files, held, ring, work, &mut post);
         }
-        if !desk.net.is_empty() {
-            sockets.perform(&mut desk.net, sends, ring, inbox, work);
+        if !queues.net.is_empty() {
+            sockets.perform(&mut queues.net, sends, ring, inbox, work);
         }
         ring.flush();
         self.settle();
-        if !desk.chores.is_empty() {
-            self.chores_under_way += desk.chores.staged.len();
-            self.chores.take(&mut desk.chores.staged);
+        if !queues.chores.is_empty() {
+            self.blocking_ops_under_way += queues.chores.staged.len();
+            self.chores.take(&mut queues.chores.staged);
             // At once: it may be the thread's last turn.
-            self.chores_turn();
+            self.blocking_ops_turn();
         }
     }
 
     fn collect(&mut self) {
-        self.chores_turn();
+        self.blocking_ops_turn();
         // The kernel may have put off to say which polls fired.
         self.shared.ring.flush();
         self.settle();
@@ -372,25 +372,25 @@ impl Backend for RingBackend {
         self.settle();
     }
 
-    fn deliver(&mut self, desk: &mut Desk) {
-        let at = self.agent(desk.agent);
+    fn deliver(&mut self, queues: &mut IoQueues) {
+        let at = self.agent(queues.agent);
         let io = &mut self.agents[at];
-        if desk.mail.is_empty() && io.inbox.is_empty() {
+        if queues.mail.is_empty() && io.inbox.is_empty() {
             return;
         }
-        desk.mail.recycle(self.shared.receives.pool());
-        mem::swap(&mut desk.mail, &mut io.inbox);
-        desk.chores.ended(mem::take(&mut io.chores_ended));
+        queues.mail.recycle(self.shared.receives.pool());
+        mem::swap(&mut queues.mail, &mut io.inbox);
+        queues.chores.ended(mem::take(&mut io.blocking_ops_ended));
     }
 
-    fn has_ended(&self, desk: &Desk) -> bool {
+    fn has_ended(&self, queues: &IoQueues) -> bool {
         let mut agents = self.agents.iter();
-        agents.any(|io| io.agent == desk.agent && !io.inbox.is_empty())
+        agents.any(|io| io.agent == queues.agent && !io.inbox.is_empty())
     }
 
-    fn retire(&mut self, mut desk: Desk) {
-        desk.mail.recycle(self.shared.receives.pool());
-        let Some(at) = self.agents.iter().position(|io| io.agent == desk.agent) else {
+    fn retire(&mut self, mut queues: IoQueues) {
+        queues.mail.recycle(self.shared.receives.pool());
+        let Some(at) = self.agents.iter().position(|io| io.agent == queues.agent) else {
             return;
         };
         self.close_agent(at);
@@ -406,26 +406,26 @@ impl Backend for RingBackend {
         for io in &self.agents {
             all_end_it &= io.sockets.arm(ring);
         }
-        let is_quiet = self.chores_under_way == 0
+        let is_quiet = self.blocking_ops_under_way == 0
             && self.shared.files.is_quiet()
             && (all_end_it || self.receiving() == 0);
         let ring = &mut self.shared.ring;
-        ring.arm_bells();
+        ring.arm_wakers();
         ring.wait(park_ns(max_ns, is_quiet));
         self.work.parks += 1;
         self.turns_awake = 0;
     }
 
-    fn hear(&mut self, bell: &Rc<Bell>) -> bool {
-        let Some(fd) = bell.descriptor() else {
+    fn hear(&mut self, waker: &Rc<Waker>) -> bool {
+        let Some(fd) = waker.descriptor() else {
             return false;
         };
         self.shared.ring.hear(fd);
-        if let Some(fd) = bell.gate_descriptor() {
+        if let Some(fd) = waker.gate_descriptor() {
             self.shared.ring.hear(fd);
         }
-        self.shared.files.ring_with(bell);
-        self.chores.ring_with(bell);
+        self.shared.files.ring_with(waker);
+        self.chores.ring_with(waker);
         self.hears = true;
         true
     }

@@ -9,7 +9,7 @@ use super::{
 use crate::io::{
     backend::IoWork,
     burst::Burst,
-    mail::{Mail, Outcome},
+    completions::{CompletionQueue, Outcome},
     net::{NetOp, NetOut},
     plain::datagram::prepare_arrivals,
     socket::{Interest, Socket, SocketToken},
@@ -55,7 +55,7 @@ impl AgentSockets {
         net: &mut NetOut,
         sends: &mut Sends,
         ring: &mut Ring,
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
         sends.begin(&mut net.small);

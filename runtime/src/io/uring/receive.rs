@@ -4,7 +4,7 @@ use io_uring::opcode;
 
 use super::ring::{Ring, Target, entry};
 use crate::io::{
-    mail::{RECEIVE_BUFFER_BYTES, ReceiveBuffer},
+    completions::{RECEIVE_BUFFER_BYTES, ReceiveBuffer},
     plain::{
         RECEIVE_BUFFERS,
         datagram::{Message, RECEIVE_FLAGS},

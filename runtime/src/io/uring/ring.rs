@@ -41,7 +41,7 @@ pub(super) struct Ring {
     registered: Registered,
     round: Round,
     polls: Polls,
-    bells: Vec<BellPoll>,
+    wakers: Vec<WakerPoll>,
     /// Transfers whose completion was not seen.
     transfers: usize,
     /// Completions of transfers, to be taken with [`Self::take_transfer`].
@@ -107,7 +107,7 @@ struct Polls {
 }
 
 /// The poll of an eventfd or a pipe that nobody reads: it tells of each ring, again and again.
-struct BellPoll {
+struct WakerPoll {
     fd: RawFd,
     armed: bool,
 }
@@ -116,7 +116,7 @@ struct BellPoll {
 const IN_ROUND: u64 = 1 << 32;
 const POLL: u64 = 2 << 32;
 const TRANSFER: u64 = 3 << 32;
-const BELL: u64 = 4 << 32;
+const WAKER: u64 = 4 << 32;
 const INDEX: u64 = u32::MAX as u64;
 
 impl Ring {
@@ -146,7 +146,7 @@ impl Ring {
             registered,
             round: Round::default(),
             polls,
-            bells: Vec::new(),
+            wakers: Vec::new(),
             transfers: 0,
             ended: VecDeque::with_capacity(sizes.transfers),
             calls: 0,
@@ -298,19 +298,19 @@ impl Ring {
 
     /// Has what is written into there end waits from now on.
     pub(super) fn hear(&mut self, fd: RawFd) {
-        self.bells.push(BellPoll { fd, armed: false });
+        self.wakers.push(WakerPoll { fd, armed: false });
     }
 
     /// Stages the polls of bells that the kernel has ended or never had.
-    pub(super) fn arm_bells(&mut self) {
-        for at in 0..self.bells.len() {
-            let bell = &mut self.bells[at];
-            if std::mem::replace(&mut bell.armed, true) {
+    pub(super) fn arm_wakers(&mut self) {
+        for at in 0..self.wakers.len() {
+            let waker = &mut self.wakers[at];
+            if std::mem::replace(&mut waker.armed, true) {
                 continue;
             }
-            let poll = opcode::PollAdd::new(types::Fd(bell.fd), libc::POLLIN as u32).multi(true);
+            let poll = opcode::PollAdd::new(types::Fd(waker.fd), libc::POLLIN as u32).multi(true);
             // SAFETY: a poll points at nothing.
-            unsafe { self.push(poll.build().user_data(BELL | at as u64)) };
+            unsafe { self.push(poll.build().user_data(WAKER | at as u64)) };
         }
     }
 
@@ -352,8 +352,8 @@ impl Ring {
                     self.polls.armed[index as usize] = false;
                     self.polls.armed_count -= 1;
                 }
-                BELL => {
-                    self.bells[index as usize].armed = cqueue::more(completion.flags());
+                WAKER => {
+                    self.wakers[index as usize].armed = cqueue::more(completion.flags());
                 }
                 _ => {
                     self.ended.push_back((index, result));
@@ -371,7 +371,7 @@ impl Ring {
     /// Cancels what can be cancelled, and returns when nothing is in flight.
     pub(super) fn drain(&mut self) {
         self.cancel(CancelBuilder::any());
-        let hears = |ring: &Self| ring.bells.iter().any(|bell| bell.armed);
+        let hears = |ring: &Self| ring.wakers.iter().any(|waker| waker.armed);
         while self.transfers + self.polls.armed_count > 0 || hears(self) {
             self.enter(1);
             self.reap();

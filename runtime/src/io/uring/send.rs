@@ -20,7 +20,7 @@ use super::{
 };
 use crate::io::{
     backend::IoWork,
-    mail::{Mail, Outcome},
+    completions::{CompletionQueue, Outcome},
     net::{Payload, Send},
     plain::datagram::{self, Message, SEND_FLAGS, refuses_segments},
     socket::IoFailure,
@@ -92,7 +92,7 @@ impl Sends {
         &mut self,
         sockets: &mut AgentSockets,
         ring: &mut Ring,
-        inbox: &mut Mail,
+        inbox: &mut CompletionQueue,
         work: &mut IoWork,
     ) {
         for at in 0..self.staged.len() {

@@ -18,14 +18,14 @@ use super::{RingBackend, RingSizes};
 use crate::{
     cycle::{Cycle, Rng},
     io::{
-        Backend, Chore, Desk, Durability, FileAccess, FileToken, Interest, Opening, Outcome,
-        SocketOptions, SocketToken, Ticket,
-        chores::perform,
+        Backend, BlockingOp, Durability, FileAccess, FileToken, Interest, IoQueues, Opening,
+        Outcome, SocketOptions, SocketToken, Ticket,
+        blocking::perform,
         plain::{PlainBackend, bind::bind},
         socket::SocketSource,
         ticket::AgentId,
     },
-    mem::{FileNames, NameSource, Names, Pages, Region},
+    mem::{FileRegions, Pages, Region, RegionMapper, RegionSource},
     testing::skip,
 };
 
@@ -42,33 +42,33 @@ fn ring() -> Option<RingBackend> {
 
 fn sized(sizes: RingSizes) -> Option<RingBackend> {
     let ring = skip::ring(sizes)?;
-    Some(RingBackend::new(ring, Names::of_files(), None).unwrap())
+    Some(RingBackend::new(ring, RegionMapper::of_files(), None).unwrap())
 }
 
 fn plain() -> PlainBackend {
-    PlainBackend::new(Names::of_files(), None)
+    PlainBackend::new(RegionMapper::of_files(), None)
 }
 
-fn desk(agent: AgentId) -> Desk {
-    Desk::of(agent, Names::of_files(), Rng::with_seed(1))
+fn queues(agent: AgentId) -> IoQueues {
+    IoQueues::of(agent, RegionMapper::of_files(), Rng::with_seed(1))
 }
 
 /// One turn of an agent: its completions, and what `stage` returns.
 fn turn<T>(
     backend: &mut dyn Backend,
-    desk: &mut Desk,
+    queues: &mut IoQueues,
     stage: impl FnOnce(&mut Cycle<'_>) -> T,
 ) -> (Vec<(Ticket, Outcome)>, T) {
     backend.collect();
-    backend.deliver(desk);
-    let completions = desk.mail.take_completions();
+    backend.deliver(queues);
+    let completions = queues.mail.take_completions();
     let completions = completions
         .map(|done| (done.ticket, done.outcome))
         .collect();
     let now = backend.now();
-    let staged = stage(&mut desk.cycle(now, None));
-    if !desk.is_empty() {
-        backend.submit(desk);
+    let staged = stage(&mut queues.cycle(now, None));
+    if !queues.is_empty() {
+        backend.submit(queues);
     }
     (completions, staged)
 }
@@ -82,12 +82,12 @@ fn path(test: &str) -> PathBuf {
 
 fn open(path: &Path, access: FileAccess, opening: Opening) -> FileToken {
     let path = path.to_owned();
-    let chore = Chore::OpenFile {
+    let blocking_op = BlockingOp::OpenFile {
         path,
         access,
         opening,
     };
-    match perform(chore) {
+    match perform(blocking_op) {
         Outcome::File(token) => token,
         other => panic!("{other:?}"),
     }
@@ -132,8 +132,8 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
     const SENDS: u32 = 32;
     let (ours, theirs) = UnixDatagram::pair().unwrap();
     set_option(&ours, libc::SO_SNDBUF, 1);
-    let mut desk = desk(AGENT);
-    let (_, socket) = turn(backend, &mut desk, |cycle| {
+    let mut queues = queues(AGENT);
+    let (_, socket) = turn(backend, &mut queues, |cycle| {
         let token = token(OwnedFd::from(ours));
         cycle.net.adopt(token, Interest::SendOnly).unwrap()
     });
@@ -144,7 +144,7 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
         let stop = StopReading(&done);
         let (mut next, mut refusals) = (0u32, 0);
         for _ in 0..TURNS {
-            let (_, staged) = turn(backend, &mut desk, |cycle| {
+            let (_, staged) = turn(backend, &mut queues, |cycle| {
                 let mut send = |number: u32| {
                     let mut frame = [0; 300];
                     frame[..4].copy_from_slice(&number.to_le_bytes());
@@ -152,7 +152,7 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
                 };
                 (next..next + SENDS).map(&mut send).collect::<Vec<_>>()
             });
-            let (ends, ()) = turn(backend, &mut desk, |_| ());
+            let (ends, ()) = turn(backend, &mut queues, |_| ());
             assert!(
                 ends.iter().map(|(ticket, _)| ticket).eq(&staged),
                 "in order, each once"
@@ -226,10 +226,10 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     };
     set_option(fd, libc::SO_NO_CHECK, 1);
     let address = Some(to.local_address());
-    let mut desk = desk(AGENT);
+    let mut queues = queues(AGENT);
     let region = Region::heap(10_000);
     let before = backend.work();
-    let (_, staged) = turn(backend, &mut desk, |cycle| {
+    let (_, staged) = turn(backend, &mut queues, |cycle| {
         let from = cycle.net.adopt(from, Interest::SendOnly).unwrap();
         cycle.net.adopt(to, Interest::Receive).unwrap();
         // Two entries in front, so that a ring of four has no room for a chain of four.
@@ -261,10 +261,11 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     let mut ends = Vec::new();
     while lens.len() < 9 {
         backend.collect();
-        backend.deliver(&mut desk);
-        lens.extend(desk.mail.datagrams().map(|datagram| datagram.bytes.len()));
+        backend.deliver(&mut queues);
+        lens.extend(queues.mail.datagrams().map(|datagram| datagram.bytes.len()));
         ends.extend(
-            desk.mail
+            queues
+                .mail
                 .take_completions()
                 .map(|done| (done.ticket, done.outcome)),
         );
@@ -299,11 +300,14 @@ fn sends_segments_one_by_one_with_plain_calls() {
 }
 
 /// Turns until no file is open any more; gives the completions that came meanwhile.
-fn until_files_are_closed(backend: &mut RingBackend, desk: &mut Desk) -> Vec<(Ticket, Outcome)> {
+fn until_files_are_closed(
+    backend: &mut RingBackend,
+    queues: &mut IoQueues,
+) -> Vec<(Ticket, Outcome)> {
     let mut came = Vec::new();
     for _ in 0..50_000 {
         backend.park(1_000_000);
-        came.extend(turn(backend, desk, |_| ()).0);
+        came.extend(turn(backend, queues, |_| ()).0);
         if backend.shared.files.is_empty() {
             return came;
         }
@@ -316,7 +320,7 @@ fn tickets_of_an_agent_that_is_gone_never_reach_the_next_one_in_its_slot() {
     let Some(mut backend) = ring() else { return };
     let path = path("gone");
     for generation in 0..20 {
-        let mut gone = desk(AgentId {
+        let mut gone = queues(AgentId {
             generation,
             ..AGENT
         });
@@ -332,7 +336,7 @@ fn tickets_of_an_agent_that_is_gone_never_reach_the_next_one_in_its_slot() {
         });
         fs::remove_file(&path).unwrap();
         backend.retire(gone);
-        let mut next = desk(AgentId {
+        let mut next = queues(AgentId {
             generation: generation + 1,
             ..AGENT
         });
@@ -347,14 +351,14 @@ fn tickets_of_an_agent_that_is_gone_never_reach_the_next_one_in_its_slot() {
 #[test]
 fn retiring_an_agent_ends_a_read_that_would_never_end() {
     let Some(mut backend) = ring() else { return };
-    let mut gone = desk(AGENT);
+    let mut gone = queues(AGENT);
     turn(&mut backend, &mut gone, |cycle| {
         let file = cycle.files.adopt(pipe(&path("retire"))).unwrap();
         let span = Region::heap(PAGE).span(0, PAGE).unwrap();
         cycle.files.read(file, span, 0).unwrap();
     });
     backend.retire(gone);
-    let mut other = desk(AgentId { slot: 1, ..AGENT });
+    let mut other = queues(AgentId { slot: 1, ..AGENT });
     assert!(until_files_are_closed(&mut backend, &mut other).is_empty());
 }
 
@@ -383,7 +387,7 @@ fn the_last_writes_of_an_agent_take_place() {
             let Some(mut backend) = sized(sizes) else {
                 return;
             };
-            let mut last = desk(AGENT);
+            let mut last = queues(AGENT);
             turn(&mut backend, &mut last, |cycle| {
                 let file = open(&path, FileAccess::Direct, opening);
                 let file = cycle.files.adopt(file).unwrap();
@@ -400,7 +404,7 @@ fn the_last_writes_of_an_agent_take_place() {
                 backend.retire(last);
             }
             if let End::ThreadGoesOn = end {
-                let mut other = desk(AgentId { slot: 1, ..AGENT });
+                let mut other = queues(AgentId { slot: 1, ..AGENT });
                 until_files_are_closed(&mut backend, &mut other);
             }
             drop(backend);
@@ -415,12 +419,12 @@ fn the_last_writes_of_an_agent_take_place() {
 
 /// A mapping that only a read under way still holds.
 fn stage_endless_read(backend: &mut RingBackend, mapped: &Path) {
-    turn(backend, &mut desk(AGENT), |cycle| {
+    turn(backend, &mut queues(AGENT), |cycle| {
         let file = cycle
             .files
             .adopt(pipe(&mapped.with_extension("pipe")))
             .unwrap();
-        let region = FileNames.create(mapped, PAGE, Pages::Sparse).unwrap();
+        let region = FileRegions.create(mapped, PAGE, Pages::Sparse).unwrap();
         let span = region.span(0, PAGE).unwrap();
         cycle.files.read(file, span, 0).unwrap();
     });
@@ -452,10 +456,10 @@ fn dropping_the_backend_cancels_and_frees_and_a_panic_leaks() {
 #[test]
 fn a_datagram_ends_a_park() {
     let Some(mut backend) = ring() else { return };
-    let mut desk = desk(AGENT);
+    let mut queues = queues(AGENT);
     let (from, to) = (udp(), udp());
     let address = to.local_address();
-    turn(&mut backend, &mut desk, |cycle| {
+    turn(&mut backend, &mut queues, |cycle| {
         cycle.net.adopt(to, Interest::Receive).unwrap();
     });
     let fd = from.source.into_os();
@@ -471,14 +475,14 @@ fn a_datagram_ends_a_park() {
         "the poll fired, and ended the park"
     );
     backend.collect();
-    backend.deliver(&mut desk);
-    assert_eq!(desk.mail.datagrams().count(), 1);
+    backend.deliver(&mut queues);
+    assert_eq!(queues.mail.datagrams().count(), 1);
 }
 
 #[test]
 fn a_read_that_waits_ends_when_bytes_come() {
     let Some(mut backend) = ring() else { return };
-    let mut desk = desk(AGENT);
+    let mut queues = queues(AGENT);
     let path = path("late");
     let region = Region::heap(PAGE);
     let token = pipe(&path);
@@ -491,16 +495,16 @@ fn a_read_that_waits_ends_when_bytes_come() {
         .open(format!("/proc/self/fd/{}", fd.as_raw_fd()))
         .unwrap();
     let span = region.span(0, 4).unwrap();
-    let (_, ticket) = turn(&mut backend, &mut desk, |cycle| {
+    let (_, ticket) = turn(&mut backend, &mut queues, |cycle| {
         let file = cycle.files.adopt(token).unwrap();
         cycle.files.read(file, span, 0).unwrap()
     });
-    let (none, ()) = turn(&mut backend, &mut desk, |_| ());
+    let (none, ()) = turn(&mut backend, &mut queues, |_| ());
     assert!(none.is_empty());
     writer.write_all(b"late").unwrap();
     let ends = loop {
         backend.park(1_000_000);
-        let (ends, ()) = turn(&mut backend, &mut desk, |_| ());
+        let (ends, ()) = turn(&mut backend, &mut queues, |_| ());
         if !ends.is_empty() {
             break ends;
         }

@@ -6,7 +6,7 @@
 //! Callers pass in times, in milliseconds since the epoch.
 //!
 //! On some file systems a store to a mapped file can need new disk space. There the owner works on
-//! a copy in memory ([`NameSource::open_own`](super::NameSource::open_own)), and changes are
+//! a copy in memory ([`RegionSource::open_own`](super::RegionSource::open_own)), and changes are
 //! written to the file with the next heartbeat.
 
 pub mod layout;

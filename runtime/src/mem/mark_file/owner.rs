@@ -12,12 +12,12 @@ use super::{
     relay::Beat,
 };
 use crate::{
+    heartbeat::HeartbeatWriter,
     mem::{
         dir_lock::{Owner, Predecessors},
         region::{OutOfRegion, Region},
         word::{Word32, Word64},
     },
-    pulse::SignOfLife,
 };
 
 /// A mark file in the hands of its owner. There is one; dropping it says nothing to others, so end with
@@ -124,7 +124,7 @@ impl MarkFile {
     }
 
     /// The same sign of life for whoever gives it while the owner's thread is held up; `None` where it does not go by way of memory.
-    pub fn sign_of_life(&self) -> Option<Box<dyn SignOfLife>> {
+    pub fn heartbeat_writer(&self) -> Option<Box<dyn HeartbeatWriter>> {
         let beats = self.beats.clone()?;
         Some(Box::new(Beat(beats)))
     }

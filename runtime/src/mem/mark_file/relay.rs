@@ -9,11 +9,11 @@ use std::io;
 
 use super::Words;
 use crate::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
+    heartbeat::HeartbeatWriter,
     mem::word::Word64,
-    pulse::SignOfLife,
 };
 
 /// Between two looks whether there are new signs of life, which come every second.
@@ -104,7 +104,7 @@ impl Agent for MarkAgent {
         "marks"
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         cycle.wake.at(cycle.now.mono_ns.saturating_add(LOOK_NS));
         let mut refused = None;
         for relay in &mut self.0 {
@@ -112,7 +112,7 @@ impl Agent for MarkAgent {
         }
         match refused {
             Some(refused) => Err(Fault::count(refused)),
-            None => Ok(Turn::Worked(0)),
+            None => Ok(WorkStatus::Worked(0)),
         }
     }
 
@@ -125,7 +125,7 @@ impl Agent for MarkAgent {
     }
 }
 
-impl SignOfLife for Beat {
+impl HeartbeatWriter for Beat {
     fn beat(&mut self, now: Now) -> bool {
         self.0.store_release(now.epoch_ms());
         true
@@ -142,7 +142,7 @@ mod tests {
         mem::{
             dir_lock::Owner,
             mark_file::{MarkFile, MarkFileReader, Readiness},
-            names::{FileNames, NameSource as _, create_copy},
+            names::{FileRegions, RegionSource as _, create_copy},
             region::Region,
         },
         testing::{dir::FreshDir, refuse::refusing},
@@ -176,7 +176,7 @@ mod tests {
         let mut mark = MarkFile::create(region, Kind::Archive, owner, 4096).unwrap();
         let mut relay = mark.relay();
         let active_ms = || {
-            let seen = FileNames.open(&path).unwrap();
+            let seen = FileRegions.open(&path).unwrap();
             match MarkFileReader::open(seen, Kind::Archive)
                 .unwrap()
                 .readiness()

@@ -2,12 +2,12 @@
 
 use taranis_runtime::{
     halt::Halt,
-    io::{ChoreDesk, Durability, File, FileAccess, FlushDesk, Opening, Outcome, Ticket},
+    io::{BlockingWorker, Durability, File, FileAccess, FsyncWorker, Opening, Outcome, Ticket},
     mem::Region,
     testing::refuse::refusing,
 };
 
-use super::{Ground, Make, SYSTEM, chores::invoker};
+use super::{Ground, Make, SYSTEM, blocking::invoker};
 use crate::seat::Seats;
 
 const PAGE: usize = 4096;
@@ -152,12 +152,12 @@ pub(crate) fn a_released_file_has_ended_everything_staged_before(make: Make, gro
 }
 
 /// Two agents that share a thread, and a desk for what waits for the disk that has no turns yet: so slow the disk is.
-fn with_slow_disk(make: Make) -> (Seats, FlushDesk) {
-    let (nobody, counter) = ChoreDesk::new();
+fn with_slow_disk(make: Make) -> (Seats, FsyncWorker) {
+    let (nobody, counter) = BlockingWorker::new();
     // All other chores are done inline.
     drop(nobody);
-    let (desk, counter) = counter.with_flushes();
-    (Seats::new(2, make(Some(counter))), desk)
+    let (queues, counter) = counter.with_flushes();
+    (Seats::new(2, make(Some(counter))), queues)
 }
 
 /// Stages on a file what waits for the disk, and what does not, over the same bytes; then lets go of it.
@@ -186,7 +186,7 @@ fn pages() -> Region {
 /// One slow flush must not cost those who share the thread their turns, nor its file the order of what is staged.
 pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     let directory = SYSTEM.directory("slow-disk");
-    let (mut seats, desk) = with_slow_disk(make);
+    let (mut seats, queues) = with_slow_disk(make);
     let opening = Opening::New { len: PAGE as u64 };
     let path = directory.path.join("slow");
     let slow = seats.open(0, &path, FileAccess::Buffered, opening);
@@ -204,7 +204,7 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     assert_eq!(seats.ended(0), []);
     assert_eq!((SYSTEM.read)(&path), [0; PAGE], "nothing overtakes");
 
-    let mut theirs = invoker(vec![Box::new(desk)], Halt::new());
+    let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
     while seats.ended(0).len() < staged.len() {
         theirs.cycle().unwrap();
         seats.cycle();
@@ -219,7 +219,7 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
 /// A write into the page cache may wait as well, and nobody can tell before: who can't wait has none made on its thread.
 pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     let directory = SYSTEM.directory("patient");
-    let (mut seats, desk) = with_slow_disk(make);
+    let (mut seats, queues) = with_slow_disk(make);
     let opening = Opening::New { len: PAGE as u64 };
     let path = directory.path.join("file");
     let token = seats.token(0, &path, FileAccess::Buffered, opening);
@@ -232,7 +232,7 @@ pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     assert_eq!(seats.ended(0), []);
     assert_eq!((SYSTEM.read)(&path), [0; PAGE]);
 
-    let mut theirs = invoker(vec![Box::new(desk)], Halt::new());
+    let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
     while seats.ended(0).is_empty() {
         theirs.cycle().unwrap();
         seats.cycle();
@@ -248,7 +248,7 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
     (SYSTEM.write)(&path, &[7; PAGE]);
     // As the system answers where it would have to wait.
     refusing(libc::SYS_preadv2, libc::EAGAIN, || {
-        let (mut seats, desk) = with_slow_disk(make);
+        let (mut seats, queues) = with_slow_disk(make);
         let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
         let region = Region::heap(2 * PAGE);
         let span = region.span(0, 2 * PAGE).unwrap();
@@ -256,7 +256,7 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
         seats.cycle();
         assert_eq!(seats.ended(0), []);
 
-        let mut theirs = invoker(vec![Box::new(desk)], Halt::new());
+        let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
         while seats.ended(0).is_empty() {
             theirs.cycle().unwrap();
             seats.cycle();
@@ -269,13 +269,13 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
 pub(crate) fn no_flush_is_lost_when_a_thread_ends(make: Make) {
     let directory = SYSTEM.directory("ends");
     for desk_ends_first in [false, true] {
-        let (mut seats, desk) = with_slow_disk(make);
+        let (mut seats, queues) = with_slow_disk(make);
         let path = directory.path.join(desk_ends_first.to_string());
         let opening = Opening::New { len: PAGE as u64 };
         let file = seats.open(0, &path, FileAccess::Buffered, opening);
         let staged = stage_flushes(&mut seats, file, &pages());
         if desk_ends_first {
-            drop(desk);
+            drop(queues);
             for ticket in staged {
                 seats.outcome(0, ticket);
             }
@@ -285,7 +285,7 @@ pub(crate) fn no_flush_is_lost_when_a_thread_ends(make: Make) {
             }
         } else {
             drop(seats);
-            drop(desk);
+            drop(queues);
         }
         assert_eq!((SYSTEM.read)(&path), [2; PAGE], "{desk_ends_first}");
     }

@@ -1,6 +1,6 @@
 //! What every backend must do. A backend's own file gives a maker and asks for counters afterwards.
 
-pub(crate) mod chores;
+pub(crate) mod blocking;
 pub(crate) mod files;
 pub(crate) mod net;
 
@@ -13,8 +13,8 @@ use taranis_runtime::{
     agent::Agent,
     cycle::Rng,
     halt::Halt,
-    invoker::{BackendMaker, Cycled, Invoker},
-    io::{ChoreCounter, FileAccess, IoWork},
+    invoker::{BackendMaker, CycleStatus, Invoker},
+    io::{BlockingOpCounter, FileAccess, IoWork},
 };
 
 use crate::agents::{Datagrams, Seen, Writer};
@@ -23,7 +23,7 @@ use crate::agents::{Datagrams, Seen, Writer};
 const CYCLES: usize = 20_000;
 
 /// Makes a backend's maker; without a counter, chores are done inline.
-pub(crate) type Make = fn(Option<ChoreCounter>) -> BackendMaker;
+pub(crate) type Make = fn(Option<BlockingOpCounter>) -> BackendMaker;
 
 /// Where a backend's files are, for what tests do to them behind its back.
 pub(crate) struct Ground {
@@ -82,9 +82,9 @@ pub(crate) fn run_here(agents: Vec<Box<dyn Agent>>, backend: BackendMaker) -> Io
     let mut work = IoWork::default();
     for _ in 0..CYCLES {
         match invoker.cycle().unwrap() {
-            Cycled::Ended => return work,
-            Cycled::Worked(0) => invoker.park(1_000_000).unwrap(),
-            Cycled::Worked(_) => {}
+            CycleStatus::Ended => return work,
+            CycleStatus::Worked(0) => invoker.park(1_000_000).unwrap(),
+            CycleStatus::Worked(_) => {}
         }
         work = invoker.io_work().map_or(work, |(_, work)| work);
     }
@@ -151,11 +151,11 @@ macro_rules! conforms {
                 a_hole_is_written_and_a_file_grows,
                 a_released_file_has_ended_everything_staged_before,
             }
-            chores {
-                does_chores_inline,
-                a_desk_on_another_thread_does_chores,
-                a_slow_look_up_holds_up_no_other_chore,
-                no_chore_is_lost_when_the_desk_ends,
+            blocking {
+                does_blocking_ops_inline,
+                a_desk_on_another_thread_does_blocking_ops,
+                a_slow_look_up_holds_up_no_other_blocking_op,
+                no_blocking_op_is_lost_when_the_desk_ends,
             }
         }
     };

@@ -354,9 +354,9 @@ impl Core {
         };
         let info = ImageInfo::new(facts, &log, position.clone(), Arc::clone(&self.link));
         let mut reader = log.reader(position, info.latch().clone());
-        if let Some(knocker) = &self.link.knocker {
+        if let Some(remote_waker) = &self.link.remote_waker {
             let is_ipc = event.source_identity == IPC.as_bytes();
-            reader = reader.knocking(is_ipc, Arc::clone(knocker));
+            reader = reader.with_remote_waker(is_ipc, Arc::clone(remote_waker));
         }
         Ok(Image::new(reader, info, log.tails().ok()))
     }

@@ -7,7 +7,7 @@
 
 use std::{fmt, net::SocketAddr};
 
-use taranis_runtime::said::Said;
+use taranis_runtime::log_limiter::LogLimiter;
 
 use crate::{
     client::{
@@ -66,10 +66,10 @@ pub struct Handlers {
 
 impl Handlers {
     /// Without a handler it goes to the log, where the same is said now and then alone.
-    pub(super) fn error(&mut self, error: &ClientError, (said, now_ns): (&mut Said, i64)) {
+    pub(super) fn error(&mut self, error: &ClientError, (said, now_ns): (&mut LogLimiter, i64)) {
         if let Some(handler) = &mut self.error {
             handler(error);
-        } else if let Some(again) = said.hear(&error.to_string(), now_ns) {
+        } else if let Some(again) = said.admit(&error.to_string(), now_ns) {
             tracing::error!("aeron client: {error}{again}");
         }
     }

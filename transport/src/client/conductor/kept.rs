@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use taranis_runtime::{clock::Now, mem::Word64, pulse::SignOfLife};
+use taranis_runtime::{clock::Now, heartbeat::HeartbeatWriter, mem::Word64};
 
 use super::heartbeat::find;
 use crate::client::link::Link;
@@ -29,7 +29,7 @@ impl Kept {
     }
 
     /// Who gives it from now on.
-    pub(super) fn keeper(&self, link: &Arc<Link>) -> Box<dyn SignOfLife> {
+    pub(super) fn keeper(&self, link: &Arc<Link>) -> Box<dyn HeartbeatWriter> {
         Box::new(Keeper {
             link: Arc::downgrade(link),
             kept: self.clone(),
@@ -37,7 +37,7 @@ impl Kept {
     }
 }
 
-impl SignOfLife for Keeper {
+impl HeartbeatWriter for Keeper {
     fn beat(&mut self, now: Now) -> bool {
         let link = self.link.upgrade();
         let Some(link) = link.filter(|link| !link.signals.is_closed()) else {

@@ -9,8 +9,8 @@ use std::{
 };
 
 use taranis_runtime::{
-    io::{Chore, Chores, Mail, Outcome, Ticket},
-    mem::{Names, Region},
+    io::{BlockingOp, BlockingOps, CompletionQueue, Outcome, Ticket},
+    mem::{Region, RegionMapper},
 };
 
 use crate::{client::error::ClientError, log::LogBuffer};
@@ -33,9 +33,9 @@ pub(super) struct Logs {
 #[derive(Debug)]
 pub(super) enum Mapper<'a> {
     /// By itself: nobody but its own client waits meanwhile.
-    Now(&'a Names),
+    Now(&'a RegionMapper),
     /// As a chore, where it shares its thread.
-    Later(&'a mut Chores),
+    Later(&'a mut BlockingOps),
 }
 
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Logs {
             Mapper::Later(chores) => {
                 let path = path.to_owned();
                 // With too many under way, it is asked for in a later turn.
-                if let Ok(ticket) = chores.ask(Chore::OpenShared { path }) {
+                if let Ok(ticket) = chores.ask(BlockingOp::OpenShared { path }) {
                     self.arriving.insert(id, Arrival::Mapping(ticket));
                 }
                 false
@@ -91,7 +91,7 @@ impl Logs {
     }
 
     /// Takes what came of the chores.
-    pub(super) fn take_arrivals(&mut self, mail: &mut Mail, chores: &mut Chores) {
+    pub(super) fn take_arrivals(&mut self, mail: &mut CompletionQueue, chores: &mut BlockingOps) {
         for arrival in self.arriving.values_mut() {
             let (Arrival::Mapping(ticket) | Arrival::Touching(ticket, _)) = arrival else {
                 continue;
@@ -158,7 +158,7 @@ impl Logs {
         {
             if let Mapper::Later(chores) = mapper {
                 // With too many under way, it goes here.
-                let _ = chores.ask(Chore::Free { region });
+                let _ = chores.ask(BlockingOp::Free { region });
             }
         }
     }
@@ -176,9 +176,9 @@ impl Logs {
 }
 
 impl Arrival {
-    fn touching(region: Region, chores: &mut Chores) -> Self {
+    fn touching(region: Region, chores: &mut BlockingOps) -> Self {
         let its = region.clone();
-        match chores.ask(Chore::Touch { region: its }) {
+        match chores.ask(BlockingOp::Touch { region: its }) {
             Ok(ticket) => Self::Touching(ticket, region),
             // With too many under way, its page faults come later.
             Err(_) => Self::Here(Ok(region)),

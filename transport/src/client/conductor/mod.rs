@@ -29,17 +29,17 @@ mod resources;
 use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
-    bells::{Bells, Household, Knocker},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
+    log_limiter::LogLimiter,
     mem::{
-        Names,
+        RegionMapper,
         broadcast::{self, ReceiveError},
         counters::CountersReader,
         ring::{self, mpsc},
     },
-    said::Said,
+    wakers::{RemoteWaker, WakerRegistry, Wakers},
 };
 
 use self::{
@@ -100,7 +100,7 @@ struct Core {
     /// Events that wait for a log to be mapped, and those behind them.
     put_off: VecDeque<(i32, Box<[u8]>)>,
     handlers: Handlers,
-    said: Said,
+    said: LogLimiter,
     listeners: CounterListeners,
     liveness: Liveness,
     heartbeat: Heartbeat,
@@ -127,7 +127,7 @@ impl ClientConductor {
         context: Context,
         mut handlers: Handlers,
         cnc: Cnc,
-        (now, names): (Now, &Names),
+        (now, names): (Now, &RegionMapper),
     ) -> Result<(Self, Arc<Link>), ClientError> {
         context.check_against(cnc.client_liveness_timeout_ns())?;
         let ring = mpsc::Producer::open(cnc.to_driver().clone())
@@ -147,8 +147,8 @@ impl ClientConductor {
         };
         let liveness = Liveness::new(limits, cnc.driver_heartbeat_ms(), now.mono_ns);
         let client_id = cnc.next_correlation_id();
-        let knocker = Knocker::find(names, &context.aeron_dir, client_id).map(Arc::new);
-        let (link, requests) = Link::new(client_id, cnc, counters, knocker);
+        let remote_waker = RemoteWaker::find(names, &context.aeron_dir, client_id).map(Arc::new);
+        let (link, requests) = Link::new(client_id, cnc, counters, remote_waker);
         let mut listeners = CounterListeners::default();
         if let Some(listener) = handlers.counters.take() {
             listeners.add(NULL_ID, listener);
@@ -164,7 +164,7 @@ impl ClientConductor {
             logs: Logs::new(context.resource_linger.0, context.pre_touch_mapped_memory),
             put_off: VecDeque::new(),
             handlers,
-            said: Said::default(),
+            said: LogLimiter::default(),
             listeners,
             liveness,
             heartbeat: Heartbeat::new(client_id, context.client_name.clone()),
@@ -178,37 +178,37 @@ impl ClientConductor {
     }
 
     /// The bells of a thread that it has for itself, which its handles ring from now on.
-    pub(super) fn hang_bells(&self) -> Bells {
-        let bells = Bells::new();
-        bells.household().expect_strangers(false);
-        let alarm = || Arc::new(Alarm::new(bells.clone(), self.events.tail()));
+    pub(super) fn register_wakers(&self) -> Wakers {
+        let wakers = Wakers::new();
+        wakers.waker_registry().expect_strangers(false);
+        let alarm = || Arc::new(Alarm::new(wakers.clone(), self.events.tail()));
         self.core.link.alarm.get_or_init(alarm);
-        bells
+        wakers
     }
 
     /// One turn: for who has no cycle to give. It maps and unmaps log buffers by itself, which takes a moment; as an agent the
     /// conductor asks for chores.
-    pub fn turn(&mut self, now: Now, names: &Names) -> Turn {
+    pub fn turn(&mut self, now: Now, names: &RegionMapper) -> WorkStatus {
         self.turn_with(now, Mapper::Now(names))
     }
 
-    fn turn_in(&mut self, cycle: &mut Cycle<'_>) -> Turn {
+    fn turn_in(&mut self, cycle: &mut Cycle<'_>) -> WorkStatus {
         if self.core.kept.is_none() {
-            self.core.settle(cycle.household);
+            self.core.settle(cycle.waker_registry);
             let kept = Kept::never();
-            cycle.pulse.keep(kept.keeper(&self.core.link));
+            cycle.heartbeats.keep(kept.keeper(&self.core.link));
             self.core.kept = Some(kept);
         }
         self.core.logs.take_arrivals(cycle.mail, cycle.chores);
         self.turn_with(cycle.now, Mapper::Later(cycle.chores))
     }
 
-    fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> Turn {
+    fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> WorkStatus {
         let turn = UnderWay::begin(self);
         turn.conductor.take_turn(now, &mut mapper)
     }
 
-    fn take_turn(&mut self, now: Now, mapper: &mut Mapper<'_>) -> Turn {
+    fn take_turn(&mut self, now: Now, mapper: &mut Mapper<'_>) -> WorkStatus {
         self.core.now_ns = now.mono_ns;
         match self.core.phase {
             Phase::Running => {}
@@ -216,13 +216,13 @@ impl ClientConductor {
                 self.core.logs.expire(now.mono_ns, mapper);
                 return self.core.tell_driver(turns_left);
             }
-            Phase::Ended => return Turn::Finished,
+            Phase::Ended => return WorkStatus::Finished,
         }
         if self.core.link.signals.is_asked_to_close() {
             return self.close();
         }
         match self.work(now, mapper) {
-            Ok(work) => Turn::Worked(work),
+            Ok(work) => WorkStatus::Worked(work),
             Err(error) => {
                 self.core.report(&error);
                 self.close()
@@ -230,8 +230,8 @@ impl ClientConductor {
         }
     }
 
-    /// Closes everything at once; the driver is told in the turns that follow, until one answers [`Turn::Finished`].
-    pub fn close(&mut self) -> Turn {
+    /// Closes everything at once; the driver is told in the turns that follow, until one answers [`WorkStatus::Finished`].
+    pub fn close(&mut self) -> WorkStatus {
         if self.core.phase == Phase::Running {
             let closing = UnderWay::begin(self);
             closing.conductor.core.close_all();
@@ -239,7 +239,7 @@ impl ClientConductor {
                 turns_left: CLOSE_TURNS,
             };
         }
-        Turn::Worked(1)
+        WorkStatus::Worked(1)
     }
 
     /// Whether everything is closed and the driver told.
@@ -283,7 +283,7 @@ impl Agent for ClientConductor {
         true
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.turn_in(cycle);
         let next_ns = self.core.liveness.next_look_ns();
         match self.core.link.alarm.get() {
@@ -294,7 +294,7 @@ impl Agent for ClientConductor {
         Ok(turn)
     }
 
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.core.now_ns = cycle.now.mono_ns;
         Ok(match self.core.phase {
             Phase::Running => self.close(),
@@ -365,8 +365,8 @@ impl Core {
         }
         if due == Due::KeepAlive && self.heartbeat.beat(&self.link.counters, now.epoch_ms())? {
             self.liveness.kept_alive(now.mono_ns);
-            if let Some(knocker) = &self.link.knocker {
-                knocker.claim_slot();
+            if let Some(remote_waker) = &self.link.remote_waker {
+                remote_waker.claim_slot();
             }
         }
         self.logs.expire(now.mono_ns, mapper);
@@ -521,16 +521,16 @@ impl Core {
         self.handlers.close();
     }
 
-    fn tell_driver(&mut self, turns_left: u32) -> Turn {
+    fn tell_driver(&mut self, turns_left: u32) -> WorkStatus {
         let told = self.forward_the_rest() && self.write(NULL_ID, CommandBody::ClientClose).is_ok();
         if told || turns_left <= 1 {
             self.phase = Phase::Ended;
-            return Turn::Finished;
+            return WorkStatus::Finished;
         }
         self.phase = Phase::Closing {
             turns_left: turns_left - 1,
         };
-        Turn::Worked(0)
+        WorkStatus::Worked(0)
     }
 
     /// What a closing client has still to say. Returns whether there was room for it in the ring.
@@ -558,17 +558,17 @@ impl Core {
         // The buffer was just made long enough.
         let _ = command.encode(message);
         self.ring.write(body.code().to_wire(), message)?;
-        if let Some(knocker) = &self.link.knocker {
-            knocker.knock();
+        if let Some(remote_waker) = &self.link.remote_waker {
+            remote_waker.wake();
         }
         Ok(())
     }
 
     /// Tells the threads around it who it is: they wake those of their own driver.
-    fn settle(&self, household: &Household) {
-        household.welcome(self.link.client_id);
-        if let Some(knocker) = &self.link.knocker {
-            household.take_in(knocker);
+    fn settle(&self, waker_registry: &WakerRegistry) {
+        waker_registry.welcome(self.link.client_id);
+        if let Some(remote_waker) = &self.link.remote_waker {
+            waker_registry.take_in(remote_waker);
         }
     }
 }

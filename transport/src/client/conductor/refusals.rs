@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use taranis_runtime::pacer::Pacer;
+use taranis_runtime::retry_backoff::RetryBackoff;
 
 use crate::client::{error::ClientError, link::Request};
 
@@ -17,7 +17,7 @@ const LONGEST_PAUSE_NS: i64 = 500_000_000;
 /// Refusals on their way to who asked.
 #[derive(Debug)]
 pub(super) struct Refusals {
-    pacer: Pacer,
+    backoff: RetryBackoff,
     held: VecDeque<Held>,
 }
 
@@ -31,7 +31,7 @@ struct Held {
 impl Refusals {
     pub(super) const fn new() -> Self {
         Self {
-            pacer: Pacer::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
+            backoff: RetryBackoff::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
             held: VecDeque::new(),
         }
     }
@@ -42,11 +42,11 @@ impl Refusals {
             request.ask.fail(error);
             return;
         }
-        if self.pacer.is_due(now_ns) {
-            self.pacer.failed(now_ns);
+        if self.backoff.is_due(now_ns) {
+            self.backoff.failed(now_ns);
         }
         self.held.push_back(Held {
-            until_ns: self.pacer.again_ns(),
+            until_ns: self.backoff.again_ns(),
             request,
             error,
         });

@@ -231,10 +231,10 @@ impl Core {
         check_supported(&channel.uri)?;
         let Some(endpoint) = self.find_send_endpoint(&channel)? else {
             check_original_publication(&channel)?;
-            let chore = self.bind_send(&channel)?;
+            let blocking_op = self.bind_send(&channel)?;
             return Ok(Progress::Waits(
                 Step::OpenSend(Box::new(OpenSend { add, channel })),
-                chore,
+                blocking_op,
             ));
         };
         if let Some(id) = self.promise_before(&add, Some(endpoint)) {

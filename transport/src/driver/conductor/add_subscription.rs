@@ -136,10 +136,10 @@ impl Core {
             self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
             return Ok(Progress::Done);
         }
-        let chore = self.bind_receive(&channel, &channel.uri)?;
+        let blocking_op = self.bind_receive(&channel, &channel.uri)?;
         Ok(Progress::Waits(
             Step::OpenReceive(Box::new(OpenReceive { add, channel })),
-            chore,
+            blocking_op,
         ))
     }
 

@@ -11,7 +11,7 @@ use taranis_runtime::{
     clock::Now,
     cycle::Rng,
     idmap::IdMap,
-    io::{Chore, Outcome},
+    io::{BlockingOp, Outcome},
     mem::Region,
 };
 
@@ -76,7 +76,7 @@ pub(crate) struct Core {
     pub(in crate::driver) to_sender: Outbox<ToSender>,
     pub(in crate::driver) to_receiver: Outbox<ToReceiver>,
     /// Chores whose outcome nobody waits for: unlinks and frees.
-    pub(in crate::driver) loose_chores: VecDeque<Chore>,
+    pub(in crate::driver) loose_blocking_ops: VecDeque<BlockingOp>,
     pub(in crate::driver) is_storage_low: bool,
     /// A client asked for the driver's end, and may.
     pub(in crate::driver) wants_end: bool,
@@ -131,13 +131,17 @@ impl Core {
             Code::PublicationCleanup
         };
         self.note(code, &path.display());
-        self.loose_chores.push_back(Chore::Unlink { path });
-        self.loose_chores.push_back(Chore::Free { region });
+        self.loose_blocking_ops
+            .push_back(BlockingOp::Unlink { path });
+        self.loose_blocking_ops
+            .push_back(BlockingOp::Free { region });
     }
 
     /// Whether one more client command may be taken: each queue has room for the worst it can cause.
     pub(super) fn has_room(&self) -> bool {
-        self.to_sender.has_room() && self.to_receiver.has_room() && self.loose_chores.len() < 64
+        self.to_sender.has_room()
+            && self.to_receiver.has_room()
+            && self.loose_blocking_ops.len() < 64
     }
 
     /// The session id for a new publication: the first after the last one that `is_used` does not know (04 §2.5).

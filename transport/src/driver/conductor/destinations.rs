@@ -245,14 +245,14 @@ impl Core {
         };
         let open = existing.destinations.iter().filter(|one| !one.is_closing);
         check_destinations(open.count(), &existing.channel)?;
-        let chore = self.bind_receive(&channel, &existing.channel.uri)?;
+        let blocking_op = self.bind_receive(&channel, &existing.channel.uri)?;
         Ok(Progress::Waits(
             Step::OpenDestination(Box::new(OpenDestination {
                 endpoint,
                 subscription_id,
                 channel,
             })),
-            chore,
+            blocking_op,
         ))
     }
 

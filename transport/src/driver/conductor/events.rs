@@ -74,11 +74,11 @@ impl DriverConductor {
             len,
             is_sparse,
         };
-        let chore = match self.core.make_log(log, cycle.names) {
-            Ok(chore) => chore,
+        let blocking_op = match self.core.make_log(log, cycle.names) {
+            Ok(blocking_op) => blocking_op,
             Err(refusal) => return self.core.fail_image(&request, &refusal),
         };
-        match cycle.chores.ask(chore) {
+        match cycle.chores.ask(blocking_op) {
             Ok(ticket) => self.image_work.push(ImageWork {
                 request,
                 correlation_id,

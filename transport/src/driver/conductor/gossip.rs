@@ -6,13 +6,15 @@ use std::net::SocketAddr;
 use taranis_runtime::{
     agent::Fault,
     cycle::Cycle,
-    io::{Chore, Interest, NetOut, Outcome, Socket, SocketOptions, Ticket, net::SMALL_SEND_BYTES},
+    io::{
+        BlockingOp, Interest, NetOut, Outcome, Socket, SocketOptions, Ticket, net::SMALL_SEND_BYTES,
+    },
 };
 
 use super::{
     DriverConductor,
     counters::{Allocated, DriverCounters, Ids},
-    hearsay::Hearsay,
+    gossip_cache::GossipCache,
     names::{Place, Whose},
     reply::Refusal,
     resolve::Key,
@@ -38,7 +40,7 @@ const _: () = assert!(FRAME_MAX <= SMALL_SEND_BYTES);
 pub(crate) struct Gossip {
     interface: SocketAddr,
     socket: State,
-    pub(super) hearsay: Hearsay,
+    pub(super) gossip_cache: GossipCache,
     pub(super) bootstrap: Vec<Bootstrap>,
     own_rounds: Rounds,
     names_rounds: Rounds,
@@ -123,7 +125,7 @@ impl Gossip {
         Ok(Self {
             interface,
             socket: State::ToBind,
-            hearsay: Hearsay::new(settings.name, interface, settings.neighbor_timeout_ns),
+            gossip_cache: GossipCache::new(settings.name, interface, settings.neighbor_timeout_ns),
             bootstrap,
             own_rounds: Rounds::every(settings.own_interval_ns),
             names_rounds: Rounds::every(settings.names_interval_ns),
@@ -149,10 +151,10 @@ impl Gossip {
     /// Tells of this driver: those that it was told to know, and those that it heard.
     fn tell_own_name(&mut self, socket: Socket, net: &mut NetOut) {
         let mut frame = [0; FRAME_MAX];
-        let len = self.hearsay.write_own(&mut frame);
+        let len = self.gossip_cache.write_own(&mut frame);
         let bootstrap = self.bootstrap.iter().filter_map(Bootstrap::address);
         let bootstrap: Vec<_> = bootstrap.collect();
-        let others = self.hearsay.neighbors();
+        let others = self.gossip_cache.neighbors();
         let others = others.filter(|address| !bootstrap.contains(address));
         for to in bootstrap.iter().copied().chain(others) {
             // Who finds no room is told in the next round.
@@ -161,25 +163,27 @@ impl Gossip {
         }
         for one in &self.bootstrap {
             let address = one.address();
-            let is_there = address.is_some_and(|address| self.hearsay.is_neighbor(address));
+            let is_there = address.is_some_and(|address| self.gossip_cache.is_neighbor(address));
             one.counter.word.store_release(is_there.into());
         }
     }
 
     /// Tells all neighbours what this driver heard of others.
     fn tell_names(&mut self, socket: Socket, net: &mut NetOut, now_ns: i64) {
-        let Self { hearsay, sent, .. } = self;
-        hearsay.write_names(&mut [0; FRAME_MAX], now_ns, |frame| {
-            for to in hearsay.neighbors() {
+        let Self {
+            gossip_cache, sent, ..
+        } = self;
+        gossip_cache.write_names(&mut [0; FRAME_MAX], now_ns, |frame| {
+            for to in gossip_cache.neighbors() {
                 sent.extend(net.send_copy(socket, frame, Some(to)));
             }
         });
     }
 
     fn show(&self) {
-        let neighbors = self.hearsay.neighbors().count();
+        let neighbors = self.gossip_cache.neighbors().count();
         self.neighbors.word.store_release(neighbors as i64);
-        let names = self.hearsay.names();
+        let names = self.gossip_cache.names();
         self.cache_entries.word.store_release(names as i64);
     }
 
@@ -188,7 +192,7 @@ impl Gossip {
         let all = self.bootstrap.iter().enumerate();
         let missing = all.filter(|(_, one)| {
             let address = one.address();
-            !address.is_some_and(|address| self.hearsay.is_neighbor(address))
+            !address.is_some_and(|address| self.gossip_cache.is_neighbor(address))
         });
         missing.map(|(at, _)| at)
     }
@@ -216,7 +220,7 @@ impl DriverConductor {
         let is_time = gossip.own_rounds.is_due(now_ns);
         if is_time {
             let events = &self.core.reply.events;
-            gossip.hearsay.expire(now_ns, |gone| {
+            gossip.gossip_cache.expire(now_ns, |gone| {
                 events.note(Code::NeighborRemoved, || gone.to_string())
             });
             gossip.tell_own_name(socket, cycle.net);
@@ -249,7 +253,7 @@ impl DriverConductor {
         let local = gossip.interface;
         if let State::ToBind = state {
             let options = SocketOptions::UNICAST;
-            if let Ok(ticket) = cycle.chores.ask(Chore::Bind { local, options }) {
+            if let Ok(ticket) = cycle.chores.ask(BlockingOp::Bind { local, options }) {
                 gossip.socket = State::Binding(ticket);
             }
             return Ok(1);
@@ -263,7 +267,7 @@ impl DriverConductor {
             Some(other) => return Err(Fault::stop(format!("bind {local}: {other:?}"))),
         };
         let bound = socket.local_address();
-        gossip.hearsay.set_own_address(bound);
+        gossip.gossip_cache.set_own_address(bound);
         let label = neighbors_label(bound);
         let adopted = cycle.net.adopt(socket, Interest::Receive);
         gossip.socket = State::Open(adopted.map_err(Fault::stop)?);
@@ -283,10 +287,10 @@ impl DriverConductor {
                 continue;
             };
             let frame = Resolution::decode(datagram.bytes).map_err(EntryFault::Invalid);
-            let known = gossip.hearsay.neighbors().count();
+            let known = gossip.gossip_cache.neighbors().count();
             let taken =
-                frame.and_then(|frame| gossip.hearsay.on_frame(&frame, datagram.from, now_ns));
-            for new in gossip.hearsay.neighbors().skip(known) {
+                frame.and_then(|frame| gossip.gossip_cache.on_frame(&frame, datagram.from, now_ns));
+            for new in gossip.gossip_cache.neighbors().skip(known) {
                 core.reply
                     .events
                     .note(Code::NeighborAdded, || new.to_string());

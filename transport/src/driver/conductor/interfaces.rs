@@ -1,7 +1,7 @@
 //! The selection of a channel's local network interface, from the interfaces that the machine has
 //! when the channel is requested (spec 03 §6.3, 04 §1.6).
 
-use taranis_runtime::io::{Chore, Outcome};
+use taranis_runtime::io::{BlockingOp, Outcome};
 
 use super::{
     core::Core,
@@ -41,7 +41,7 @@ impl Core {
             return self.with_interface(asked, step, any);
         }
         let step = Step::ChooseInterface(Box::new(step));
-        Ok(Progress::Waits(step, Chore::ListInterfaces))
+        Ok(Progress::Waits(step, BlockingOp::ListInterfaces))
     }
 
     pub(super) fn on_interfaces(

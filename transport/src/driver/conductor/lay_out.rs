@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use taranis_runtime::{
-    io::{Chore, Multicast, SocketOptions, SocketToken, net::SOCKETS_PER_AGENT},
+    io::{BlockingOp, Multicast, SocketOptions, SocketToken, net::SOCKETS_PER_AGENT},
     mem::Region,
 };
 
@@ -175,7 +175,7 @@ impl Core {
     }
 
     /// The chore that binds a socket for what a channel sends.
-    pub(super) fn bind_send(&self, channel: &UdpChannel) -> Result<Chore, Refusal> {
+    pub(super) fn bind_send(&self, channel: &UdpChannel) -> Result<BlockingOp, Refusal> {
         check_sockets("sender", self.send_endpoints.len(), channel)?;
         let options = self.socket_options(&channel.uri)?;
         if channel.is_multicast() {
@@ -186,7 +186,7 @@ impl Core {
         } else {
             channel.local_control
         };
-        Ok(Chore::Bind {
+        Ok(BlockingOp::Bind {
             local,
             options: SocketOptions {
                 connect: is_connected(channel).then_some(channel.remote_data),
@@ -200,7 +200,7 @@ impl Core {
         &self,
         channel: &UdpChannel,
         endpoint: &ChannelUri,
-    ) -> Result<Chore, Refusal> {
+    ) -> Result<BlockingOp, Refusal> {
         let endpoints = self.receive_endpoints.values();
         let sockets = endpoints.map(|endpoint| endpoint.destinations.len()).sum();
         check_sockets("receiver", sockets, channel)?;
@@ -208,7 +208,7 @@ impl Core {
         if channel.is_multicast() {
             return Ok(self.bind_in_group(channel, channel.remote_data, options));
         }
-        Ok(Chore::Bind {
+        Ok(BlockingOp::Bind {
             local: self.with_port(channel.remote_data, &self.receiver_ports)?,
             options,
         })
@@ -220,7 +220,7 @@ impl Core {
         channel: &UdpChannel,
         group: SocketAddr,
         options: SocketOptions,
-    ) -> Chore {
+    ) -> BlockingOp {
         let any: IpAddr = match group {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -234,7 +234,7 @@ impl Core {
                 ttl => ttl,
             },
         };
-        Chore::Bind {
+        BlockingOp::Bind {
             local: SocketAddr::new(any, group.port()),
             options: SocketOptions {
                 reuse_address: true,

@@ -289,7 +289,7 @@ impl Core {
             subscription_id,
             position,
             switches,
-            self.patience_with(source, params.untethered),
+            self.timeout_with(source, params.untethered),
             now_ns,
         );
         if let Some(subscribers) = self.subscribers_mut(source) {
@@ -301,7 +301,7 @@ impl Core {
     }
 
     /// Readers of a publication's own log have its time-outs, unless they ask for others than the driver's.
-    fn patience_with(&self, source: Source, asked: UntetheredTimeouts) -> UntetheredTimeouts {
+    fn timeout_with(&self, source: Source, asked: UntetheredTimeouts) -> UntetheredTimeouts {
         let published = match source {
             Source::Ipc(id) => self.ipc.get(id).map(|it| it.params.untethered),
             Source::Spied(id) => self.network.get(id).map(|it| it.params.untethered),

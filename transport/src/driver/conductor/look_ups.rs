@@ -124,16 +124,16 @@ impl LookUps {
 
 #[cfg(test)]
 mod tests {
-    use taranis_runtime::{io::Chore, testing::held::HeldDesk};
+    use taranis_runtime::{io::BlockingOp, testing::held::HeldQueues};
 
     use super::*;
 
     const MS: i64 = 1_000_000;
 
     fn begun() -> UnderWay {
-        let mut desk = HeldDesk::new();
+        let mut desk = HeldQueues::new();
         let host = "peer.test".to_owned();
-        let ticket = desk.chores.ask(Chore::Resolve { host }).unwrap();
+        let ticket = desk.chores.ask(BlockingOp::Resolve { host }).unwrap();
         UnderWay::new("peer.test".to_owned(), ticket, 0)
     }
 

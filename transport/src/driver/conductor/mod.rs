@@ -15,7 +15,7 @@ mod destinations;
 mod endpoints;
 mod events;
 pub(crate) mod gossip;
-mod hearsay;
+mod gossip_cache;
 mod images;
 mod interfaces;
 mod ipc;
@@ -41,12 +41,12 @@ mod wake_slots;
 mod work;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
-    bells::Household,
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
-    io::{Chore, Completion, Outcome, Ticket},
+    io::{BlockingOp, Completion, Outcome, Ticket},
     mem::ring::mpsc::Consumer,
+    wakers::WakerRegistry,
 };
 
 use self::{
@@ -61,7 +61,7 @@ use super::{
     event_log::EventLogReader,
     stall::StallTracker,
 };
-use crate::{cnc::Heart, counters::SystemCounter};
+use crate::{cnc::DriverHeartbeat, counters::SystemCounter};
 
 /// Events taken from each network agent in one cycle.
 const EVENTS_PER_CYCLE: usize = 16;
@@ -155,8 +155,8 @@ impl DriverConductor {
     }
 
     /// For whoever starts it, until it has turns.
-    pub fn heart(&self) -> Heart {
-        self.core.cnc.heart()
+    pub fn driver_heartbeat(&self) -> DriverHeartbeat {
+        self.core.cnc.driver_heartbeat()
     }
 
     /// The events that [`event_log`](super::DriverSettings::event_log) asks for, for whoever writes them somewhere. `None` if it asks
@@ -178,7 +178,7 @@ impl DriverConductor {
     }
 
     /// Time-outs, once per timer interval (04 §2.3.2).
-    fn on_timer(&mut self, household: &Household) -> usize {
+    fn on_timer(&mut self, waker_registry: &WakerRegistry) -> usize {
         let now_ns = self.core.now.mono_ns;
         if now_ns < self.next_timer_ns {
             return 0;
@@ -187,7 +187,7 @@ impl DriverConductor {
         core.cnc.heartbeat(core.now.epoch_ms());
         core.check_clients();
         self.wake_slots
-            .check(household, |id| core.clients.contains_key(id));
+            .check(waker_registry, |id| core.clients.contains_key(id));
         core.check_ipc();
         core.check_network();
         core.check_images();
@@ -239,8 +239,8 @@ impl DriverConductor {
 
     fn work_on_command(&mut self, mut work: Work, cycle: &mut Cycle<'_>) -> usize {
         let outcome = match &work.waiting {
-            Waiting::Room(chore) => {
-                if let Ok(ticket) = cycle.chores.ask(chore.clone()) {
+            Waiting::Room(blocking_op) => {
+                if let Ok(ticket) = cycle.chores.ask(blocking_op.clone()) {
                     work.waiting = Waiting::Outcome(ticket);
                 }
                 None
@@ -284,18 +284,19 @@ impl DriverConductor {
         progress: Result<Progress, reply::Refusal>,
         cycle: &mut Cycle<'_>,
     ) {
-        let mut ask = |chore: Chore| match cycle.chores.ask(chore.clone()) {
+        let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
             Ok(ticket) => Waiting::Outcome(ticket),
-            Err(_) => Waiting::Room(chore),
+            Err(_) => Waiting::Room(blocking_op),
         };
         let next = match progress {
             Ok(Progress::Done) => return,
-            Ok(Progress::Waits(step, chore)) => Ok((step, ask(chore))),
+            Ok(Progress::Waits(step, blocking_op)) => Ok((step, ask(blocking_op))),
             Ok(Progress::Follows(step, id)) => Ok((step, Waiting::Promise(id))),
             Ok(Progress::Maps(step, log)) => {
-                let chore = self.core.make_log(log, cycle.names);
-                let chore = chore.inspect_err(|_| self.core.end_promise(asked.correlation_id));
-                chore.map(|chore| (step, ask(chore)))
+                let blocking_op = self.core.make_log(log, cycle.names);
+                let blocking_op =
+                    blocking_op.inspect_err(|_| self.core.end_promise(asked.correlation_id));
+                blocking_op.map(|blocking_op| (step, ask(blocking_op)))
             }
             Err(refusal) => Err(refusal),
         };
@@ -319,9 +320,9 @@ impl DriverConductor {
     fn flush(&mut self, cycle: &mut Cycle<'_>) {
         self.core.to_sender.flush();
         self.core.to_receiver.flush();
-        while let Some(chore) = self.core.loose_chores.pop_front() {
-            if cycle.chores.ask(chore.clone()).is_err() {
-                self.core.loose_chores.push_front(chore);
+        while let Some(blocking_op) = self.core.loose_blocking_ops.pop_front() {
+            if cycle.chores.ask(blocking_op.clone()).is_err() {
+                self.core.loose_blocking_ops.push_front(blocking_op);
                 return;
             }
         }
@@ -343,11 +344,11 @@ impl Agent for DriverConductor {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.take_time(cycle.now);
         self.stall.measure(cycle.now.mono_ns);
         self.completions.extend(cycle.mail.take_completions());
-        let mut work = self.on_timer(cycle.household);
+        let mut work = self.on_timer(cycle.waker_registry);
         // After one has ended, those that waited for it go on before a new one begins.
         work += match self.work_on_commands(cycle) {
             done if done > 0 && !self.order.under_way.is_empty() => done,
@@ -364,8 +365,8 @@ impl Agent for DriverConductor {
         self.note_loose_outcomes();
         if work > 0 {
             let mut clients = self.core.clients.keys();
-            let are_there = clients.any(|client_id| !cycle.household.knows(client_id));
-            cycle.household.expect_strangers(are_there);
+            let are_there = clients.any(|client_id| !cycle.waker_registry.knows(client_id));
+            cycle.waker_registry.expect_strangers(are_there);
         }
         cycle.wake.at(self.next_timer_ns);
         if let Some(gap_ns) = self.core.next_gap_ns() {
@@ -374,7 +375,7 @@ impl Agent for DriverConductor {
         if self.core.wants_end {
             return Err(Fault::stop("a client asked for the driver's end"));
         }
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {

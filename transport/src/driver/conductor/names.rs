@@ -7,7 +7,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use taranis_runtime::{cycle::Cycle, io::Chore};
+use taranis_runtime::{cycle::Cycle, io::BlockingOp};
 
 use super::{
     DriverConductor,
@@ -56,7 +56,7 @@ pub(crate) enum Whose {
 pub(super) enum Way {
     /// Not at all: this is where it leads.
     Known(IpAddr),
-    Ask(Chore),
+    Ask(BlockingOp),
     /// In vain, and why.
     Nowhere(&'static str),
 }
@@ -129,7 +129,7 @@ impl Core {
     /// How a name is looked up: other drivers may have told where it leads.
     pub(super) fn way_to(&self, host: &str) -> Way {
         let gossip = self.gossip.as_ref();
-        if let Some(ip) = gossip.and_then(|gossip| gossip.hearsay.address_of(host)) {
+        if let Some(ip) = gossip.and_then(|gossip| gossip.gossip_cache.address_of(host)) {
             self.note(
                 Code::Resolve,
                 &format_args!("{host}: {ip}, a driver's name"),
@@ -140,7 +140,7 @@ impl Core {
         let (Ok(text) | Err(text)) = found;
         self.note(Code::Lookup, &format_args!("{host}: {text}"));
         match found.map(str::to_owned) {
-            Ok(host) => Way::Ask(Chore::Resolve { host }),
+            Ok(host) => Way::Ask(BlockingOp::Resolve { host }),
             Err(why) => Way::Nowhere(why),
         }
     }
@@ -322,7 +322,7 @@ impl DriverConductor {
         match self.core.way_to(&host) {
             Way::Known(ip) => self.core.on_found(&host, ip),
             Way::Nowhere(why) => self.core.on_lost(&host, why),
-            Way::Ask(chore) => match cycle.chores.ask(chore) {
+            Way::Ask(blocking_op) => match cycle.chores.ask(blocking_op) {
                 Ok(ticket) => {
                     let under_way = UnderWay::new(host, ticket, now_ns);
                     self.core.look_ups.under_way = Some(under_way);

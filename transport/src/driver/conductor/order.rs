@@ -1,6 +1,6 @@
 //! The order in which the conductor executes client commands.
 //!
-//! As in Aeron, commands run one at a time. Once a command has been waiting for [`PATIENCE_NS`],
+//! As in Aeron, commands run one at a time. Once a command has been waiting for [`TIMEOUT_NS`],
 //! however, other clients' commands may overtake it. Two rules always hold. Each client's commands
 //! run in order. Only one command at a time binds a socket, so its earlier check that no such
 //! endpoint exists is still valid afterwards. Log buffers can be created concurrently (see
@@ -13,7 +13,7 @@ use taranis_runtime::{idmap::IdMap, io::Ticket};
 use super::work::{Waiting, Work};
 use crate::command::{Command, CommandBody};
 
-const PATIENCE_NS: i64 = 10_000_000;
+const TIMEOUT_NS: i64 = 10_000_000;
 /// With so many commands under way or set aside, further ones stay in the ring.
 const COMMANDS_MAX: usize = 1_024;
 
@@ -41,7 +41,7 @@ impl Order {
     pub(super) fn passable_ns(&self) -> Option<i64> {
         self.under_way
             .iter()
-            .map(|work| work.since_ns + PATIENCE_NS)
+            .map(|work| work.since_ns + TIMEOUT_NS)
             .max()
     }
 

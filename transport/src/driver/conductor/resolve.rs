@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 
-use taranis_runtime::io::{Chore, InterfaceAddress, Outcome};
+use taranis_runtime::io::{BlockingOp, InterfaceAddress, Outcome};
 
 use super::{
     add_publication::AddPublication,
@@ -286,11 +286,11 @@ impl Core {
             let Some(host) = step.host() else {
                 // An address that is open without being a name has a scope that is one.
                 let step = Step::Resolve(Box::new(step));
-                return Ok(Progress::Waits(step, Chore::ListInterfaces));
+                return Ok(Progress::Waits(step, BlockingOp::ListInterfaces));
             };
             let way = match key {
                 // What it is called here is no matter of other drivers.
-                Key::Interface => Way::Ask(Chore::Resolve {
+                Key::Interface => Way::Ask(BlockingOp::Resolve {
                     host: host.to_owned(),
                 }),
                 Key::Endpoint | Key::Control => self.way_to(host),
@@ -301,7 +301,9 @@ impl Core {
                     step.found(ip);
                     self.next_name(asked, step.purpose, step.names, step.resolved)
                 }
-                Way::Ask(chore) => Ok(Progress::Waits(Step::Resolve(Box::new(step)), chore)),
+                Way::Ask(blocking_op) => {
+                    Ok(Progress::Waits(Step::Resolve(Box::new(step)), blocking_op))
+                }
                 Way::Nowhere(why) => self.on_unresolved(asked, step, why),
             };
         }

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use taranis_runtime::{
-    io::Chore,
-    mem::{Names, Pages},
+    io::BlockingOp,
+    mem::{Pages, RegionMapper},
 };
 
 use super::{core::Core, reply::Refusal};
@@ -24,7 +24,11 @@ impl Core {
     ///
     /// A page that finds no room when it is first touched ends the process that touches it, which may be a client's. So where
     /// storage is low, a log has its pages from the start, also one that was to be sparse.
-    pub(super) fn make_log(&mut self, log: NewLog, names: &Names) -> Result<Chore, Refusal> {
+    pub(super) fn make_log(
+        &mut self,
+        log: NewLog,
+        names: &RegionMapper,
+    ) -> Result<BlockingOp, Refusal> {
         let NewLog {
             path,
             len,
@@ -57,6 +61,6 @@ impl Core {
         } else {
             Pages::Populated
         };
-        Ok(Chore::CreateShared { path, len, pages })
+        Ok(BlockingOp::CreateShared { path, len, pages })
     }
 }

@@ -5,7 +5,7 @@
 //! was killed before its first command, or that has not sent one yet. The last kind takes a slot
 //! again with its first heartbeat.
 
-use taranis_runtime::bells::Household;
+use taranis_runtime::wakers::WakerRegistry;
 
 #[derive(Debug, Default)]
 pub(super) struct WakeSlots {
@@ -16,9 +16,9 @@ pub(super) struct WakeSlots {
 impl WakeSlots {
     /// Frees each slot whose client was unknown at this check and at the one before. The delay
     /// gives a client that has just connected time for its first command.
-    pub(super) fn check(&mut self, household: &Household, is_known: impl Fn(i64) -> bool) {
+    pub(super) fn check(&mut self, waker_registry: &WakerRegistry, is_known: impl Fn(i64) -> bool) {
         let before = std::mem::take(&mut self.suspects);
-        household.retain_knockers(|client_id| {
+        waker_registry.retain_remote_wakers(|client_id| {
             if is_known(client_id) {
                 return true;
             }

@@ -1,10 +1,10 @@
-//! The state of a client command that waits for a blocking operation (`Chore`), such as resolving a
+//! The state of a client command that waits for a blocking operation (`BlockingOp`), such as resolving a
 //! hostname, binding a socket or mapping a log buffer (spec 04 §2.3).
 //!
 //! [`order`](super::order) decides which commands may be in progress at the same time. The
 //! conductor continues its other work while they wait.
 
-use taranis_runtime::io::{Chore, Outcome, Ticket};
+use taranis_runtime::io::{BlockingOp, Outcome, Ticket};
 
 use super::{
     add_publication::{AddAgain, MapIpc, MapNetwork, OpenSend},
@@ -67,7 +67,7 @@ pub(crate) enum Progress {
     /// The command was answered.
     Done,
     /// It goes on when the chore is done.
-    Waits(Step, Chore),
+    Waits(Step, BlockingOp),
     /// It goes on when the log buffer is there.
     Maps(Step, NewLog),
     /// It goes on when the publication that is promised under that id is there, or refused.
@@ -88,7 +88,7 @@ pub(crate) struct Work {
 #[derive(Debug)]
 pub(crate) enum Waiting {
     /// Room among the chores.
-    Room(Chore),
+    Room(BlockingOp),
     /// The outcome of a chore.
     Outcome(Ticket),
     /// The end of a promise.

@@ -32,7 +32,7 @@ pub(crate) mod rebuild;
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket},
@@ -391,7 +391,7 @@ impl Agent for Receiver {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         self.stall.measure(now_ns);
         self.take_completions(cycle);
@@ -402,7 +402,7 @@ impl Agent for Receiver {
         self.queues.outbox.flush();
         self.tap.log(cycle);
         cycle.wake.tick(cycle.now);
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 }
 

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 
 use crossbeam_channel::{Receiver, Sender as Channel, unbounded};
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     invoker::Invoker,
-    io::{Chore, Interest, Outcome, Socket, SocketOptions, SocketToken, Wake},
+    io::{BlockingOp, Interest, Outcome, Socket, SocketOptions, SocketToken, Wake},
     mem::{Region, Word64},
     sim::{Delay, Settings, Simulation},
     testing::held::HeldNet,
@@ -52,18 +52,18 @@ impl Agent for Binder {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         let (local, options) = (self.local, SocketOptions::UNICAST);
-        let chore = Chore::Bind { local, options };
-        cycle.chores.ask(chore).map_err(Fault::stop)?;
+        let blocking_op = BlockingOp::Bind { local, options };
+        cycle.chores.ask(blocking_op).map_err(Fault::stop)?;
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         for completion in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = completion.outcome {
                 self.token.send(token).map_err(Fault::stop)?;
             }
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 
@@ -86,7 +86,7 @@ impl Agent for Peer {
         self.binder.on_start(cycle)
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.binder.do_work(cycle)?;
         if let Ok(token) = self.tokens.try_recv() {
             self.socket = Some(
@@ -106,7 +106,7 @@ impl Agent for Peer {
                 sent.map_err(Fault::stop)?;
             }
         }
-        Ok(Turn::Worked(0))
+        Ok(WorkStatus::Worked(0))
     }
 }
 

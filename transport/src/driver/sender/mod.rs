@@ -26,7 +26,7 @@ mod stream_tests;
 use std::collections::BTreeMap;
 
 use taranis_runtime::{
-    agent::{Agent, Fault, Turn},
+    agent::{Agent, Fault, WorkStatus},
     clock::Now,
     cycle::Cycle,
     idmap::IdMap,
@@ -379,7 +379,7 @@ impl Agent for Sender {
         Ok(())
     }
 
-    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         self.stall.measure(now_ns);
         self.take_completions(cycle);
@@ -391,18 +391,18 @@ impl Agent for Sender {
         self.queues.outbox.flush();
         self.tap.log(cycle);
         cycle.wake.tick(cycle.now);
-        Ok(Turn::Worked(work))
+        Ok(WorkStatus::Worked(work))
     }
 
     /// A driver often ends right after its clients: what they left goes out first, and that it was the last.
-    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<Turn, Fault> {
+    fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         let ends_ns = *self.ends_ns.get_or_insert_with(|| now_ns + CLOSE_NS);
         self.streams.for_each_mut(|_, stream| stream.is_last = true);
         let turn = self.do_work(cycle)?;
         let is_over = self.streams.values().all(Stream::is_over);
         Ok(if is_over || now_ns >= ends_ns {
-            Turn::Finished
+            WorkStatus::Finished
         } else {
             turn
         })

@@ -12,7 +12,7 @@ use crate::Failure;
 
 /// Fragments per poll.
 const FRAGMENTS: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 const URI_MAX: usize = 1_024;
 
@@ -33,7 +33,7 @@ impl Streams {
         let uri = CString::new(channel)?;
         let subscription =
             self.0
-                .add_subscription(&uri, stream, Handlers::NONE, Handlers::NONE, PATIENCE)?;
+                .add_subscription(&uri, stream, Handlers::NONE, Handlers::NONE, TIMEOUT)?;
         let channel = until("a port", || {
             let resolved = subscription.try_resolve_channel_endpoint_port_as_string(URI_MAX);
             resolved.ok().filter(|channel| !channel.is_empty())
@@ -48,7 +48,7 @@ impl Streams {
         stream: i32,
     ) -> Result<AeronExclusivePublication, Failure> {
         let uri = CString::new(channel)?;
-        let publication = self.0.add_exclusive_publication(&uri, stream, PATIENCE)?;
+        let publication = self.0.add_exclusive_publication(&uri, stream, TIMEOUT)?;
         until("a subscriber", || publication.is_connected().then_some(()))?;
         Ok(publication)
     }
@@ -56,13 +56,13 @@ impl Streams {
 
 fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, Failure> {
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < TIMEOUT {
         if let Some(value) = condition() {
             return Ok(value);
         }
         thread::sleep(LOOK_AGAIN);
     }
-    Err(format!("no {what} within {PATIENCE:?}").into())
+    Err(format!("no {what} within {TIMEOUT:?}").into())
 }
 
 /// Whether it was taken; what never will be is an error.

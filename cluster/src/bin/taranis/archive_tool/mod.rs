@@ -17,7 +17,7 @@ use taranis_runtime::{
     config::Setting,
     io::OsDisk,
     mem::{
-        FileNames,
+        FileRegions,
         dir_lock::{DirectoryLock, Owner},
     },
 };
@@ -227,7 +227,7 @@ impl Place {
     ) -> Done {
         let mut disk = OsDisk;
         // First, so that no lock file is left in a directory that is no archive's.
-        let mut tool = ArchiveTool::open(&mut disk, &FileNames, &self.archive_dir)?;
+        let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.archive_dir)?;
         let held = writes.then(|| self.lock()).transpose()?;
         if let Some((me, lock)) = &held {
             tool = tool.take_over((*me, lock.previous()))?;
@@ -237,7 +237,7 @@ impl Place {
 
     fn migrate(&self, consent: &Consent) -> Done {
         let migrate =
-            |owners| ArchiveTool::migrate(&mut OsDisk, &FileNames, &self.archive_dir, owners);
+            |owners| ArchiveTool::migrate(&mut OsDisk, &FileRegions, &self.archive_dir, owners);
         let mut is_old = migrate(None)?;
         if is_old && consent.yes {
             let (me, lock) = self.lock()?;
@@ -255,7 +255,7 @@ impl Place {
     }
 
     fn tell(&self, report: Report) -> Done {
-        crate::VOICE.say(&if self.json {
+        crate::CLI.say(&if self.json {
             format!("{}\n", report::json_text(&report.json))
         } else {
             printable(&report.text)

@@ -83,7 +83,7 @@ impl RecoveryPlan {
 impl Errors {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let logs = ErrorLogs::find(&self.files.dir)?;
-        crate::VOICE.say(&if self.files.json {
+        crate::CLI.say(&if self.files.json {
             crate::json::table(&logs.to_table())
         } else {
             printable(&logs.to_text())

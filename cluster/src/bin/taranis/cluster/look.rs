@@ -50,7 +50,7 @@ pub(super) fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
     } else {
         table.to_text()
     };
-    crate::VOICE.say(&text)?;
+    crate::CLI.say(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -83,7 +83,7 @@ impl Members {
         let dir = self.node.dir()?;
         // A driver without a module would leave the question unanswered.
         Member::find(&dir, self.node.cluster_id)?;
-        Ok(Answer::ask(&dir, &control, self.node.patience())?)
+        Ok(Answer::ask(&dir, &control, self.node.timeout())?)
     }
 
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
@@ -95,7 +95,7 @@ impl Leader {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let answer = self.members.ask()?;
         let Some(leader) = answer.leader else {
-            crate::VOICE.complain("nobody leads, as far as this node knows");
+            crate::CLI.complain("nobody leads, as far as this node knows");
             return Ok(ExitCode::FAILURE);
         };
         if self.members.json {
@@ -103,9 +103,9 @@ impl Leader {
                 ("leader", Cell::Number(leader.into())),
                 ("member", Cell::Number(answer.member_id.into())),
             ];
-            crate::VOICE.say(&crate::json::line(&Cell::Fields(fields)))?;
+            crate::CLI.say(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
-            crate::VOICE.say(&format!("{leader}\n"))?;
+            crate::CLI.say(&format!("{leader}\n"))?;
         }
         let is_another = leader != answer.member_id;
         Ok(ExitCode::from(u8::from(self.check && is_another)))

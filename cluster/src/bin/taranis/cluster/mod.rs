@@ -90,7 +90,7 @@ impl Node {
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout.into())
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct To {
 impl To {
     /// One for the whole cluster.
     pub(super) fn order(self, order: Order) -> Result<ExitCode, NodeError> {
-        self.give(|leader, patience| leader.order(order, patience))
+        self.give(|leader, timeout| leader.order(order, timeout))
     }
 
     /// Says what came of it.
@@ -33,9 +33,9 @@ impl To {
         order: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
         let member = Member::find(&self.node.dir()?, self.node.cluster_id)?;
-        let done = order(&member, self.node.patience())?;
+        let done = order(&member, self.node.timeout())?;
         let done = done.as_ref();
-        crate::VOICE.say(&if self.json {
+        crate::CLI.say(&if self.json {
             crate::json::line(&Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]))
         } else {
             format!("{done}\n")

@@ -25,12 +25,12 @@ impl Transfer {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let Members { node, .. } = &self.leader;
         let member = Member::find(&node.dir()?, node.cluster_id)?;
-        let leader = member.transfer(self.to, &self.leader.control(), node.patience())?;
+        let leader = member.transfer(self.to, &self.leader.control(), node.timeout())?;
         if self.leader.json {
             let fields = vec![("leader", Cell::Number(leader.into()))];
-            crate::VOICE.say(&crate::json::line(&Cell::Fields(fields)))?;
+            crate::CLI.say(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
-            crate::VOICE.say(&format!("member {leader} leads\n"))?;
+            crate::CLI.say(&format!("member {leader} leads\n"))?;
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -75,7 +75,7 @@ impl Top {
             thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
         }
         let second = sure_sample(&stat);
-        crate::VOICE.say(&view.page(&self.picture(&stat, &first, &second)?))?;
+        crate::CLI.say(&view.page(&self.picture(&stat, &first, &second)?))?;
         Ok(status_of(second.life))
     }
 

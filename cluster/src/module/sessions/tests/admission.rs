@@ -1,7 +1,7 @@
 //! Who gets a session, and who may administrate through it (08 §7.4, 09 §6.3).
 
 use taranis_transport::security::{
-    Authenticator, AuthorisationService, Guards, PRINCIPAL_MAX, Verdict,
+    AccessControl, Authenticator, AuthorisationService, PRINCIPAL_MAX, Verdict,
 };
 
 use super::world::{TERM, World, connect_request};
@@ -76,7 +76,7 @@ impl AuthorisationService for Rights {
 
 pub(super) fn guarded(test: &str) -> World {
     let mut world = World::leader(test);
-    world.sessions.guard(Guards {
+    world.sessions.guard(AccessControl {
         authenticator: Some(Box::<Doorman>::default()),
         authorisation: Some(Box::new(Rights)),
     });

@@ -6,7 +6,7 @@ use crate::{
         CloseReason, SessionMessageHeader,
         log::{SessionCloseEvent, SessionOpenEvent},
     },
-    module::sessions::{Post, SessionState},
+    module::sessions::{SessionRole, SessionState},
 };
 
 fn open_event(id: i64) -> SessionOpenEvent<'static> {
@@ -114,7 +114,7 @@ fn an_election_takes_back_what_was_not_committed() {
     let time = world.time;
     world
         .sessions
-        .on_service_close(kept, Post::Leader(&mut world.log), time);
+        .on_service_close(kept, SessionRole::Leader(&mut world.log), time);
     let lost = world.open(2);
     assert_eq!(world.sessions.next_committed_session_id(), 1);
     world.commit(position);
@@ -178,7 +178,7 @@ fn a_session_opened_and_closed_above_the_position_is_not_brought_back() {
     let time = world.time;
     world
         .sessions
-        .on_service_close(id, Post::Leader(&mut world.log), time);
+        .on_service_close(id, SessionRole::Leader(&mut world.log), time);
     world.sessions.prepare_for_election(position);
     assert!(world.sessions.is_empty());
 }
@@ -190,7 +190,7 @@ fn a_close_that_is_committed_stays() {
     let time = world.time;
     world
         .sessions
-        .on_service_close(id, Post::Leader(&mut world.log), time);
+        .on_service_close(id, SessionRole::Leader(&mut world.log), time);
     let position = world.log.position();
     world.commit(position);
     world.sessions.prepare_for_election(position);
@@ -205,7 +205,7 @@ fn a_snapshot_gives_the_same_table() {
     world.sessions.on_session_open(&open_event(1), 256);
     world
         .sessions
-        .on_service_close(2, Post::Follower, world.time);
+        .on_service_close(2, SessionRole::Follower, world.time);
     let records: Vec<_> = world
         .sessions
         .snapshot()

@@ -9,7 +9,7 @@ use crate::{
         AdminRequestType, CloseReason, ClusterAction,
         ingress::{AdminRequest, SessionConnectRequest},
     },
-    module::sessions::{NotAppended, Post},
+    module::sessions::{NotAppended, SessionRole},
 };
 
 const NOTHING: [&str; 0] = [];
@@ -223,7 +223,7 @@ fn a_message_on_its_way_into_the_log_allocates_nothing() {
         let mut polled = 0;
         let count = taranis_runtime::testing::allocations(|| {
             while polled < 20 {
-                let post = Post::Leader(&mut world.log);
+                let post = SessionRole::Leader(&mut world.log);
                 polled += (world.sessions).poll_ingress(&mut world.ingress, post, world.time);
             }
             world.sessions.check(&mut world.log, world.time);
@@ -380,7 +380,7 @@ fn our_cluster_client_opens_a_session_sends_and_closes() {
     );
     world
         .sessions
-        .on_service_close(1, Post::Leader(&mut world.log), world.time);
+        .on_service_close(1, SessionRole::Leader(&mut world.log), world.time);
     let mut closed = false;
     world.until("the client hears of its end", |_| {
         let polled = session.poll(Now::read(), |egress| {

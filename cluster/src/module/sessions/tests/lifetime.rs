@@ -3,7 +3,7 @@
 use super::world::{TERM, World};
 use crate::{
     codecs::{CloseReason, ingress::SessionCloseRequest},
-    module::sessions::{Post, SessionState},
+    module::sessions::{SessionRole, SessionState},
 };
 
 const NOTHING: [&str; 0] = [];
@@ -72,7 +72,7 @@ fn a_client_that_closes_gets_no_event_and_a_service_that_closes_it_does() {
     world.lead();
     assert!(world.events()[0].1.contains("close_reason: ClientAction"));
     assert_eq!(world.heard(), NOTHING);
-    let (post, time) = (Post::Leader(&mut world.log), world.time);
+    let (post, time) = (SessionRole::Leader(&mut world.log), world.time);
     world.sessions.on_service_close(second, post, time);
     assert!(world.events()[0].1.contains("close_reason: ServiceAction"));
     let heard = world.heard();
@@ -86,7 +86,9 @@ fn a_follower_marks_a_session_that_its_service_closes_and_leaves_the_log_alone()
     let mut world = World::leader("sessions-mark");
     let id = world.open(1);
     let time = world.time;
-    world.sessions.on_service_close(id, Post::Follower, time);
+    world
+        .sessions
+        .on_service_close(id, SessionRole::Follower, time);
     let session = world.sessions.get(id).unwrap();
     assert_eq!(
         session.state(),

@@ -1,6 +1,6 @@
 //! What standby nodes may say to a member (08 §7.4; 09 §6.6, §17.5).
 
-use taranis_transport::security::{AuthorisationService, Guards};
+use taranis_transport::security::{AccessControl, AuthorisationService};
 
 use super::{
     admission::Doorman,
@@ -103,7 +103,7 @@ impl AuthorisationService for OnlyBackups {
 fn a_standby_node_has_to_be_known_and_allowed() {
     let mut world = World::leader("standby-guarded");
     world.sessions.accept_standby_snapshots();
-    world.sessions.guard(Guards {
+    world.sessions.guard(AccessControl {
         authenticator: Some(Box::<Doorman>::default()),
         authorisation: Some(Box::new(OnlyBackups)),
     });

@@ -12,7 +12,7 @@ use crate::{
         ingress::{SessionConnectRequest, SessionKeepAlive},
     },
     module::sessions::{
-        Ingress, LogPublisher, Post, SessionSettings, Sessions, TermBeginning, Time,
+        Ingress, LogPublisher, SessionRole, SessionSettings, Sessions, TermBeginning, Time,
     },
     quorum::Committed,
     test_driver::{TURNS_MAX, Turns},
@@ -157,8 +157,11 @@ impl World {
 
     /// One turn of the leader: ingress and slow tick.
     pub(super) fn lead(&mut self) -> usize {
-        let polled =
-            (self.sessions).poll_ingress(&mut self.ingress, Post::Leader(&mut self.log), self.time);
+        let polled = (self.sessions).poll_ingress(
+            &mut self.ingress,
+            SessionRole::Leader(&mut self.log),
+            self.time,
+        );
         let answered = self.sessions.send_answers(self.time);
         polled + answered + self.sessions.check(&mut self.log, self.time)
     }
@@ -169,7 +172,7 @@ impl World {
     }
 
     pub(super) fn follow(&mut self) {
-        (self.sessions).poll_ingress(&mut self.ingress, Post::Follower, self.time);
+        (self.sessions).poll_ingress(&mut self.ingress, SessionRole::Follower, self.time);
         self.sessions.send_answers(self.time);
     }
 

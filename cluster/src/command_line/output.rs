@@ -1,0 +1,205 @@
+//! A command's output (`CliOutput`): the format of its messages, the stream that they go to, and the
+//! exit status.
+
+use std::{
+    io::{self, Write},
+    process::ExitCode,
+};
+
+#[cfg(feature = "cli")]
+use clap::error::{ContextKind, Error, ErrorKind};
+
+/// Exit status for a flag, file, variable or setting that can't be taken.
+const REFUSED: u8 = 2;
+
+/// A command's voice: its name stands before what it complains of.
+#[derive(Clone, Copy, Debug)]
+pub struct CliOutput(pub &'static str);
+
+/// Standard output can't be written to.
+#[derive(Debug, thiserror::Error)]
+#[error("output: {0}")]
+pub struct OutputError(#[from] io::Error);
+
+impl CliOutput {
+    /// The exit status of what was run; what went wrong goes to standard error.
+    pub fn conclude<E: ToString>(
+        self,
+        done: Result<ExitCode, E>,
+        is_of_settings: impl Fn(&E) -> bool,
+    ) -> ExitCode {
+        match done {
+            Ok(status) => status,
+            Err(error) => {
+                self.complain(&error.to_string());
+                if is_of_settings(&error) {
+                    ExitCode::from(REFUSED)
+                } else {
+                    ExitCode::FAILURE
+                }
+            }
+        }
+    }
+
+    /// Help and version as they are; a wrong flag in one line, and in another what to try.
+    #[cfg(feature = "cli")]
+    pub fn refuse(self, error: &Error) -> ExitCode {
+        if matches!(
+            error.kind(),
+            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
+        ) {
+            let said = self.say(&format!("{}\n", error.to_string().trim_end()));
+            return self.conclude(said.map(|()| ExitCode::SUCCESS), |_| false);
+        }
+        self.complain(&fault(error));
+        if let Some(cure) = cure(error) {
+            self.note(&format!("try: {cure}"));
+        }
+        ExitCode::from(REFUSED)
+    }
+
+    /// What went wrong: one line of standard error per line of text.
+    pub fn complain(self, text: &str) {
+        for line in text.lines() {
+            self.note(&format!("{}: {line}", self.0));
+        }
+    }
+
+    /// What is no result: a line of standard error.
+    pub fn note(self, line: &str) {
+        // Nobody is left to tell.
+        let _ = writeln!(io::stderr(), "{line}");
+    }
+
+    /// Standard output, for what is no result: whoever does not take it misses it, and is no reason to stop.
+    pub fn mention(self, text: &str) {
+        let _ = self.say(text);
+    }
+
+    /// Standard output.
+    ///
+    /// # Errors
+    /// As [`tell`].
+    pub fn say(self, text: &str) -> Result<(), OutputError> {
+        tell(&mut io::stdout().lock(), text)
+    }
+}
+
+/// Writes text, and has it arrive. A reader that is gone is no reason to stop.
+///
+/// # Errors
+/// [`OutputError`] for whatever else the system says.
+pub fn tell(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
+    let written = output
+        .write_all(text.as_bytes())
+        .and_then(|()| output.flush());
+    match written {
+        Err(cause) if cause.kind() != io::ErrorKind::BrokenPipe => Err(OutputError(cause)),
+        _ => Ok(()),
+    }
+}
+
+/// What is wrong: the first paragraph of what the parser says, in one line.
+#[cfg(feature = "cli")]
+fn fault(error: &Error) -> String {
+    let text = error.to_string();
+    let lines: Vec<_> = text
+        .lines()
+        .map(str::trim)
+        .take_while(|line| !line.is_empty())
+        .collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
+}
+
+/// The nearest known flag, value or command; else where to read on, unless the fault says what is allowed.
+#[cfg(feature = "cli")]
+fn cure(error: &Error) -> Option<String> {
+    let suggested = [
+        ContextKind::SuggestedArg,
+        ContextKind::SuggestedSubcommand,
+        ContextKind::SuggestedValue,
+    ];
+    if let Some(nearest) = suggested.iter().find_map(|kind| error.get(*kind)) {
+        return Some(nearest.to_string());
+    }
+    let usage = error.get(ContextKind::Usage)?.to_string();
+    let command: Vec<_> = usage
+        .trim_start_matches("Usage:")
+        .split_whitespace()
+        .take_while(|word| !word.starts_with(['-', '[', '<']))
+        .collect();
+    Some(format!("{} --help", command.join(" ")))
+}
+
+#[cfg(test)]
+#[cfg(feature = "cli")]
+mod tests {
+    use clap::{Arg, ArgAction, Command};
+
+    use super::*;
+
+    fn refused(arguments: &[&str]) -> (String, Option<String>) {
+        let flag = |name: &'static str| Arg::new(name).long(name);
+        let command = Command::new("sing")
+            .subcommand_required(true)
+            .subcommand(
+                Command::new("song")
+                    .arg(flag("loud").action(ArgAction::SetTrue))
+                    .arg(flag("key").value_parser(["major", "minor"])),
+            )
+            .subcommand(Command::new("hum"));
+        let arguments = ["sing"].iter().chain(arguments);
+        let error = command.try_get_matches_from(arguments).unwrap_err();
+        (fault(&error), cure(&error))
+    }
+
+    #[test]
+    fn a_wrong_flag_is_named_with_what_to_try() {
+        for (arguments, fault, cure) in [
+            (
+                &["song", "--lod"][..],
+                "unexpected argument '--lod' found",
+                Some("--loud"),
+            ),
+            (
+                &["song", "--quiet"],
+                "unexpected argument '--quiet' found",
+                Some("sing song --help"),
+            ),
+            (
+                &["song", "--key", "flat"],
+                "invalid value 'flat' for '--key <key>' [possible values: major, minor]",
+                None,
+            ),
+            (&["sogn"], "unrecognized subcommand 'sogn'", Some("song")),
+            (
+                &[],
+                "'sing' requires a subcommand but one was not provided [subcommands: song, hum, help]",
+                Some("sing --help"),
+            ),
+        ] {
+            let found = refused(arguments);
+            assert_eq!((found.0.as_str(), found.1.as_deref()), (fault, cure));
+        }
+    }
+
+    /// Refuses as a pipe whose reader is gone, or as a full disk.
+    struct Refusing(io::ErrorKind);
+
+    impl Write for Refusing {
+        fn write(&mut self, _bytes: &[u8]) -> io::Result<usize> {
+            Err(self.0.into())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_reader_that_is_gone_is_no_reason_to_stop_and_a_full_disk_is() {
+        tell(&mut Refusing(io::ErrorKind::BrokenPipe), "x").unwrap();
+        let full = tell(&mut Refusing(io::ErrorKind::StorageFull), "x").unwrap_err();
+        assert!(full.to_string().starts_with("output: "));
+    }
+}

@@ -1,0 +1,93 @@
+//! Liveness tests in which links between three members are cut permanently. Any two members that
+//! can still communicate in both directions must continue to serve (09 §19.4 G 5).
+
+use super::member::{Member, Process};
+use super::world::World;
+use crate::rules::Rules;
+
+const MEMBERS: usize = 3;
+/// Rounds in which all members have to be in the cluster before anything is cut.
+const TIMEOUT: u64 = 600;
+
+/// One-way links from member to member that are cut.
+pub type Cuts = Vec<(usize, usize)>;
+
+/// All ways to cut one or two of the six links: two members can always talk both ways.
+#[must_use]
+pub fn one_or_two_cut() -> Vec<Cuts> {
+    let links: Cuts = (0..MEMBERS)
+        .flat_map(|from| (0..MEMBERS).map(move |to| (from, to)))
+        .filter(|(from, to)| from != to)
+        .collect();
+    let mut all = Vec::new();
+    for (at, first) in links.iter().enumerate() {
+        all.push(vec![*first]);
+        all.extend(links[at + 1..].iter().map(|second| vec![*first, *second]));
+    }
+    all
+}
+
+/// Cuts links while `leader` leads, and goes on for so many rounds with a client that bids all the time. The longest pause in which
+/// nothing was answered, in rounds, and the events.
+#[must_use]
+pub fn longest_pause(cuts: &Cuts, leader: usize, seed: u64, rounds: u64) -> (u64, Vec<String>) {
+    longest_pause_at_scale(cuts, leader, seed, rounds, 1)
+}
+
+/// Like [`longest_pause`], with all timeouts and intervals multiplied by `scale`. At scale 1 the
+/// heartbeat timeout has 12 rounds, and each message and disk write takes one or two of them.
+#[must_use]
+pub fn longest_pause_at_scale(
+    cuts: &Cuts,
+    leader: usize,
+    seed: u64,
+    rounds: u64,
+    scale: u8,
+) -> (u64, Vec<String>) {
+    let mut world = World::new(MEMBERS, Rules::Strict, seed);
+    for Member { settings, .. } in &mut world.members {
+        settings.leader_heartbeat_timeout_ns *= i64::from(scale);
+        settings.leader_heartbeat_interval_ns *= i64::from(scale);
+        settings.startup_canvass_timeout_ns *= i64::from(scale);
+        settings.election_timeout_ns *= i64::from(scale);
+        settings.election_status_interval_ns *= i64::from(scale);
+    }
+    let appointed = world.members[leader].settings.member_id;
+    for index in 0..MEMBERS {
+        world.members[index].settings.appointed_leader = Some(appointed);
+        world.start(index);
+    }
+    while !world.members.iter().all(is_in) {
+        assert!(
+            world.round < TIMEOUT * u64::from(scale),
+            "the cluster does not begin"
+        );
+        world.run_round();
+    }
+    for member in &mut world.members {
+        member.settings.appointed_leader = None;
+    }
+    world.trace = Some(Vec::new());
+    for &(from, to) in cuts {
+        world.network.cut(from, to, true);
+    }
+    let (mut answered, mut since, mut longest) = (0, world.round, 0);
+    for _ in 0..rounds {
+        world.run_round();
+        if world.history.position() > answered {
+            (answered, since) = (world.history.position(), world.round);
+        }
+        longest = longest.max(world.round - since);
+    }
+    if let Some(violation) = world.history.violation {
+        world.note(leader, &violation.to_string());
+        longest = u64::MAX;
+    }
+    (longest, world.trace.unwrap_or_default())
+}
+
+/// Whether it leads or follows, and may vote.
+fn is_in(member: &Member) -> bool {
+    let is_whole = |process: &Process| !process.common.is_impaired();
+    member.is_settled().is_some() && member.process.as_ref().is_some_and(is_whole)
+}

@@ -1,0 +1,376 @@
+//! Snapshot install (`SnapshotInstall`): a member that needs log data which its leader has purged copies
+//! the leader's snapshot instead (09 §19.4 S).
+//!
+//! ```text
+//!   1. member ── BackupQuery ──► leader
+//!   2. member ◄── BackupResponse: the recordings of the newest snapshot and of the log ── leader
+//!   3. local archive ◄── the snapshot's recordings, then the log up to it ── leader's archive
+//!   4. a new recording.log lists the copies ──► old recordings are deleted ──► node restarts
+//! ```
+//!
+//! An install that ends before `recording.log` is written leaves the member's state unchanged. The
+//! data that was copied is kept, and the next attempt resumes after it if that attempt is for the
+//! same snapshot from the same leader in the same term.
+
+mod begun;
+mod note;
+mod offer;
+
+use std::mem;
+
+use taranis_runtime::cycle::Cycle;
+
+use begun::Begun;
+pub(super) use note::NoteFile;
+use note::Source;
+pub(super) use offer::AboutSnapshots;
+
+pub(crate) use offer::{Offer, Told};
+
+use super::{
+    copying::Copy, error::ModuleError, member::Member, purging::Purging, replication::Origin,
+};
+use crate::{
+    codecs::backup::BackupQuery,
+    election::{Input, Outcome, State, Ticket, To},
+    recording_log::{Part, SnapshotSet, Stamp},
+};
+
+/// Of clients, which backup nodes say too: 0.3.0.
+const PROTOCOL_VERSION: i32 = 3 << 8;
+/// Between two questions for the leader's snapshots.
+const AGAIN_NS: i64 = 500_000_000;
+/// How long it is waited until the archive has deleted what was before.
+const PURGING_NS: i64 = 5_000_000_000;
+
+/// What a member knows of leaders' snapshots.
+#[derive(Debug)]
+pub(super) struct SnapshotInstaller {
+    /// One that is to take the place of its log.
+    under_way: Option<SnapshotInstall>,
+    begun: Begun,
+    /// What a leader said last.
+    told: Option<Told>,
+    /// What was copied in vain.
+    leftovers: Option<Purging>,
+}
+
+/// A snapshot of the leader's on its way here.
+#[derive(Debug)]
+struct SnapshotInstall {
+    ticket: Ticket,
+    leader: i32,
+    leadership_term_id: i64,
+    /// What this member knows to be committed: no snapshot without that is taken.
+    committed: i64,
+    step: Step,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// The leader is asked, since then.
+    Ask(i64, Option<i64>),
+    /// Its recordings are copied, the log last.
+    Copy(Offer, Vec<Part>, Box<Copy>),
+    /// They are named.
+    Write(Vec<i64>),
+    /// What was before is deleted, until then.
+    Purge(i64, Purging),
+    /// The node is to start again on its new files.
+    Done,
+    /// Only while a step is being taken.
+    Taken,
+}
+
+impl SnapshotInstaller {
+    pub(super) fn new(file: &mut NoteFile) -> Self {
+        Self {
+            under_way: None,
+            begun: Begun::found_in(file),
+            told: None,
+            leftovers: None,
+        }
+    }
+
+    /// Whether it waits for the archive.
+    pub(super) const fn is_busy(&self) -> bool {
+        self.under_way.is_some() || self.leftovers.is_some()
+    }
+}
+
+impl SnapshotInstall {
+    fn leader_in_term(&self) -> (i64, i64) {
+        (self.leader.into(), self.leadership_term_id)
+    }
+
+    fn source_of(&self, offer: &Offer) -> Source {
+        Source {
+            leader: self.leader_in_term(),
+            log_position: offer.at.log_position,
+            timestamp: offer.at.timestamp,
+        }
+    }
+
+    /// Whether the files are other ones than those that this process's election knows.
+    const fn has_named(&self) -> bool {
+        matches!(self.step, Step::Write(_) | Step::Purge(..) | Step::Done)
+    }
+}
+
+impl Member {
+    /// Has the leader's newest snapshot take the place of this member's log; what is known to be committed is to be in it.
+    pub(super) fn begin_to_heal(&mut self, ticket: Ticket, leader: i32, committed: i64) {
+        self.snapshot_install.under_way = Some(SnapshotInstall {
+            ticket,
+            leader,
+            leadership_term_id: self.common.leadership_term_id,
+            committed,
+            step: Step::Ask(0, None),
+        });
+    }
+
+    /// Whether the node is to start again.
+    pub(super) fn needs_restart(&self) -> bool {
+        let snapshot_install = self.snapshot_install.under_way.as_ref();
+        snapshot_install.is_some_and(|snapshot_install| matches!(snapshot_install.step, Step::Done))
+    }
+
+    /// Whether this member has written files that its election knows nothing of: it takes part in nothing any more.
+    pub(super) fn has_new_files(&self) -> bool {
+        self.snapshot_install
+            .under_way
+            .as_ref()
+            .is_some_and(SnapshotInstall::has_named)
+    }
+
+    /// A turn of such a member.
+    pub(super) fn finish_snapshot_install(
+        &mut self,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<usize, ModuleError> {
+        self.files.work(cycle)?;
+        while self.files.next_done().is_some() {}
+        let work = self.node.archive.poll(&mut self.node.faults)?;
+        self.heal(cycle);
+        self.has_ended = self.needs_restart();
+        Ok(work)
+    }
+
+    /// One turn's work on it.
+    pub(super) fn heal(&mut self, cycle: &mut Cycle<'_>) {
+        let begun = &mut self.snapshot_install.begun;
+        begun.check(&mut self.node.archive, &mut self.files.snapshot_install);
+        let Some(mut snapshot_install) = self.snapshot_install.under_way.take() else {
+            if !begun.is_empty() && begun.is_checked() && matches!(self.state, State::Closed(_)) {
+                // It has come into its cluster without.
+                self.discard_begun();
+            }
+            return;
+        };
+        let step = mem::replace(&mut snapshot_install.step, Step::Taken);
+        match self.heal_on(&snapshot_install, step) {
+            Ok(step) => {
+                snapshot_install.step = step;
+                self.snapshot_install.under_way = Some(snapshot_install);
+            }
+            Err(error) => {
+                let ticket = snapshot_install.ticket;
+                self.snapshot_install.begun.on_failure(&error);
+                self.node.report(error);
+                self.step(cycle, Input::Done(ticket, Outcome::Failed));
+            }
+        }
+    }
+
+    /// An election begins.
+    pub(super) fn give_up_snapshot_install(&mut self) {
+        self.snapshot_install.under_way = None;
+    }
+
+    fn discard_begun(&mut self) {
+        let recordings = self
+            .snapshot_install
+            .begun
+            .forget(&mut self.files.snapshot_install);
+        self.delete_copies(recordings);
+    }
+
+    /// Has recordings go that were made in vain. Their replications end with the orders.
+    pub(super) fn delete_copies(&mut self, recordings: Vec<i64>) {
+        match &mut self.snapshot_install.leftovers {
+            Some(leftovers) => leftovers.add(recordings),
+            None if recordings.is_empty() => {}
+            None => self.snapshot_install.leftovers = Some(Purging::new(recordings)),
+        }
+    }
+
+    /// Deletes what was copied in vain. What the archive refuses is left to it.
+    pub(super) fn delete_leftovers(&mut self) {
+        if let Some(leftovers) = &mut self.snapshot_install.leftovers {
+            let now_ns = self.node.now.mono_ns;
+            match leftovers.poll(&mut self.node.archive, now_ns) {
+                Ok(false) => {}
+                Ok(true) => self.snapshot_install.leftovers = None,
+                Err(error) => {
+                    self.snapshot_install.leftovers = None;
+                    self.node.report(error);
+                }
+            }
+        }
+    }
+
+    fn heal_on(
+        &mut self,
+        snapshot_install: &SnapshotInstall,
+        step: Step,
+    ) -> Result<Step, ModuleError> {
+        let now_ns = self.node.now.mono_ns;
+        Ok(match step {
+            // The search could mistake a copy for an orphan, and sees no orphan of the old log later.
+            step @ Step::Ask(..) if self.orphans.is_busy() => step,
+            step @ Step::Ask(..) if !self.snapshot_install.begun.is_checked() => step,
+            Step::Ask(asked_ns, correlation_id) => {
+                let begun = self.snapshot_install.begun.source();
+                match self.take_offer(snapshot_install, correlation_id)? {
+                    Some(offer)
+                        if begun.is_none_or(|it| it == snapshot_install.source_of(&offer)) =>
+                    {
+                        self.begin_copy(snapshot_install, offer, Vec::new())?
+                    }
+                    // The leader has deleted the one that was begun.
+                    Some(_) => {
+                        self.discard_begun();
+                        Step::Ask(0, None)
+                    }
+                    None if correlation_id.is_some() && now_ns < asked_ns + AGAIN_NS => {
+                        Step::Ask(asked_ns, correlation_id)
+                    }
+                    None => Step::Ask(now_ns, Some(self.ask_for_snapshots(snapshot_install)?)),
+                }
+            }
+            Step::Copy(offer, parts, copy) => self.copy_on(snapshot_install, offer, parts, copy)?,
+            Step::Write(before) if self.files.log.has_written_snapshots() => {
+                self.snapshot_install
+                    .begun
+                    .forget(&mut self.files.snapshot_install);
+                // Replays that were kept for services are of the old log.
+                self.node.replays = super::replays::Replays::default();
+                let until_ns = now_ns.saturating_add(PURGING_NS);
+                Step::Purge(until_ns, Purging::new(before))
+            }
+            Step::Purge(until_ns, mut purging) => {
+                let is_done = purging.poll(&mut self.node.archive, now_ns);
+                let is_done = is_done.unwrap_or(true);
+                if is_done || now_ns >= until_ns {
+                    Step::Done
+                } else {
+                    Step::Purge(until_ns, purging)
+                }
+            }
+            step @ (Step::Write(_) | Step::Done | Step::Taken) => step,
+        })
+    }
+
+    /// For the one that was begun, also where there is a newer one by now; else for the newest.
+    fn ask_for_snapshots(
+        &mut self,
+        snapshot_install: &SnapshotInstall,
+    ) -> Result<i64, ModuleError> {
+        let begun = self.snapshot_install.begun.source();
+        let begun = begun.filter(|it| it.leader == snapshot_install.leader_in_term());
+        if begun.is_none() {
+            self.discard_begun();
+        }
+        let correlation_id = self.node.aeron.next_correlation_id();
+        let channel = format!("aeron:udp?endpoint={}", self.node.own.consensus);
+        let query = BackupQuery {
+            correlation_id,
+            response_stream_id: self.node.context.consensus_stream_id,
+            version: PROTOCOL_VERSION,
+            log_position: Some(begun.map_or(i64::MAX, |begun| begun.log_position)),
+            response_channel: &channel,
+            encoded_credentials: &[],
+        };
+        self.peers
+            .tell(To::Member(snapshot_install.leader), &query)?;
+        Ok(correlation_id)
+    }
+
+    /// The next part of the snapshot; behind the last the log that leads to it.
+    fn begin_copy(
+        &mut self,
+        snapshot_install: &SnapshotInstall,
+        offer: Offer,
+        parts: Vec<Part>,
+    ) -> Result<Step, ModuleError> {
+        let wanted = offer.recording(parts.len());
+        let leader = snapshot_install.leader;
+        let origin = Origin::of(leader, &mut self.node)?;
+        let origin = origin.ok_or(ModuleError::NotCopied {
+            leader,
+            recording_id: wanted.0,
+            what: "has no source: there is no such member",
+        })?;
+        let mut copy = Copy::for_member(&self.node, origin, wanted);
+        if let Some(recording_id) = self.snapshot_install.begun.own(wanted.0) {
+            let member = self.node.own.id;
+            tracing::info!(member, recording_id, "goes on with a copy that broke off");
+            copy.resume(self.node.archive.archive_id(), recording_id);
+        }
+        Ok(Step::Copy(offer, parts, Box::new(copy)))
+    }
+
+    fn copy_on(
+        &mut self,
+        snapshot_install: &SnapshotInstall,
+        offer: Offer,
+        mut parts: Vec<Part>,
+        mut copy: Box<Copy>,
+    ) -> Result<Step, ModuleError> {
+        let (node, begun) = (&mut self.node, &mut self.snapshot_install.begun);
+        let archive = (&mut node.archive, &mut node.signals);
+        let copied = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
+        if let Some(own) = copy.recording_id() {
+            let (theirs, _) = offer.recording(parts.len());
+            begun.add(snapshot_install.source_of(&offer), theirs, own);
+        }
+        if copy.has_grown() {
+            begun.on_growth();
+        }
+        let Some(recording) = copied? else {
+            return Ok(Step::Copy(offer, parts, copy));
+        };
+        let Some(part) = offer.parts.get(parts.len()) else {
+            return Ok(self.name(&offer, parts, Some(recording.id)));
+        };
+        parts.push(Part {
+            service_id: part.service_id,
+            recording_id: recording.id,
+            end: Some(recording.end),
+        });
+        if offer.is_seed() && parts.len() == offer.parts.len() {
+            return Ok(self.name(&offer, parts, None));
+        }
+        self.begin_copy(snapshot_install, offer, parts)
+    }
+
+    /// All is there: one write has it count.
+    fn name(&mut self, offer: &Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
+        let files = &mut self.files.log;
+        let mut before = files.recordings_before(i64::MAX);
+        before.extend(self.node.recording.id());
+        let set = SnapshotSet {
+            at: offer.at,
+            parts,
+        };
+        let stamp = log.map(|recording_id| Stamp {
+            recording_id,
+            timestamp: offer.at.timestamp,
+        });
+        match stamp {
+            Some(stamp) => files.take_over(&set, offer.term_base_log_position, stamp),
+            None => files.take_seed(&set),
+        }
+        Step::Write(before)
+    }
+}

@@ -1,0 +1,133 @@
+//! Fault injection that cuts the power of several machines at once under load, and the check of
+//! which data must survive.
+
+use std::collections::VecDeque;
+
+use super::{POWER_WITHIN_NS, Scenario, disks::faults_of};
+use crate::sim::{
+    bidder::Order,
+    error::SimError,
+    observer::{Observer, Shown},
+    options::Options,
+};
+
+/// Each machine is back within so long of the one before.
+const DOWN_NS: u64 = 1_500_000_000;
+/// Between two notes of what members show.
+const NOTE_NS: u64 = 100_000_000;
+
+/// Whose power fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum Blackout {
+    /// That of all but the leader, or of all but a follower.
+    Majority,
+    /// That of all members.
+    All,
+}
+
+/// What members have shown in their present lives, back to what their systems have written without being asked.
+pub(super) struct History {
+    members: Vec<Notes>,
+    next_ns: u64,
+}
+
+struct Notes {
+    writeback_ns: u64,
+    unwritten: VecDeque<(u64, Shown)>,
+    written: Option<Shown>,
+}
+
+impl History {
+    pub(super) fn of(options: &Options) -> Self {
+        let members = (0..options.members).map(|member| Notes {
+            writeback_ns: faults_of(options.seed, member).writeback_ns,
+            unwritten: VecDeque::new(),
+            written: None,
+        });
+        Self {
+            members: members.collect(),
+            next_ns: 0,
+        }
+    }
+
+    pub(super) fn note(&mut self, now_ns: u64, observer: &mut Observer) {
+        if now_ns < self.next_ns {
+            return;
+        }
+        self.next_ns = now_ns + NOTE_NS;
+        for (member, notes) in self.members.iter_mut().enumerate() {
+            match observer.shown(member).filter(Shown::is_settled) {
+                Some(shown) => notes.add(now_ns, shown),
+                // It may cut its log, and copy it again.
+                None => (notes.unwritten, notes.written) = (VecDeque::new(), None),
+            }
+        }
+    }
+}
+
+impl Notes {
+    fn add(&mut self, now_ns: u64, shown: Shown) {
+        self.unwritten.push_back((now_ns, shown));
+        while let Some(&(at_ns, shown)) = self.unwritten.front()
+            && at_ns + self.writeback_ns < now_ns
+        {
+            self.unwritten.pop_front();
+            self.written = Some(shown);
+        }
+    }
+}
+
+impl Scenario<'_> {
+    /// The power fails while up to so many bids are sent, and the machines come back one by one.
+    pub(super) fn black_out(&mut self, blackout: Blackout, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = self.leader_and_follower()?;
+        let spared = if self.rng.bool() { leader } else { follower };
+        let spared = (blackout == Blackout::Majority && leader != follower).then_some(spared);
+        let mut down: Vec<_> = (0..self.options.members)
+            .filter(|member| Some(*member) != spared)
+            .collect();
+        let answered = self.rng.usize(self.answered.min(bids)..=bids);
+        self.let_send(bids);
+        self.wait_for_bids("bids before a blackout", answered)?;
+        self.cut_power(&down)?;
+        if self.plan.sync_level() == 0 && spared != Some(leader) {
+            self.forget_unwritten(spared);
+        }
+        for member in &down {
+            self.observer.on_kill(*member);
+        }
+        self.rng.shuffle(&mut down);
+        for member in down {
+            let until_ns = self.simulation.now_ns() + self.rng.u64(1..DOWN_NS);
+            self.pass_until(until_ns)?;
+            self.start(member)?;
+        }
+        Ok(())
+    }
+
+    /// At one stroke, or within a moment.
+    fn cut_power(&mut self, members: &[usize]) -> Result<(), SimError> {
+        let within_ns = if self.rng.bool() { POWER_WITHIN_NS } else { 1 };
+        for member in members {
+            let machine = &mut self.machines[*member];
+            machine.lose_power_after(&mut self.simulation, self.rng.u64(0..within_ns));
+            machine.process = None;
+        }
+        self.pass_until(self.simulation.now_ns() + within_ns)
+    }
+
+    /// Nothing was forced. What has to be there is what the spared member has committed, and what any system has had the time to write.
+    fn forget_unwritten(&mut self, spared: Option<usize>) {
+        let written = self
+            .history
+            .members
+            .iter()
+            .filter_map(|notes| notes.written);
+        let spared = spared.and_then(|member| self.observer.shown(member));
+        let kept = written
+            .chain(spared)
+            .max_by_key(|shown| shown.commit_position);
+        self.observer.rules.forget_behind(kept);
+        self.order(Order::KeepOnly(kept.map_or(0, |kept| kept.service.count)));
+    }
+}

@@ -1,0 +1,124 @@
+//! Fault injection that makes a member's disk stall, fill up or fail for a while.
+
+use std::ops::Range;
+
+use taranis_runtime::{
+    cycle::Rng,
+    sim::{Act, DiskFaults},
+};
+
+use super::Scenario;
+use crate::sim::error::SimError;
+
+/// Longer than every time-out of the cluster, or shorter.
+const LASTS_NS: Range<u64> = 300_000_000..12_000_000_000;
+const FAILED_SYNCS_PPM: Range<u32> = 20_000..700_000;
+/// After so long a process that has ended is started again.
+const RESTART_NS: u64 = 3_000_000_000;
+
+/// What a disk does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sim) enum Trouble {
+    /// Reads, writes and syncs take seconds.
+    Slow,
+    /// So do stores to mapped files, and the process stands still with them.
+    Frozen,
+    /// It has no room.
+    Full,
+    /// Syncs fail, and leave their pages clean.
+    FailedSyncs,
+}
+
+impl Trouble {
+    pub(in crate::sim) const ALL: [Self; 4] =
+        [Self::Slow, Self::Frozen, Self::Full, Self::FailedSyncs];
+
+    pub(in crate::sim) fn choose(rng: &mut Rng) -> Self {
+        Self::ALL[rng.usize(..Self::ALL.len())]
+    }
+}
+
+/// A member that has a reason to end, and a supervisor that starts it again.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ailing {
+    member: usize,
+    /// If it has ended.
+    restart_ns: Option<u64>,
+}
+
+/// What a member's disk does when its machine loses its power.
+pub(super) fn faults_of(seed: u64, member: usize) -> DiskFaults {
+    DiskFaults::seeded(seed.wrapping_add(member as u64))
+}
+
+impl Scenario<'_> {
+    /// The leader's disk or a follower's is in trouble while up to so many bids are sent and a snapshot is taken. A disk that stands still goes on
+    /// by itself; any other is mended only once all of them are answered.
+    pub(super) fn trouble_disk(&mut self, trouble: Trouble, bids: usize) -> Result<(), SimError> {
+        let (leader, follower) = self.leader_and_follower()?;
+        let member = if self.rng.bool() { leader } else { follower };
+        let (host, lasts_ns) = (self.machines[member].host, self.rng.u64(LASTS_NS));
+        let until_ns = self.simulation.now_ns() + lasts_ns;
+        self.ailing = Some(Ailing {
+            member,
+            restart_ns: None,
+        });
+        self.observer.rules.release_leader();
+        self.begin_trouble(trouble, member, lasts_ns);
+        self.let_send(bids);
+        self.observer.order_snapshot();
+        self.wait_for_bids("bids answered while a disk is in trouble", bids)?;
+        self.pass_until(until_ns)?;
+        self.simulation.set_disk_full(host, false);
+        self.simulation
+            .set_disk_faults(host, faults_of(self.options.seed, member));
+        // What was under way may still fail.
+        self.pass_until(self.simulation.now_ns() + RESTART_NS)?;
+        self.wait_for_all("all members to be back after a disk was in trouble")?;
+        self.ailing = None;
+        Ok(())
+    }
+
+    fn begin_trouble(&mut self, trouble: Trouble, member: usize, lasts_ns: u64) {
+        let machine = &self.machines[member];
+        match trouble {
+            Trouble::Slow | Trouble::Frozen => {
+                self.simulation.stall_disk(machine.host, lasts_ns);
+                if let Some(process) = machine.process.filter(|_| trouble == Trouble::Frozen) {
+                    self.simulation.act(Act::Stall(process, lasts_ns));
+                }
+            }
+            Trouble::Full => self.simulation.set_disk_full(machine.host, true),
+            Trouble::FailedSyncs => {
+                let faults = DiskFaults {
+                    failed_syncs_ppm: self.rng.u32(FAILED_SYNCS_PPM),
+                    ..faults_of(self.options.seed, member)
+                };
+                self.simulation.set_disk_faults(machine.host, faults);
+            }
+        }
+    }
+
+    /// Starts the ailing member again, some time after it has ended or was refused.
+    pub(super) fn supervise(&mut self) -> Result<(), SimError> {
+        let Some(Ailing { member, restart_ns }) = self.ailing else {
+            return Ok(());
+        };
+        let now_ns = self.simulation.now_ns();
+        let is_down = match restart_ns {
+            Some(restart_ns) if now_ns < restart_ns => return Ok(()),
+            Some(_) => match self.start(member) {
+                Err(SimError::Start { .. }) => true,
+                started => started.map(|()| false)?,
+            },
+            None => !self.machines[member].is_alive(&self.simulation),
+        };
+        if is_down {
+            self.machines[member].process = None;
+            self.observer.on_kill(member);
+        }
+        let restart_ns = is_down.then_some(now_ns + RESTART_NS);
+        self.ailing = Some(Ailing { member, restart_ns });
+        Ok(())
+    }
+}

@@ -1,0 +1,481 @@
+//! The scenario of a simulation run (`Scenario`).
+//!
+//! A run consists of an election, bids, snapshots, the kill and restart of a leader and of a
+//! follower, disk faults, network partitions, a power failure, and the final verification.
+
+mod blackouts;
+mod cuts;
+mod disks;
+mod installs;
+mod kills;
+mod mistakes;
+mod overruns;
+mod purges;
+
+use std::{
+    any::Any,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::mpsc::{Receiver, Sender, channel},
+};
+
+use taranis_archive::checksum::Checksum;
+use taranis_runtime::{
+    cycle::Rng,
+    sim::{NotReached, Simulation, Sink, Words},
+};
+use taranis_transport::cnc::{
+    CNC_FILE,
+    layout::{COUNTER_VALUE_LENGTH, Section},
+};
+
+pub(super) use self::{blackouts::Blackout, cuts::Cut, disks::Trouble, installs::SlowInstall};
+use self::{blackouts::History, disks::Ailing};
+use super::{
+    bidder::{Bidder, Heard, Order},
+    bug::Bug,
+    configs::{self, CLIENT, machine_of},
+    error::SimError,
+    machine::{self, Machine},
+    observer::{Observer, WATCHED},
+    options::Options,
+    plan::Plan,
+    timer_workload::TimerWorkload,
+};
+use crate::{
+    demo::{Sizes, bids::Bids, verify::verify, workload::Workload},
+    node::Members,
+};
+
+/// Virtual time within which everything must come about.
+const TIMEOUT_NS: u64 = 60_000_000_000;
+/// A machine loses its power within so many nanoseconds.
+const POWER_WITHIN_NS: u64 = 20_000_000;
+/// Sets the kills' random numbers apart from the world's, which draws from the seed itself.
+const KILLS: u64 = 0x5EED_D1E5;
+const SIZES: Sizes = Sizes { min: 32, max: 288 };
+
+/// A run that came to a good end. Times are virtual, in nanoseconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    /// The seed.
+    pub seed: u64,
+    /// Over every delivered byte, completion and counter store.
+    pub hash: u64,
+    /// Events so far.
+    pub events: u64,
+    /// Length of the run.
+    pub took_ns: u64,
+    /// From the start to the first leader.
+    pub election_ns: u64,
+    /// From the leader's kill to the first bid that a new leader answered; nothing with one member.
+    pub failover_ns: Option<u64>,
+    /// Bids answered: all.
+    pub answered: usize,
+    /// How often a bid was sent again.
+    pub repeats: usize,
+    /// How often answers met a client that took none.
+    pub held_up: i64,
+    /// Terms with a leader.
+    pub terms: usize,
+    /// The digest of all members and of the client.
+    pub digest: u64,
+    /// The log position behind the last bid, on all members.
+    pub position: i64,
+}
+
+/// Runs a seed. Each event goes to `trace`, if there is one.
+///
+/// # Errors
+/// [`SimError`]: what broke a rule, or never came about.
+///
+/// A panic of an agent is one of them: [`SimError::Panicked`].
+pub fn run(options: &Options, trace: Option<Sink>) -> Result<Outcome, SimError> {
+    run_planted(options, None, trace)
+}
+
+/// The same, where the world may have a bug that the run's checks are to find.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_planted(
+    options: &Options,
+    bug: Option<Bug>,
+    trace: Option<Sink>,
+) -> Result<Outcome, SimError> {
+    // All that the run has touched goes with it, but for the trace, which is the caller's.
+    let told = catch_unwind(AssertUnwindSafe(|| {
+        tell(Scenario::begin(options, bug, trace)?)
+    }));
+    told.unwrap_or_else(|panic| Err(SimError::Panicked(text_of(&*panic))))
+}
+
+fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
+    let (Options { bids, members, .. }, plan) = (*scenario.options, scenario.plan);
+    scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
+    let election_ns = scenario.simulation.now_ns();
+    scenario.overrun_follower()?;
+    let failover_ns = (members > 1)
+        .then(|| scenario.kill_one_by_one())
+        .transpose()?;
+    let [_, sent] = plan.sent_before;
+    scenario.serve("the bids from before the kills", sent)?;
+    // Each fault has a share of the bids that are left, and so has the calm. A disk's fills a segment.
+    let shares = |eighths: usize| sent + (bids - sent) * eighths / 8;
+    if let Some(trouble) = plan.trouble.filter(|_| members > 2) {
+        scenario.trouble_disk(trouble, shares(5))?;
+    }
+    if let Some(cut) = plan.cut.filter(|_| members > 2) {
+        scenario.cut_links(cut, shares(6))?;
+    }
+    if let Some(blackout) = plan.blackout {
+        scenario.observer.rules.release_leader();
+        scenario.black_out(blackout, shares(7))?;
+    }
+    scenario.remount_or_swap_disk(shares(7))?;
+    scenario.let_send(bids);
+    scenario.wait("all bids to be answered", |scenario| {
+        scenario.done.is_some()
+    })?;
+    scenario.wait_for_all("all members to have all bids")?;
+    scenario.wait("all errands of the services to be done", |scenario| {
+        scenario.all(|shown| shown.timer_workload.left == 0)
+    })?;
+    scenario.check_leaks()?;
+    scenario.conclude(election_ns, failover_ns)
+}
+
+fn text_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("without a text").to_owned()
+}
+
+struct Scenario<'o> {
+    options: &'o Options,
+    plan: Plan,
+    simulation: Simulation,
+    rng: Rng,
+    members: Members,
+    /// The members', then the client's.
+    machines: Vec<Machine>,
+    observer: Observer,
+    heard: Receiver<Heard>,
+    orders: Sender<Order>,
+    /// So many bids may be sent.
+    allowed: usize,
+    ailing: Option<Ailing>,
+    history: History,
+    workload: Workload,
+    answered: usize,
+    /// How often a member has restarted from a snapshot that it copied.
+    installs: usize,
+    leaders_heard: usize,
+    held_up: i64,
+    done: Option<Box<Bids>>,
+    sessions_lost: Vec<String>,
+}
+
+impl<'o> Scenario<'o> {
+    fn begin(
+        options: &'o Options,
+        bug: Option<Bug>,
+        trace: Option<Sink>,
+    ) -> Result<Self, SimError> {
+        let mut simulation = Simulation::new(configs::world(options.seed));
+        if let Some(trace) = trace {
+            simulation.trace_to(trace);
+        }
+        watch_counters(&mut simulation);
+        let plan = Plan::of(options.seed, options.bids);
+        let mut machines = Vec::new();
+        for member in 0..options.members {
+            let (name, number) = (format!("node{member}"), machine_of(member));
+            let machine = Machine::new(&mut simulation, &name, number);
+            simulation.set_disk_faults(machine.host, disks::faults_of(options.seed, member));
+            machines.push(machine);
+        }
+        if let Some(bug) = bug {
+            bug.plant(&mut simulation, &machines);
+        }
+        machines.push(Machine::new(&mut simulation, "client", CLIENT));
+        let (told, heard) = channel();
+        let (orders, ordered) = channel();
+        let workload = Workload::new(options.application, SIZES).flipping(options.flipped);
+        let mut scenario = Self {
+            options,
+            plan,
+            simulation,
+            rng: Rng::with_seed(options.seed ^ KILLS),
+            members: configs::members(options.members),
+            machines,
+            observer: Observer::new(options.members, options.application.counters),
+            heard,
+            orders,
+            allowed: 0,
+            ailing: None,
+            history: History::of(options),
+            workload,
+            answered: 0,
+            installs: 0,
+            leaders_heard: 0,
+            held_up: 0,
+            done: None,
+            sessions_lost: Vec::new(),
+        };
+        for member in 0..options.members {
+            scenario.start(member)?;
+        }
+        let context = configs::client(&scenario.members);
+        let work = (options.application, workload, options.bids);
+        let settings = configs::driver();
+        let client = options.members;
+        scenario.let_send(plan.sent_before[0]);
+        scenario.machines[client].start(&mut scenario.simulation, &settings, |parts| {
+            parts.add_driver(&settings)?;
+            let (aeron, conductor) = parts.connect(&settings, "bidder")?;
+            let bidder = Bidder::new(aeron, context, work, plan, (told, ordered));
+            parts.add("client", Box::new(conductor));
+            parts.add("bidder", Box::new(bidder));
+            Ok(())
+        })?;
+        Ok(scenario)
+    }
+
+    fn start(&mut self, member: usize) -> Result<(), SimError> {
+        let mut settings = configs::node(&self.members, member, self.plan.threading_mode);
+        self.shorten_log_terms(&mut settings);
+        let storage = &mut settings.archive.storage;
+        storage.file_sync_level = self.plan.sync_level();
+        storage.catalog_file_sync_level = storage.file_sync_level;
+        storage.record_checksum = self.checksum_of(member);
+        if self.plan.has_purges {
+            purges::keep_little(&mut settings);
+        }
+        let fails = matches!(
+            self.plan.trouble,
+            Some(Trouble::Full | Trouble::FailedSyncs)
+        );
+        if self.plan.has_purges || fails {
+            purges::shorten_segments(&mut settings);
+        }
+        let timer_workload = TimerWorkload::around((self.options.service)());
+        let service = Box::new(timer_workload.with_burden(self.plan.burden));
+        let machine = &mut self.machines[member];
+        machine.start(&mut self.simulation, &settings, |parts| {
+            machine::add_member(parts, &settings, service)
+        })?;
+        let names = self.simulation.names(machine.host);
+        self.observer.on_start(member, &names);
+        Ok(())
+    }
+
+    /// If a disk tears a block, only a checksum or another member's copy reveals that. No other
+    /// member has the same bytes of a snapshot.
+    fn checksum_of(&self, member: usize) -> Option<Checksum> {
+        let is_torn = disks::faults_of(self.options.seed, member).torn_ppm > 0;
+        let is_unique = self.plan.blackout.is_some() || self.plan.has_purges;
+        (is_torn && is_unique).then_some(Checksum::Crc32c)
+    }
+
+    fn let_send(&mut self, count: usize) {
+        self.allowed = count;
+        self.order(Order::Send(count));
+    }
+
+    fn order(&self, order: Order) {
+        // A client that is done takes no word any more.
+        let _ = self.orders.send(order);
+    }
+
+    /// Lets the client send up to so many bids, and waits for their answers.
+    fn serve(&mut self, what: &'static str, count: usize) -> Result<(), SimError> {
+        self.let_send(count);
+        self.wait_for_bids(what, count)
+    }
+
+    /// Who leads, and any other member if there is one, once all have what is committed.
+    fn leader_and_follower(&mut self) -> Result<(usize, usize), SimError> {
+        self.wait_for_followers()?;
+        self.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
+        let (leader, members) = (self.observer.leader().unwrap_or(0), self.options.members);
+        Ok((
+            leader,
+            (leader + self.rng.usize(1..members.max(2))) % members,
+        ))
+    }
+
+    fn pass_until(&mut self, until_ns: u64) -> Result<(), SimError> {
+        self.wait("some time", |scenario| {
+            scenario.simulation.now_ns() >= until_ns
+        })
+    }
+
+    /// Until all members have applied what is answered now.
+    fn wait_for_all(&mut self, what: &'static str) -> Result<(), SimError> {
+        let goal = self.answered as i64;
+        self.wait(what, |scenario| {
+            scenario.all(|shown| shown.is_settled() && shown.service.count >= goal)
+        })
+    }
+
+    /// Until all members have what is committed now: one that is new can't vote before.
+    fn wait_for_followers(&mut self) -> Result<(), SimError> {
+        let all = 0..self.options.members;
+        let shown = all.filter_map(|member| self.observer.shown(member));
+        let goal = shown.map(|shown| shown.commit_position).max().unwrap_or(0);
+        self.wait("all members to have what is committed", |scenario| {
+            scenario.all(|shown| shown.is_settled() && shown.commit_position >= goal)
+        })
+    }
+
+    /// Until a member is as far as all were when it started.
+    fn wait_for_member(&mut self, member: usize) -> Result<(), SimError> {
+        let goal = self.answered as i64;
+        self.wait("a restarted member to catch up", |scenario| {
+            let shown = scenario.observer.shown(member);
+            shown.is_some_and(|shown| shown.is_settled() && shown.service.count >= goal)
+        })
+    }
+
+    fn wait_for_bids(&mut self, what: &'static str, count: usize) -> Result<(), SimError> {
+        self.wait(what, |scenario| {
+            scenario.answered >= count || scenario.done.is_some()
+        })
+    }
+
+    /// Runs the world round by round until `is_there`, with all rules looked at after each.
+    fn wait(
+        &mut self,
+        what: &'static str,
+        mut is_there: impl FnMut(&mut Self) -> bool,
+    ) -> Result<(), SimError> {
+        let deadline_ns = self.simulation.now_ns() + TIMEOUT_NS;
+        loop {
+            self.listen();
+            self.observer.look();
+            let broken = self.observer.rules.broken();
+            if !broken.is_empty() {
+                return Err(SimError::Broken(broken.to_vec()));
+            }
+            self.history
+                .note(self.simulation.now_ns(), &mut self.observer);
+            self.check_lives()?;
+            if is_there(self) {
+                return Ok(());
+            }
+            let left = deadline_ns.saturating_sub(self.simulation.now_ns());
+            let mut is_first = true;
+            let round = self
+                .simulation
+                .run_until(left, |_| !std::mem::take(&mut is_first));
+            if let Err(cause) = round {
+                return Err(SimError::InVain {
+                    what,
+                    cause: NotReached {
+                        within_ns: TIMEOUT_NS,
+                        ..cause
+                    },
+                    shown: self.describe(),
+                });
+            }
+        }
+    }
+
+    fn listen(&mut self) {
+        for heard in self.heard.try_iter() {
+            match heard {
+                Heard::Leader => self.leaders_heard += 1,
+                Heard::Answered(count) => self.answered = count,
+                Heard::Answer { bid, leader } => self.observer.rules.on_answer(bid, leader),
+                Heard::Violation(violation) => self.observer.rules.on_violation(violation),
+                Heard::Listens => self.held_up = self.observer.held_up_answers(),
+                Heard::Lost(why) => self.sessions_lost.push(why),
+                Heard::Done(bids) => self.done = Some(bids),
+            }
+        }
+    }
+
+    fn check_lives(&mut self) -> Result<(), SimError> {
+        self.start_anew()?;
+        self.supervise()?;
+        let ended = self
+            .machines
+            .iter()
+            .find(|machine| machine.process.is_some() && !machine.is_alive(&self.simulation));
+        match ended.map(|machine| machine.name.clone()) {
+            None => Ok(()),
+            Some(process) => Err(SimError::Ended {
+                process,
+                faults: self.faults(),
+            }),
+        }
+    }
+
+    fn all(&mut self, is_so: impl Fn(super::observer::Shown) -> bool) -> bool {
+        (0..self.options.members).all(|member| self.observer.shown(member).is_some_and(&is_so))
+    }
+
+    fn faults(&mut self) -> String {
+        let faults = self.simulation.take_faults();
+        let texts: Vec<_> = faults.into_iter().map(|(_, text)| text).collect();
+        texts.join("; ")
+    }
+
+    fn describe(&mut self) -> String {
+        let members: Vec<_> = (0..self.options.members)
+            .map(|member| format!("{member}: {:?}", self.observer.shown(member)))
+            .collect();
+        let faults = self.faults();
+        format!(
+            "{} bids answered, sessions lost: {:?}, members {}, faults: {}",
+            self.answered,
+            self.sessions_lost,
+            members.join(", "),
+            faults
+        )
+    }
+
+    fn conclude(mut self, election_ns: u64, failover_ns: Option<u64>) -> Result<Outcome, SimError> {
+        let states: Vec<_> = (0..self.options.members)
+            .map(|member| self.observer.shown(member).map(|shown| shown.service))
+            .collect();
+        let bids = self.done.as_ref().expect("it was waited for");
+        let verdict = verify(bids, (&self.options.application, &self.workload), &states);
+        let mut broken = verdict.differences;
+        if self.observer.has_unwatched() {
+            broken.push(format!(
+                "a member has more than {WATCHED} counters, whose stores were not seen"
+            ));
+        }
+        if !broken.is_empty() {
+            return Err(SimError::Broken(broken));
+        }
+        let state = states.into_iter().flatten().next();
+        Ok(Outcome {
+            seed: self.options.seed,
+            hash: self.simulation.hash(),
+            events: self.simulation.events(),
+            took_ns: self.simulation.now_ns(),
+            election_ns,
+            failover_ns,
+            answered: bids.acknowledged(),
+            repeats: bids.repeats(),
+            held_up: self.held_up,
+            terms: self.observer.rules.leaders().len(),
+            digest: state.map_or(0, |state| state.digest),
+            position: state.map_or(0, |state| state.position),
+        })
+    }
+}
+
+/// Makes the stores to all counters of all drivers events.
+fn watch_counters(simulation: &mut Simulation) {
+    let values = configs::cnc_lengths().section(Section::CountersValues);
+    simulation.watch_created(Box::new(move |_, path, _| {
+        path.ends_with(CNC_FILE).then_some(Words {
+            first: values.start,
+            stride: COUNTER_VALUE_LENGTH,
+            count: WATCHED,
+        })
+    }));
+}

@@ -1,0 +1,374 @@
+//! A wrapper service that adds a workload of timers and service messages (`TimerWorkload`) to another
+//! service.
+//!
+//! Each errand is a timer followed by a message to the cluster. The wrapper checks that both arrive
+//! as expected.
+
+use std::collections::VecDeque;
+
+use taranis_runtime::{
+    idmap::IdMap,
+    mem::counters::{CountersReader, ReadableCounter},
+};
+use taranis_transport::client::Counter;
+
+use super::burden::Burden;
+use crate::service::{
+    ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
+    SnapshotWriter,
+};
+
+/// Errands that are done. With the digest it is equal on all members that have applied the same log.
+const DONE_TYPE: i32 = 1_211;
+pub(super) const DIGEST_TYPE: i32 = 1_212;
+/// Errands that are not done yet.
+const LEFT_TYPE: i32 = 1_213;
+/// The number of those that are done is stored last.
+const COUNTERS: [(i32, &str); 3] = [
+    (LEFT_TYPE, "errands: left"),
+    (DIGEST_TYPE, "errands: digest"),
+    (DONE_TYPE, "errands: done"),
+];
+/// What its own messages begin with.
+const MARK: &[u8] = b"errand ";
+/// A timer is due so much later at most, in the cluster's unit of time.
+const LATER_MAX: i64 = 200;
+
+/// Whatever a client sends begins an errand: a timer with its number. Some timers are moved and some cancelled at once. When one fires, all services are told by a
+/// message of this one, and the errand is done. A timer that fires twice or too early, and a message that comes twice or out of turn, fail the service; one that
+/// is lost stays among what is left ([`TimerWorkloadCounters`]).
+///
+/// Put it around a service to have its cluster's timers and messages tested with it, in a simulation or in life.
+pub struct TimerWorkload {
+    service: Box<dyn ClusteredService>,
+    ledger: Ledger,
+    counters: Vec<Counter>,
+    burden: Burden,
+}
+
+/// The counters of a member's errands.
+pub struct TimerWorkloadCounters {
+    left: ReadableCounter,
+    digest: ReadableCounter,
+    done: ReadableCounter,
+}
+
+/// What a member's service shows of its errands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TimerWorkloadState {
+    /// Done.
+    pub done: i64,
+    /// Over all that has happened until the last of them was done.
+    pub digest: i64,
+    /// Begun, and neither done nor called off.
+    pub left: i64,
+}
+
+impl TimerWorkload {
+    /// Around a service, which does not see the errands' messages and has no timers of its own.
+    pub fn around(service: Box<dyn ClusteredService>) -> Self {
+        Self {
+            service,
+            ledger: Ledger::default(),
+            counters: Vec::new(),
+            burden: Burden::default(),
+        }
+    }
+
+    /// On a consensus module of Aeron's: no timer is moved, because one that is due by then fires twice there.
+    #[must_use]
+    pub fn on_aerons(mut self) -> Self {
+        self.ledger.moves_none = true;
+        self
+    }
+
+    pub(super) const fn with_burden(mut self, burden: Burden) -> Self {
+        self.burden = burden;
+        self
+    }
+
+    fn begin(&mut self, cluster: &mut Cluster<'_>, timestamp: i64) -> Result<(), ServiceError> {
+        let (id, plan) = self.ledger.begin(timestamp);
+        cluster.schedule_timer(id, plan.deadline)?;
+        if let Some(deadline) = plan.moved_to {
+            cluster.schedule_timer(id, deadline)?;
+        }
+        if plan.is_called_off {
+            cluster.cancel_timer(id)?;
+        }
+        self.show();
+        Ok(())
+    }
+
+    fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        let ledger = self.ledger.to_pieces();
+        ledger.into_iter().chain(self.burden.padding())
+    }
+
+    fn show(&self) {
+        let (done, digest) = self.ledger.done;
+        let shown = [self.ledger.left(), digest, done];
+        for (counter, value) in self.counters.iter().zip(shown) {
+            counter.set(value);
+        }
+    }
+}
+
+impl TimerWorkloadCounters {
+    /// Those of a member; none if it has no such service, or not yet.
+    pub fn find(counters: &CountersReader) -> Option<Self> {
+        let of = |type_id: i32| {
+            let counter = counters.iter().find(|one| one.type_id() == type_id)?;
+            counters.readable(counter.id())
+        };
+        Some(Self {
+            done: of(DONE_TYPE)?,
+            digest: of(DIGEST_TYPE)?,
+            left: of(LEFT_TYPE)?,
+        })
+    }
+
+    /// What they say now.
+    pub fn shown(&self) -> TimerWorkloadState {
+        TimerWorkloadState {
+            done: self.done.get(),
+            digest: self.digest.get(),
+            left: self.left.get(),
+        }
+    }
+}
+
+impl ClusteredService for TimerWorkload {
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
+        let key = [cluster.cluster_id(), cluster.service_id()].map(i32::to_le_bytes);
+        for (type_id, label) in COUNTERS {
+            let counter = (cluster.aeron()).async_add_counter(type_id, &key.concat(), label)?;
+            self.counters.push(cluster.wait(counter)?);
+        }
+        self.service.on_start(cluster)
+    }
+
+    fn digest(&self) -> Option<u64> {
+        self.service.digest()
+    }
+
+    fn on_take_snapshot(&mut self, cluster: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        let own = self.pieces();
+        Ok(match self.service.on_take_snapshot(cluster)? {
+            Snapshot::InPieces(pieces) => Snapshot::InPieces(Box::new(own.chain(pieces))),
+            other => other,
+        })
+    }
+
+    fn write_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotWriter<'_>,
+    ) -> Result<(), ServiceError> {
+        for piece in self.pieces() {
+            snapshot.write(cluster, &piece)?;
+        }
+        self.service.write_snapshot(cluster, snapshot)
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        self.ledger = Ledger {
+            moves_none: self.ledger.moves_none,
+            ..Ledger::read(cluster, snapshot)?
+        };
+        self.burden.read_padding(cluster, snapshot)?;
+        self.show();
+        self.service.on_load_snapshot(cluster, snapshot)
+    }
+
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        if session.is_none()
+            && let Some(id) = message.strip_prefix(MARK)
+        {
+            self.ledger.on_message(id, cluster.log_position())?;
+            self.show();
+            return Ok(());
+        }
+        self.service
+            .on_session_message(cluster, session, timestamp, message)?;
+        if session.is_some() {
+            self.begin(cluster, timestamp)?;
+            for _ in 0..self.burden.timers_after(self.ledger.begun, cluster)? {
+                self.begin(cluster, timestamp)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn on_timer_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        correlation_id: i64,
+        timestamp: i64,
+    ) -> Result<(), ServiceError> {
+        let position = cluster.log_position();
+        let is_due = self
+            .ledger
+            .on_timer((correlation_id, timestamp), position)?;
+        if is_due {
+            let message = [MARK, &correlation_id.to_le_bytes()].concat();
+            cluster.offer(&message)?;
+        }
+        Ok(())
+    }
+}
+
+/// What was asked for, and what has come of it.
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) moves_none: bool,
+    pub(super) begun: i64,
+    /// Timers that may still fire.
+    pub(super) timers: IdMap<Timer>,
+    /// Messages on their way, in their order.
+    pub(super) messages: VecDeque<i64>,
+    pub(super) called_off: i64,
+    /// How many are done, and the digest when the last of them was.
+    pub(super) done: (i64, i64),
+    pub(super) digest: i64,
+}
+
+pub(super) struct Timer {
+    /// Deadlines that it had before, each of which may have come before it was moved or cancelled.
+    pub(super) before: Vec<i64>,
+    pub(super) deadline: Option<i64>,
+}
+
+pub(super) struct Plan {
+    deadline: i64,
+    moved_to: Option<i64>,
+    is_called_off: bool,
+}
+
+impl Ledger {
+    pub(super) fn begin(&mut self, timestamp: i64) -> (i64, Plan) {
+        self.begun += 1;
+        let id = self.begun;
+        let deadline = timestamp + id * 7_919 % LATER_MAX;
+        let plan = Plan {
+            deadline,
+            moved_to: (id % 8 == 3 && !self.moves_none).then_some(deadline + LATER_MAX / 2),
+            is_called_off: id % 8 == 5,
+        };
+        let last = plan.moved_to.unwrap_or(deadline);
+        let mut before: Vec<i64> = plan.moved_to.map(|_| deadline).into_iter().collect();
+        if plan.is_called_off {
+            before.push(last);
+            self.called_off += 1;
+        }
+        let deadline = (!plan.is_called_off).then_some(last);
+        self.timers.insert(id, Timer { before, deadline });
+        (id, plan)
+    }
+
+    /// Whether the errand goes on with a message.
+    pub(super) fn on_timer(
+        &mut self,
+        (id, timestamp): (i64, i64),
+        position: i64,
+    ) -> Result<bool, String> {
+        self.mix([1, id, timestamp, position]);
+        let refused = format!("timer {id} fired at {timestamp}, twice or too early");
+        let timer = self.timers.get_mut(id).ok_or(&*refused)?;
+        if timer.deadline.is_some_and(|deadline| deadline <= timestamp) {
+            self.timers.remove(id);
+            self.messages.push_back(id);
+            return Ok(true);
+        }
+        let mut before = timer.before.iter();
+        let stale = before.position(|deadline| *deadline <= timestamp);
+        timer.before.remove(stale.ok_or(refused)?);
+        Ok(false)
+    }
+
+    fn on_message(&mut self, id: &[u8], position: i64) -> Result<(), String> {
+        let next = self.messages.front().copied();
+        let id = id.first_chunk().map(|bytes| i64::from_le_bytes(*bytes));
+        if id.is_none() || id != next {
+            return Err(format!(
+                "the message of errand {id:?} came, where that of {next:?} is next"
+            ));
+        }
+        self.messages.pop_front();
+        self.mix([2, id.unwrap_or_default(), 0, position]);
+        self.done = (self.done.0 + 1, self.digest);
+        Ok(())
+    }
+
+    pub(super) fn left(&self) -> i64 {
+        self.begun - self.called_off - self.done.0
+    }
+
+    fn mix(&mut self, words: [i64; 4]) {
+        for word in words {
+            self.digest = (self.digest ^ word).wrapping_mul(0x100_0000_01b3);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Errand 1 alone, whose timer has fired.
+    fn fired() -> Ledger {
+        let mut ledger = Ledger::default();
+        let (id, plan) = ledger.begin(1_000);
+        assert_eq!(ledger.on_timer((id, plan.deadline), 640), Ok(true));
+        ledger
+    }
+
+    #[test]
+    fn an_errand_is_done_by_its_timer_and_then_its_message() {
+        let mut ledger = fired();
+        assert_eq!((ledger.left(), ledger.done.0), (1, 0));
+        ledger.on_message(&1_i64.to_le_bytes(), 704).unwrap();
+        assert_eq!((ledger.left(), ledger.done.0), (0, 1));
+    }
+
+    #[test]
+    fn what_comes_twice_too_early_or_out_of_turn_is_found() {
+        let mut ledger = fired();
+        assert!(ledger.on_timer((1, 5_000), 704).is_err());
+        let (id, plan) = ledger.begin(1_000);
+        assert!(ledger.on_timer((id, plan.deadline - 1), 704).is_err());
+        assert!(ledger.on_message(&id.to_le_bytes(), 704).is_err());
+        ledger.on_message(&1_i64.to_le_bytes(), 704).unwrap();
+        assert!(ledger.on_message(&1_i64.to_le_bytes(), 768).is_err());
+        assert!(ledger.on_message(b"short", 768).is_err());
+    }
+
+    #[test]
+    fn a_timer_that_was_moved_or_cancelled_while_it_fired_is_none_too_many() {
+        let mut ledger = Ledger::default();
+        let plans: Vec<_> = (0..5).map(|_| ledger.begin(1_000)).collect();
+        let [.., (moved, plan), _, (called_off, cancelled)] = &*plans else {
+            panic!("there are five");
+        };
+        let late = plan.moved_to.unwrap();
+        assert_eq!(ledger.on_timer((*moved, plan.deadline), 640), Ok(false));
+        assert!(ledger.on_timer((*moved, plan.deadline), 640).is_err());
+        assert_eq!(ledger.on_timer((*moved, late), 640), Ok(true));
+        assert_eq!(
+            ledger.on_timer((*called_off, cancelled.deadline), 640),
+            Ok(false)
+        );
+        assert!(ledger.on_timer((*called_off, 9_000), 640).is_err());
+        assert_eq!(ledger.left(), 4);
+    }
+}

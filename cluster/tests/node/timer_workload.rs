@@ -1,0 +1,133 @@
+//! Timers, and messages of services to their own cluster, on real nodes that are killed (09 §8,
+//! §9).
+
+use std::{env, process::Child};
+
+use taranis_cluster::{
+    node::{Flag, NodeBuilder, NodeSettings},
+    sim::{TimerWorkload, TimerWorkloadCounters, TimerWorkloadState},
+};
+
+use crate::{
+    auction::Auction,
+    bidder::Bidder,
+    harness::{Nodes, SETTINGS, start_child},
+};
+
+const SOME: usize = 2_000;
+
+#[test]
+#[ignore = "run by the tests below, in a process of its own"]
+fn child_that_is_a_service() {
+    be_a_service(|timer_workload| timer_workload);
+}
+
+/// Runs the auction with errands until its node ends.
+pub(crate) fn be_a_service(set: impl Fn(TimerWorkload) -> TimerWorkload) {
+    let settings = env::var(SETTINGS).unwrap();
+    let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
+    let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
+    let mut parts = NodeBuilder::new().unwrap();
+    let service = set(TimerWorkload::around(Box::new(Auction::new())));
+    parts.add_service(&settings, Box::new(service)).unwrap();
+    parts.run(&settings.process).unwrap().wait().unwrap();
+}
+
+/// Nodes with their services beside them.
+struct Cluster {
+    nodes: Nodes,
+    services: Vec<Option<Child>>,
+}
+
+impl Cluster {
+    fn start(test: &str) -> Self {
+        let nodes = Nodes::start(test, 3, &[("cluster", "service = \"none\"")]);
+        let mut cluster = Self {
+            nodes,
+            services: vec![None, None, None],
+        };
+        (0..3).for_each(|id| cluster.start_service(id));
+        cluster
+    }
+
+    fn start_service(&mut self, id: usize) {
+        let child = start_service(&self.nodes, id, "errands::child_that_is_a_service");
+        self.services[id] = Some(child);
+    }
+
+    fn kill(&mut self, id: usize) {
+        self.nodes.kill(id);
+        if let Some(mut service) = self.services[id].take() {
+            service.kill().unwrap();
+            service.wait().unwrap();
+        }
+    }
+
+    fn start_again(&mut self, id: usize) {
+        self.nodes.start_node(id);
+        self.start_service(id);
+    }
+
+    fn done(&self) -> [TimerWorkloadState; 3] {
+        timer_workload_done(&self.nodes)
+    }
+}
+
+/// Starts a test that is a service as that of a node. A driver that was killed has left its files: the service would take them for one that has died under it.
+pub(crate) fn start_service(nodes: &Nodes, id: usize, test: &str) -> Child {
+    nodes.until("there is a driver", || nodes.counter(id, 0));
+    let (driver, cluster) = (nodes.driver_dir(id), nodes.cluster_dir(id));
+    let settings = format!(
+        "driver.dir={}\ncluster.dir={}",
+        driver.display(),
+        cluster.display()
+    );
+    start_child(test, &settings)
+}
+
+/// What the errands of all members have come to, once none is left.
+pub(crate) fn timer_workload_done(nodes: &Nodes) -> [TimerWorkloadState; 3] {
+    [0, 1, 2].map(|id| {
+        nodes.until("all errands of a node are done", || {
+            let shown = TimerWorkloadCounters::find(&nodes.counters(id)?)?.shown();
+            (shown.done > 0 && shown.left == 0).then_some(shown)
+        })
+    })
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        (0..3).for_each(|id| self.kill(id));
+    }
+}
+
+#[test]
+fn every_timer_fires_once_and_every_message_comes_once_whoever_is_killed() {
+    let mut cluster = Cluster::start("node-errands");
+    cluster.nodes.await_first_leader();
+    let bidder = Bidder::start("node-errands", &cluster.nodes, (32, 288));
+    for _ in 0..2 {
+        bidder.go_on();
+        bidder.await_more(&cluster.nodes, SOME);
+        let leader = cluster.nodes.await_leader();
+        cluster.kill(leader);
+        bidder.await_more(&cluster.nodes, SOME);
+        cluster.start_again(leader);
+        bidder.await_more(&cluster.nodes, SOME);
+        bidder.hold_and_compare(&cluster.nodes);
+        let done = cluster.done();
+        assert!(done.iter().all(|one| *one == done[0]), "{done:?}");
+    }
+
+    // Timers that are due while nobody is there fire when all are back.
+    bidder.go_on();
+    bidder.await_more(&cluster.nodes, SOME);
+    (0..3).for_each(|id| cluster.kill(id));
+    (0..3).for_each(|id| cluster.nodes.start_node(id));
+    (0..3).for_each(|id| cluster.start_service(id));
+    bidder.await_more(&cluster.nodes, SOME);
+    bidder.hold_and_compare(&cluster.nodes);
+    let done = cluster.done();
+    assert!(done.iter().all(|one| *one == done[0]), "{done:?}");
+    assert!(done[0].done >= bidder.answered() as i64 * 7 / 8, "{done:?}");
+}

@@ -1,0 +1,150 @@
+//! A backend's connection to the workers for blocking operations. It sends them requests and
+//! collects the results.
+
+use std::{collections::VecDeque, rc::Rc};
+
+use crossbeam_channel::{Receiver, Sender, unbounded};
+
+use super::{
+    BlockingOp,
+    worker::{Address, BlockingOpCounter, BlockingWorker, Reply, Request},
+};
+use crate::{
+    clock::Now,
+    io::{completions::Outcome, ticket::Ticket},
+    wakers::Waker,
+};
+
+/// Look-ups go one way and all other chores another, also where one desk does both: neither waits for the other's outcome.
+#[derive(Debug)]
+pub(crate) struct BlockingOpLink {
+    chores: WorkerLink,
+    lookups: WorkerLink,
+}
+
+/// The way to one desk.
+#[derive(Debug)]
+struct WorkerLink {
+    address: Address,
+    /// The desk behind it, if its chores are done on this thread.
+    own: Option<BlockingWorker>,
+    /// To be handed over.
+    waiting: VecDeque<Request>,
+    /// Handed over, and not heard of since.
+    under_way: usize,
+    /// Came back as they were.
+    undone: Vec<Request>,
+    reply: Sender<Reply>,
+    replies: Receiver<Reply>,
+    /// For the desk to notice at once.
+    waker: Option<Rc<Waker>>,
+}
+
+impl BlockingOpLink {
+    /// Without a counter, chores are done inline, on the calling thread.
+    pub(crate) fn new(counter: Option<BlockingOpCounter>) -> Self {
+        let (chores, lookups) = counter
+            .map(|counter| (counter.chores, counter.lookups))
+            .unzip();
+        Self {
+            chores: WorkerLink::new(chores),
+            lookups: WorkerLink::new(lookups),
+        }
+    }
+
+    /// Has the desks woken by this bell.
+    pub(crate) fn ring_with(&mut self, waker: &Rc<Waker>) {
+        self.chores.waker = Some(Rc::clone(waker));
+        self.lookups.waker = Some(Rc::clone(waker));
+    }
+
+    pub(crate) fn take(&mut self, staged: &mut Vec<(Ticket, BlockingOp)>) {
+        for (ticket, blocking_op) in staged.drain(..) {
+            let queues = match blocking_op {
+                BlockingOp::Resolve { .. } => &mut self.lookups,
+                _ => &mut self.chores,
+            };
+            queues.take(ticket, blocking_op);
+        }
+    }
+
+    /// Moves requests on, and gives each outcome that is there to `deliver`.
+    pub(crate) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
+        self.chores.turn(&mut deliver);
+        self.lookups.turn(&mut deliver);
+    }
+}
+
+impl WorkerLink {
+    fn new(address: Option<Address>) -> Self {
+        let (own, address) = match address {
+            Some(address) => (None, address),
+            None => own_desk(),
+        };
+        let (reply, replies) = unbounded();
+        Self {
+            address,
+            own,
+            waiting: VecDeque::new(),
+            under_way: 0,
+            undone: Vec::new(),
+            reply,
+            replies,
+            waker: None,
+        }
+    }
+
+    fn take(&mut self, ticket: Ticket, blocking_op: BlockingOp) {
+        self.waiting
+            .push_back(Request::new(ticket, blocking_op, &self.reply));
+    }
+
+    fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
+        if self.waiting.is_empty() && self.under_way == 0 {
+            return;
+        }
+        self.hand_over();
+        if let Some(queues) = &mut self.own {
+            let now_ns = Now::read().mono_ns;
+            while queues.turn(now_ns) > 0 {}
+        }
+        for reply in self.replies.try_iter() {
+            self.under_way -= 1;
+            match reply {
+                Reply::Done(ticket, outcome) => deliver(ticket, outcome),
+                Reply::Undone(ticket, blocking_op) => {
+                    let request = Request::new(ticket, blocking_op, &self.reply);
+                    self.undone.push(request);
+                }
+            }
+        }
+        if self.under_way == 0 {
+            for undone in self.undone.drain(..).rev() {
+                self.waiting.push_front(undone);
+            }
+        }
+    }
+
+    fn hand_over(&mut self) {
+        while let Some(request) = self.waiting.pop_front() {
+            let Err(refused) = self.address.requests.send(request) else {
+                self.under_way += 1;
+                if let Some(waker) = &self.waker {
+                    self.address.wake_target.ring(waker);
+                }
+                continue;
+            };
+            // The desk is gone. What it had comes back and goes first, so that the order stays.
+            self.waiting.push_front(refused.into_inner());
+            if self.under_way > 0 {
+                return;
+            }
+            (self.own, self.address) = own_desk();
+        }
+    }
+}
+
+fn own_desk() -> (Option<BlockingWorker>, Address) {
+    let (queues, address) = BlockingWorker::named("inline");
+    (Some(queues), address)
+}

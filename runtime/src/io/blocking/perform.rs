@@ -1,0 +1,211 @@
+//! Performs blocking operations with system calls on the calling thread.
+
+use std::{
+    fs::{self, OpenOptions},
+    io,
+    net::{IpAddr, ToSocketAddrs},
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::fs::OpenOptionsExt,
+    },
+    path::Path,
+};
+
+use super::{BlockingOp, Entry, Opening};
+use crate::{
+    io::{
+        completions::Outcome,
+        files::{Durability, FileAccess, FileSource, FileToken},
+        interfaces,
+        plain::bind::bind,
+        setup::{Disk, OsDisk, fill_holes, is_zero_from},
+        socket::IoFailure,
+    },
+    mem::{FileRegions, RegionSource, space::allocate},
+};
+
+/// Does a chore now, on this thread.
+pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
+    let outcome = match blocking_op {
+        BlockingOp::CreateShared { path, len, pages } => {
+            FileRegions.create(&path, len, pages).map(Outcome::Region)
+        }
+        BlockingOp::OpenShared { path } => FileRegions.open(&path).map(Outcome::Region),
+        BlockingOp::OpenFile {
+            path,
+            access,
+            opening,
+        } => open_file(&path, access, opening).map(Outcome::File),
+        BlockingOp::Rename { from, to } => rename(&from, &to).map(|()| Outcome::Done),
+        BlockingOp::Unlink { path } => unlink(&path).map(|()| Outcome::Done),
+        BlockingOp::CreateDirectory { path } => fs::create_dir_all(path).map(|()| Outcome::Done),
+        BlockingOp::ZeroFrom {
+            path,
+            at,
+            durability,
+        } => zero_from(&path, at, durability).map(|()| Outcome::Done),
+        BlockingOp::ReadDirectory { path } => read_directory(&path).map(Outcome::Entries),
+        BlockingOp::Touch { region } => {
+            region.touch();
+            Ok(Outcome::Done)
+        }
+        BlockingOp::Free { region } => {
+            drop(region);
+            Ok(Outcome::Done)
+        }
+        BlockingOp::Bind { local, options } => bind(local, &options).map(Outcome::Socket),
+        BlockingOp::Resolve { host } => resolve(&host).map(Outcome::Addresses),
+        BlockingOp::ListInterfaces => interfaces::list().map(Outcome::Interfaces),
+    };
+    outcome.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))
+}
+
+fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<FileToken> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).mode(0o666);
+    if access == FileAccess::Direct {
+        options.custom_flags(libc::O_DIRECT);
+    }
+    match opening {
+        Opening::Existing => {}
+        Opening::New { .. } | Opening::NewUnsynced { .. } => {
+            options.create_new(true);
+        }
+        Opening::OrEmpty => {
+            options.create(true);
+        }
+    }
+    let file = options.open(path).inspect_err(|error| {
+        // A file system that knows no direct access says so when it has made the file.
+        let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
+        if is_new && error.raw_os_error() == Some(libc::EINVAL) {
+            let _ = fs::remove_file(path);
+        }
+    })?;
+    if let Opening::New { len } | Opening::NewUnsynced { len } = opening {
+        let named = || match opening {
+            Opening::NewUnsynced { .. } => Ok(()),
+            _ => sync_directory_of(path),
+        };
+        allocate(&file, len)
+            .and_then(|()| named())
+            .inspect_err(|_| {
+                // A file without its blocks must not be taken for one; the first error is the one to report.
+                let _ = fs::remove_file(path);
+            })?;
+    }
+    let len = file.metadata()?.len();
+    if (access, opening) == (FileAccess::Direct, Opening::Existing) {
+        clear_way(&file, len)?;
+    }
+    Ok(FileToken {
+        source: FileSource::Os(OwnedFd::from(file)),
+        access,
+        len,
+        is_patient: false,
+    })
+}
+
+/// Direct writes that meet a hole, or pages in the cache, would have to wait: there are none from here on.
+#[expect(
+    clippy::disallowed_types,
+    reason = "a chore is where the system's files are"
+)]
+fn clear_way(file: &fs::File, len: u64) -> io::Result<()> {
+    allocate(file, len)?;
+    file.sync_data()?;
+    // SAFETY: a system call on an open descriptor, without pointers. Pages that stay in the cache cost a wait, and nothing else.
+    unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+    Ok(())
+}
+
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_directory_of(to)
+}
+
+fn zero_from(path: &Path, at: u64, durability: Durability) -> io::Result<()> {
+    // The file is about to be appended to. On a full disk it stays sparse, and the append fails.
+    let _ = fill_holes(path, at);
+    // Most often there is nothing behind: a sync would wait for what is before.
+    if is_zero_from(path, at).unwrap_or(false) {
+        return Ok(());
+    }
+    OsDisk.zero_from(path, at)?;
+    match durability {
+        Durability::Taken => Ok(()),
+        Durability::OnDisk => OsDisk.sync(path),
+    }
+}
+
+pub(crate) fn unlink(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        done => done,
+    }
+}
+
+#[expect(
+    clippy::disallowed_types,
+    reason = "a chore is where the system's files are"
+)]
+pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
+    fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
+}
+
+pub(crate) fn read_directory(path: &Path) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if let Ok(name) = entry.file_name().into_string() {
+            entries.push(Entry {
+                name,
+                len: entry.metadata()?.len(),
+            });
+        }
+    }
+    entries.sort();
+    Ok(entries)
+}
+
+fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
+    let addresses: Vec<IpAddr> = (host, 0)
+        .to_socket_addrs()?
+        .map(|address| address.ip())
+        .collect();
+    if addresses.is_empty() {
+        return Err(io::Error::from_raw_os_error(libc::EADDRNOTAVAIL));
+    }
+    Ok(addresses)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{dir::FreshDir, skip::left_out};
+
+    /// These are the chores with which a recording is extended in direct mode.
+    #[test]
+    #[cfg_attr(miri, ignore = "creates files")]
+    fn appending_to_a_sparse_file_leaves_no_unwritten_extent_before_its_end() {
+        const END: u64 = 4 * 4096 + 32;
+        let directory = FreshDir::on_disk("sparse-append");
+        let path = directory.join("segment");
+        fs::write(&path, [7; 32]).unwrap();
+        OsDisk.write_at(&path, 2 * 4096, &[7; 32]).unwrap();
+        let file = OpenOptions::new().write(true).open(&path).unwrap();
+        file.set_len(16 * 4096).unwrap();
+        if !OsDisk.is_sparse(&path).unwrap_or(false) {
+            return left_out("this file system does not report holes");
+        }
+        let before = fs::read(&path).unwrap();
+        zero_from(&path, END, Durability::OnDisk).unwrap();
+        clear_way(&file, 16 * 4096).unwrap();
+        let unwritten = OsDisk.next_unwritten(&path, 0).unwrap();
+        assert_eq!(unwritten, Some(5 * 4096..16 * 4096));
+        assert!(fs::read(&path).unwrap() == before);
+    }
+}

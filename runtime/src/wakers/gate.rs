@@ -1,0 +1,456 @@
+//! Cross-process wake-ups (`Gate`, `RemoteWaker`), with which clients wake a driver's parked threads.
+//!
+//! A shared page next to the driver's `CnC` file records which threads are parked and identifies a
+//! pipe. Writing a byte to the pipe wakes them. After a client has produced work, it checks the
+//! page and writes to the pipe only if a thread is parked, so the usual cost is one load. Aeron's
+//! clients do not know this protocol. While any of them is connected, the driver's threads poll for
+//! work and park for shorter periods.
+//!
+//! By default the pipe has no name, because a program that copies the directory would block on it.
+//! Clients open the driver's descriptor under `/proc`. The driver polls for a client that cannot do
+//! that, as it does for Aeron's clients.
+//!
+//! | offset | word | written by | read by |
+//! |---|---|---|---|
+//! | 0 | parked threads, one bit each | each thread sets and clears its bit; a waking client clears all | clients, relaxed |
+//! | 8 | parked threads that read what clients publish | as above | as above |
+//! | 16, 24, 32, 40 | the pipe's process, descriptor, device and inode | the driver, once | clients; with a wrong value they find no pipe |
+//! | 64 + 8 n | the id of a client that sends wake-ups, or 0 if the slot is free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
+#![expect(
+    clippy::disallowed_types,
+    reason = "a pipe is no file, but what wakes threads"
+)]
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, ErrorKind, Read, Write},
+    os::{
+        fd::{AsRawFd, RawFd},
+        unix::{
+            ffi::OsStrExt,
+            fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
+        },
+    },
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering, compiler_fence},
+};
+
+use crate::mem::{FileRegions, Pages, Region, RegionMapper, RegionSource, Word64};
+
+/// What lies in a driver's directory for its clients to knock at; whoever removes the driver's files removes them, too.
+pub const GATE_FILES: [&str; 2] = [WAITING, PIPE];
+
+const WAITING: &str = "taranis-waiting.dat";
+const PIPE: &str = "taranis-bell";
+const PAGE: usize = 4_096;
+const READERS_AT: usize = 8;
+const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
+const GUESTS_AT: usize = 64;
+/// Clients that can say that they knock; a further one counts as one that does not.
+const GUESTS_MAX: usize = 128;
+
+/// The driver's side.
+#[derive(Debug)]
+pub(super) struct Gate {
+    waiting: Word64,
+    readers: Word64,
+    guests: Vec<Word64>,
+    pipe: Pipe,
+}
+
+/// A client's side: says to the driver's threads that there is work for them.
+#[derive(Debug)]
+pub struct RemoteWaker {
+    waiting: Word64,
+    readers: Word64,
+    pipe: Pipe,
+    /// The shared page, in whose slots the driver reads that this client knocks.
+    page: Region,
+    client_id: i64,
+    /// The client has its turns on the driver's own threads, which wake each other.
+    is_at_home: AtomicBool,
+}
+
+impl Gate {
+    /// Makes a new one, in place of what a dead driver has left.
+    pub(super) fn make(directory: &Path, is_named: bool) -> io::Result<Self> {
+        let huge_page = FileRegions.huge_page_size(directory);
+        let len = huge_page.map_or(PAGE, |size| size as usize);
+        let page = FileRegions.create(&directory.join(WAITING), len, Pages::Populated)?;
+        let pipe = Pipe::make(&directory.join(PIPE))?;
+        let word = |at| page.word64(at).map_err(io::Error::other);
+        for (at, value) in PIPE_AT.into_iter().zip(pipe.address()) {
+            word(at)?.fetch_set(value.cast_signed());
+        }
+        if !is_named {
+            std::fs::remove_file(directory.join(PIPE))?;
+        }
+        let guests = (0..GUESTS_MAX).map(|at| word(GUESTS_AT + 8 * at));
+        Ok(Self {
+            waiting: word(0)?,
+            readers: word(READERS_AT)?,
+            guests: guests.collect::<io::Result<_>>()?,
+            pipe,
+        })
+    }
+
+    /// What each knock ends waits by, as an eventfd that nobody reads.
+    pub(super) fn descriptor(&self) -> RawFd {
+        self.pipe.file.as_raw_fd()
+    }
+
+    /// `who` is about to wait. The caller's fence follows.
+    pub(super) fn announce(&self, who: u64, reads: bool) {
+        self.waiting.fetch_or(who.cast_signed());
+        if reads {
+            self.readers.fetch_or(who.cast_signed());
+        }
+    }
+
+    pub(super) fn is_announced(&self, who: u64) -> bool {
+        self.waiting.load_relaxed().cast_unsigned() & who != 0
+    }
+
+    pub(super) fn withdraw(&self, who: u64) {
+        self.readers.fetch_and(!who.cast_signed());
+        self.waiting.fetch_and(!who.cast_signed());
+    }
+
+    /// Whether a client knocks.
+    pub(super) fn knows(&self, client_id: i64) -> bool {
+        let mut guests = self.guests.iter();
+        guests.any(|guest| guest.load_relaxed() == client_id)
+    }
+
+    /// Frees the slot of each client for which `keeps` returns false.
+    pub(super) fn retain(&self, mut keeps: impl FnMut(i64) -> bool) {
+        for guest in &self.guests {
+            let client_id = guest.load_relaxed();
+            if client_id != 0 && !keeps(client_id) {
+                guest.compare_and_set(client_id, 0);
+            }
+        }
+    }
+
+    /// Whether a client's knocks come here.
+    pub(super) fn is_where(&self, remote_waker: &RemoteWaker) -> bool {
+        self.pipe.id == remote_waker.pipe.id
+    }
+}
+
+impl RemoteWaker {
+    /// For a client of the driver in that directory; `None` where nobody can be woken: Aeron's driver, one without bells, a simulated
+    /// one.
+    pub fn find(names: &RegionMapper, directory: &Path, client_id: i64) -> Option<Self> {
+        let page = names.open(&directory.join(WAITING)).ok()?;
+        let named = Pipe::open(&directory.join(PIPE)).ok();
+        let pipe = named.or_else(|| Pipe::find(&page))?;
+        let remote_waker = Self {
+            waiting: page.word64(0).ok()?,
+            readers: page.word64(READERS_AT).ok()?,
+            pipe,
+            page,
+            client_id,
+            is_at_home: AtomicBool::new(false),
+        };
+        remote_waker.claim_slot();
+        Some(remote_waker)
+    }
+
+    /// Takes a free slot unless the client has one. The slot tells the driver that it need not poll
+    /// for this client.
+    ///
+    /// A client calls this with each heartbeat, because all slots may have been taken when it
+    /// connected, and because the driver frees the slot of a client that has sent no command yet.
+    pub fn claim_slot(&self) {
+        if self
+            .slots()
+            .all(|slot| slot.load_relaxed() != self.client_id)
+        {
+            self.slots()
+                .any(|slot| slot.compare_and_set(0, self.client_id));
+        }
+    }
+
+    fn slots(&self) -> impl Iterator<Item = Word64> {
+        (0..GUESTS_MAX).filter_map(|at| self.page.word64(GUESTS_AT + 8 * at).ok())
+    }
+
+    /// After the client did something that the driver has work by.
+    ///
+    /// There is no fence between that and the look at who waits: what was stored before is out long before a thread that has just
+    /// announced itself comes to look at it, for it asks the system first. If it were not, it would be seen when the wait ends.
+    #[inline]
+    pub fn wake(&self) {
+        compiler_fence(Ordering::SeqCst);
+        if self.waiting.load_relaxed() != 0 {
+            self.wake_sleepers();
+        }
+    }
+
+    /// The same for what the driver has no work by, but others on its threads who read it: a message within the machine.
+    #[inline]
+    pub fn wake_readers(&self) {
+        compiler_fence(Ordering::SeqCst);
+        if self.readers.load_relaxed() != 0 {
+            self.wake_sleepers();
+        }
+    }
+
+    /// The word that is zero as long as [`Self::wake`], or [`Self::wake_readers`], would wake nobody.
+    pub fn sleepers(&self, only_readers: bool) -> Word64 {
+        if only_readers {
+            self.readers.clone()
+        } else {
+            self.waiting.clone()
+        }
+    }
+
+    #[cold]
+    fn wake_sleepers(&self) {
+        // Relaxed: it says nothing of other memory.
+        if self.is_at_home.load(Ordering::Relaxed) {
+            return;
+        }
+        self.readers.fetch_set(0);
+        if self.waiting.fetch_set(0) != 0 {
+            self.pipe.signal();
+        }
+    }
+
+    /// The driver's threads wake each other for what this client does.
+    pub(super) fn stay_at_home(&self) {
+        self.is_at_home.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Drop for RemoteWaker {
+    fn drop(&mut self) {
+        self.slots()
+            .any(|slot| slot.compare_and_set(self.client_id, 0));
+    }
+}
+
+/// A pipe that nobody reads, so that each byte is told to all who poll it.
+#[derive(Debug)]
+struct Pipe {
+    file: File,
+    /// Device and inode.
+    id: (u64, u64),
+}
+
+impl Pipe {
+    fn make(path: &Path) -> io::Result<Self> {
+        match std::fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let name = std::ffi::CString::new(path.as_os_str().as_bytes())?;
+        // SAFETY: a string with an end, which outlives the call.
+        if unsafe { libc::mkfifo(name.as_ptr(), 0o666) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Self::open(path)
+    }
+
+    fn address(&self) -> [u64; 4] {
+        let descriptor = self.file.as_raw_fd().cast_unsigned();
+        [
+            std::process::id().into(),
+            descriptor.into(),
+            self.id.0,
+            self.id.1,
+        ]
+    }
+
+    /// The one whose address is in the page.
+    fn find(page: &Region) -> Option<Self> {
+        let read = |at| Some(page.word64(at).ok()?.load_relaxed().cast_unsigned());
+        let [process, descriptor, device, inode] = PIPE_AT.map(read);
+        let path = format!("/proc/{}/fd/{}", process?, descriptor?);
+        let id = (device?, inode?);
+        // In another container that number is another process, whose files are not even to be opened.
+        let about = std::fs::metadata(&path).ok()?;
+        if !about.file_type().is_fifo() || (about.dev(), about.ino()) != id {
+            return None;
+        }
+        Self::open(Path::new(&path))
+            .ok()
+            .filter(|pipe| pipe.id == id)
+    }
+
+    /// For reading, too: then there is always a reader, and writing ends no process.
+    fn open(path: &Path) -> io::Result<Self> {
+        let mut options = OpenOptions::new();
+        options.read(true).write(true);
+        let file = options.custom_flags(libc::O_NONBLOCK).open(path)?;
+        let about = file.metadata()?;
+        if !about.file_type().is_fifo() {
+            return Err(io::Error::new(ErrorKind::InvalidData, "no named pipe"));
+        }
+        Ok(Self {
+            file,
+            id: (about.dev(), about.ino()),
+        })
+    }
+
+    fn signal(&self) {
+        let is_full = |error: io::Error| error.kind() == ErrorKind::WouldBlock;
+        let mut file = &self.file;
+        if file.write(&[1]).is_err_and(is_full) {
+            // Whoever finds it full empties it.
+            let mut bytes = [0; 4_096];
+            while file.read(&mut bytes).is_ok_and(|count| count > 0) {}
+            // Fails only where others have filled it since, who have woken everybody.
+            let _ = file.write(&[1]);
+        }
+    }
+}
+
+#[cfg(all(test, not(miri), not(loom)))]
+mod tests {
+    use super::*;
+    use crate::{
+        testing::FreshDir,
+        wakers::{Listener, Wakers},
+    };
+
+    fn remote_waker(directory: &Path, client_id: i64) -> Option<RemoteWaker> {
+        RemoteWaker::find(&RegionMapper::of_files(), directory, client_id)
+    }
+
+    #[test]
+    fn a_client_wakes_who_waits_and_nobody_else() {
+        let directory = FreshDir::in_shm("gate");
+        let wakers = Wakers::new();
+        wakers.open_gate(directory.path()).unwrap();
+        let client = remote_waker(directory.path(), 7).unwrap();
+        let (worker, helper) = (
+            wakers.register(Listener::Worker).unwrap(),
+            wakers.register(Listener::Helper).unwrap(),
+        );
+        client.wake();
+        for waker in [&worker, &helper] {
+            waker.announce();
+            assert!(!waker.is_woken());
+        }
+        client.wake();
+        assert!(worker.is_woken() && !helper.is_woken());
+        worker.withdraw();
+        worker.announce();
+        assert!(!worker.is_woken());
+    }
+
+    #[test]
+    fn a_message_within_the_machine_wakes_threads_that_read() {
+        let directory = FreshDir::in_shm("gate-readers");
+        let wakers = Wakers::new();
+        wakers.open_gate(directory.path()).unwrap();
+        let client = remote_waker(directory.path(), 7).unwrap();
+        let waker = wakers.register(Listener::Worker).unwrap();
+        waker.announce();
+        client.wake_readers();
+        assert!(!waker.is_woken());
+        waker.withdraw();
+        wakers.waker_registry_of(&waker).welcome(8);
+        waker.announce();
+        client.wake_readers();
+        assert!(waker.is_woken());
+    }
+
+    #[test]
+    fn a_client_that_knocks_is_no_stranger_as_long_as_it_is_there() {
+        let directory = FreshDir::in_shm("gate-guests");
+        let wakers = Wakers::new();
+        wakers.open_gate(directory.path()).unwrap();
+        let waker_registry = wakers.waker_registry();
+        let client = remote_waker(directory.path(), 7).unwrap();
+        assert!(waker_registry.knows(7) && !waker_registry.knows(8));
+        drop(client);
+        assert!(!waker_registry.knows(7));
+    }
+
+    #[test]
+    fn a_freed_slot_goes_to_a_client_that_had_none() {
+        let directory = FreshDir::in_shm("gate-slots");
+        let wakers = Wakers::new();
+        wakers.open_gate(directory.path()).unwrap();
+        let waker_registry = wakers.waker_registry();
+        let connect = |id| remote_waker(directory.path(), id).unwrap();
+        let first: Vec<_> = (1..=GUESTS_MAX as i64).map(connect).collect();
+        let late = connect(1_000);
+        assert!(!waker_registry.knows(1_000));
+        waker_registry.retain_remote_wakers(|id| id != 5);
+        // A client that has a slot does not take a second one.
+        first[0].claim_slot();
+        late.claim_slot();
+        assert_eq!(
+            [1, 5, 1_000].map(|id| waker_registry.knows(id)),
+            [true, false, true]
+        );
+    }
+
+    #[test]
+    fn a_client_at_home_leaves_it_to_its_thread() {
+        let directory = FreshDir::in_shm("gate-home");
+        let (wakers, others) = (Wakers::new(), Wakers::new());
+        wakers.open_gate(directory.path()).unwrap();
+        let client = remote_waker(directory.path(), 7).unwrap();
+        let waker = wakers.register(Listener::Worker).unwrap();
+        others.waker_registry().take_in(&client);
+        waker.announce();
+        client.wake();
+        assert!(waker.is_woken(), "it lives elsewhere");
+        wakers.waker_registry().take_in(&client);
+        waker.announce();
+        client.wake();
+        assert!(!waker.is_woken());
+    }
+
+    #[test]
+    fn a_pipe_that_is_full_is_emptied() {
+        let directory = FreshDir::in_shm("gate-full");
+        let pipe = Pipe::make(&directory.join(PIPE)).unwrap();
+        let mut file = &pipe.file;
+        while file.write(&[0; 4_096]).is_ok() {}
+        pipe.signal();
+        assert_eq!(file.read(&mut [0; 8]).unwrap(), 1);
+    }
+
+    #[test]
+    fn without_a_driver_of_ours_there_is_no_gate() {
+        let directory = FreshDir::in_shm("gate-none");
+        assert!(remote_waker(directory.path(), 7).is_none());
+        std::fs::write(directory.join(WAITING), [0; PAGE]).unwrap();
+        std::fs::write(directory.join(PIPE), "a file").unwrap();
+        assert!(remote_waker(directory.path(), 7).is_none());
+    }
+
+    #[test]
+    fn a_directory_with_a_gate_has_only_files_that_can_be_copied() {
+        let directory = FreshDir::in_shm("gate-copy");
+        let wakers = Wakers::new();
+        wakers.open_gate(directory.path()).unwrap();
+        for entry in std::fs::read_dir(directory.path()).unwrap() {
+            assert!(entry.unwrap().file_type().unwrap().is_file());
+        }
+        let waker = wakers.register(Listener::Worker).unwrap();
+        waker.announce();
+        remote_waker(directory.path(), 7).unwrap().wake();
+        assert!(waker.is_woken());
+    }
+
+    #[test]
+    fn where_the_address_leads_to_another_pipe_only_a_name_helps() {
+        for is_named in [false, true] {
+            let directory = FreshDir::in_shm("gate-elsewhere");
+            let gate = Gate::make(directory.path(), is_named).unwrap();
+            let other = Pipe::make(&directory.join("other")).unwrap();
+            let page = FileRegions.open(&directory.join(WAITING)).unwrap();
+            let descriptor = page.word64(PIPE_AT[1]).unwrap();
+            descriptor.fetch_set(other.file.as_raw_fd().into());
+            let found = remote_waker(directory.path(), 7).map(|it| gate.is_where(&it));
+            assert_eq!(found, is_named.then_some(true));
+        }
+    }
+}

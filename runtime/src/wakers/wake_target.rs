@@ -1,0 +1,50 @@
+//! A wake target (`WakeTarget`) that records which thread runs a worker agent, so that a request for the
+//! worker wakes only that thread.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use super::{Waker, WakerRegistry};
+
+/// The bit of a helper's thread; 0 before its first turn. Clones are the same seat.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WakeTarget(Arc<AtomicU64>);
+
+impl WakeTarget {
+    /// In a turn of the helper, which stays on that thread.
+    pub(crate) fn take(&self, waker_registry: &WakerRegistry) {
+        // Relaxed, here and below: who sees it late wakes more threads than it must.
+        self.0.store(waker_registry.thread, Ordering::Relaxed);
+    }
+
+    /// Wakes the helper.
+    pub(crate) fn ring(&self, waker: &Waker) {
+        match self.0.load(Ordering::Relaxed) {
+            0 => waker.wake_helpers(),
+            thread => waker.ring(thread),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wakers::{Listener, Wakers};
+
+    #[test]
+    fn all_helpers_are_woken_until_it_is_known_which_one_is_meant() {
+        let (wakers, wake_target) = (Wakers::new(), WakeTarget::default());
+        let worker = wakers.register(Listener::Worker).unwrap();
+        let helpers = [Listener::Helper; 3].map(|listener| wakers.register(listener).unwrap());
+        let woken = || {
+            helpers.iter().for_each(Waker::announce);
+            wake_target.ring(&worker);
+            helpers.each_ref().map(Waker::is_woken)
+        };
+        assert_eq!(woken(), [true; 3]);
+        wake_target.take(&wakers.waker_registry_of(&helpers[1]));
+        assert_eq!(woken(), [false, true, false]);
+    }
+}

@@ -1,0 +1,193 @@
+//! What every backend must do with chores.
+
+use std::{net::Ipv4Addr, path::PathBuf, thread};
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::{Cycle, Rng},
+    halt::Halt,
+    invoker::{CycleStatus, Invoker},
+    io::{BlockingOp, BlockingWorker, FileAccess, Opening, Outcome, plain::PlainBackend},
+    mem::RegionMapper,
+};
+
+use super::{Make, directory, run_here};
+use crate::seat::Seats;
+
+pub(crate) fn does_blocking_ops_inline(make: Make) {
+    let mut seats = Seats::new(1, make(None));
+    lists_what_was_made(&mut seats);
+    lists_the_loopback_interface(&mut seats);
+}
+
+pub(crate) fn a_desk_on_another_thread_does_blocking_ops(make: Make) {
+    let (queues, counter) = BlockingWorker::new();
+    let halt = Halt::new();
+    let theirs = halt.clone();
+    thread::scope(|scope| {
+        scope.spawn(move || serve(queues, theirs));
+        let mut seats = Seats::new(1, make(Some(counter)));
+        lists_what_was_made(&mut seats);
+        halt.request("test", "done");
+    });
+}
+
+/// A name server that does not answer is given many seconds: whoever waits for a file meanwhile has it.
+pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
+    let (queues, counter) = BlockingWorker::new();
+    // It has no turns yet: so long its look-up takes.
+    let (resolver, counter) = counter.with_resolver();
+    let halt = Halt::new();
+    let [theirs, its] = [halt.clone(), halt.clone()];
+    thread::scope(|scope| {
+        scope.spawn(move || serve(queues, theirs));
+        let mut seats = Seats::new(1, make(Some(counter)));
+        let host = "localhost".to_owned();
+        let lookup = seats.turn(0, |cycle| {
+            cycle.chores.ask(BlockingOp::Resolve { host }).unwrap()
+        });
+        lists_what_was_made(&mut seats);
+        scope.spawn(move || serve(resolver, its));
+        let found = seats.outcome(0, lookup);
+        assert!(matches!(found, Outcome::Addresses(_)), "{found:?}");
+        halt.request("test", "done");
+    });
+}
+
+/// What lies at a desk when it ends, and what is asked for later, is done all the same: after a fault, all threads close at once.
+pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
+    let (queues, counter) = BlockingWorker::new();
+    let mut seats = Seats::new(1, make(Some(counter)));
+    let directory = directory("closed-desk");
+    let (path, file) = (directory.path.clone(), directory.path.join("file"));
+    let tickets = seats.turn(0, move |cycle| {
+        let opening = Opening::New { len: 1 };
+        let chores = [
+            BlockingOp::CreateDirectory { path },
+            BlockingOp::OpenFile {
+                path: file.clone(),
+                access: FileAccess::Buffered,
+                opening,
+            },
+            BlockingOp::Unlink { path: file },
+        ];
+        chores.map(|blocking_op| cycle.chores.ask(blocking_op).unwrap())
+    });
+    seats.cycle();
+    let halt = Halt::new();
+    // The one before it goes on, so that the thread and its agents live on.
+    let mut theirs = invoker(vec![Box::new(Lingers), Box::new(queues)], halt.clone());
+    halt.request("test", "the desk closes");
+    assert!(matches!(theirs.cycle().unwrap(), CycleStatus::Worked(_)));
+    let [made, opened, unlinked] = tickets.map(|ticket| seats.outcome(0, ticket));
+    assert!(matches!(made, Outcome::Done), "{made:?}");
+    assert!(matches!(opened, Outcome::File(_)), "{opened:?}");
+    assert!(matches!(unlinked, Outcome::Done), "{unlinked:?}");
+    let path = directory.path.clone();
+    let left = seats.ask(0, BlockingOp::ReadDirectory { path });
+    assert!(
+        matches!(&left, Outcome::Entries(left) if left.is_empty()),
+        "done in the order they were asked: {left:?}"
+    );
+}
+
+/// What an agent asks for in its last turns is done, though nobody hears of it: also when its thread ends with them, and the desk
+/// closes after it.
+pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
+    for has_desk in [false, true] {
+        let directory = directory("last-wish");
+        let wishes = ["last-turn", "closing"].map(|name| directory.path.join(name));
+        let agent = Testator {
+            wishes: wishes.clone(),
+        };
+        let (queues, counter) = BlockingWorker::new();
+        let halt = Halt::new();
+        let mut theirs = invoker(vec![Box::new(queues)], halt.clone());
+        theirs.cycle().unwrap();
+        run_here(vec![Box::new(agent)], make(has_desk.then_some(counter)));
+        halt.request("test", "the desk closes");
+        while theirs.cycle().unwrap() != CycleStatus::Ended {}
+        assert!(wishes.iter().all(|path| path.is_dir()), "{has_desk}");
+    }
+}
+
+/// Asks for directories and is at its end.
+struct Testator {
+    wishes: [PathBuf; 2],
+}
+
+impl Testator {
+    fn ask(&self, which: usize, cycle: &mut Cycle<'_>) {
+        let path = self.wishes[which].clone();
+        cycle
+            .chores
+            .ask(BlockingOp::CreateDirectory { path })
+            .unwrap();
+    }
+}
+
+impl Agent for Testator {
+    fn name(&self) -> &str {
+        "testator"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        self.ask(0, cycle);
+        Ok(WorkStatus::Finished)
+    }
+
+    fn on_close(&mut self, cycle: &mut Cycle<'_>) {
+        self.ask(1, cycle);
+    }
+}
+
+/// Never at its end.
+struct Lingers;
+
+impl Agent for Lingers {
+    fn name(&self) -> &str {
+        "lingers"
+    }
+
+    fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        Ok(WorkStatus::Worked(0))
+    }
+}
+
+fn lists_what_was_made(seats: &mut Seats) {
+    let directory = directory("chores");
+    for name in ["b", "a"] {
+        let path = directory.path.join(name);
+        let made = seats.ask(0, BlockingOp::CreateDirectory { path });
+        assert!(matches!(made, Outcome::Done), "{made:?}");
+    }
+    let path = directory.path.clone();
+    let Outcome::Entries(entries) = seats.ask(0, BlockingOp::ReadDirectory { path }) else {
+        panic!("a directory that is there is listed");
+    };
+    let names: Vec<_> = entries.iter().map(|entry| &entry.name[..]).collect();
+    assert_eq!(names, ["a", "b"]);
+}
+
+fn lists_the_loopback_interface(seats: &mut Seats) {
+    let Outcome::Interfaces(all) = seats.ask(0, BlockingOp::ListInterfaces) else {
+        panic!("every machine has interfaces");
+    };
+    let loopback = all.iter().find(|one| one.address == Ipv4Addr::LOCALHOST);
+    let loopback = loopback.unwrap_or_else(|| panic!("{all:?}"));
+    assert!(loopback.is_loopback && loopback.index > 0);
+    assert_eq!((&loopback.name[..], loopback.prefix_length), ("lo", 8));
+}
+
+fn serve(queues: BlockingWorker, halt: Halt) {
+    let mut invoker = invoker(vec![Box::new(queues)], halt);
+    while invoker.cycle().unwrap() != CycleStatus::Ended {
+        invoker.park(100_000).unwrap();
+    }
+}
+
+pub(crate) fn invoker(agents: Vec<Box<dyn Agent>>, halt: Halt) -> Invoker {
+    let backend = Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), None)) as _);
+    let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
+    Invoker::new(agents, backend, Rng::with_seed(2), halt, on_fault)
+}

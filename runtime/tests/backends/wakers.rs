@@ -1,0 +1,267 @@
+//! Threads that wake each other.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use crossbeam_channel::{Receiver, Sender, unbounded};
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    clock::Now,
+    cycle::{Cycle, Rng},
+    halt::Halt,
+    idle::IdleStrategy,
+    invoker::{CycleStatus, Invoker},
+    io::{BlockingOp, Interest, IoWork, Outcome, Socket, SocketOptions},
+    mem::{RegionMapper, Word32},
+    runner::{Runners, ThreadPlan},
+    testing::FreshDir,
+    wakers::{RemoteWaker, Wakers},
+};
+
+use crate::conformance::Make;
+
+/// Times that the ball crosses the net.
+const CROSSINGS: i32 = 2_000;
+/// As long as a thread may wait that has nothing else to look for.
+const LONG_NS: u64 = 100_000_000;
+
+/// Plays a ball back whenever it is on its side: even numbers are one side's, odd ones the other's.
+struct Player {
+    side: i32,
+    ball: Word32,
+}
+
+impl Agent for Player {
+    fn name(&self) -> &str {
+        "player"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        // No clock brings it work.
+        cycle.wake.at(i64::MAX);
+        let crossed = self.ball.load_acquire();
+        if crossed >= CROSSINGS {
+            return Ok(WorkStatus::Finished);
+        }
+        if crossed % 2 != self.side {
+            return Ok(WorkStatus::Worked(0));
+        }
+        self.ball.store_release(crossed + 1);
+        Ok(WorkStatus::Worked(1))
+    }
+}
+
+fn invoker(make: Make, agent: Box<dyn Agent>, halt: &Halt) -> Invoker {
+    let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
+    let (agents, rng) = (vec![agent], Rng::with_seed(1));
+    Invoker::new(agents, make(None), rng, halt.clone(), on_fault)
+}
+
+/// What a player's thread asked of the system, and how many of its waits nobody ended.
+#[derive(Debug)]
+struct Played {
+    work: IoWork,
+    in_vain: usize,
+}
+
+/// The loop of a caller that owns its thread.
+fn play(mut invoker: Invoker) -> Played {
+    let mut played = Played {
+        work: IoWork::default(),
+        in_vain: 0,
+    };
+    while let CycleStatus::Worked(work) = invoker.cycle().unwrap() {
+        if work == 0 {
+            let before_ns = Now::read().mono_ns;
+            invoker.park(LONG_NS).unwrap();
+            let waited_ns = Now::read().mono_ns - before_ns;
+            played.in_vain += usize::from(waited_ns.unsigned_abs() >= LONG_NS);
+        }
+        played.work = invoker.io_work().map_or(played.work, |(_, work)| work);
+    }
+    played
+}
+
+/// Two threads, of which one always waits for the other: no ring is missed, and none costs more than it must.
+pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
+    let (ball, halt) = (Word32::alone(0), Halt::with_wakers(&Wakers::new()));
+    let players = [0, 1].map(|side| {
+        let player = Box::new(Player {
+            side,
+            ball: ball.clone(),
+        });
+        let invoker = invoker(make, player, &halt);
+        let thread = std::thread::Builder::new();
+        thread.spawn(move || play(invoker)).unwrap()
+    });
+    for played in players.map(|player| player.join().unwrap()) {
+        // On a machine that is late by as much, a wait may seem to have had its full length.
+        assert!(played.in_vain <= 20, "{played:?}");
+        // For a crossing and back: a wait, a ring, and what it costs to learn that it was one.
+        let most = 4 * CROSSINGS.unsigned_abs() / 2;
+        assert!(played.work.system_calls <= most.into(), "{played:?}");
+    }
+}
+
+/// A client of another process has no thread of the node's, and wakes those that wait all the same.
+pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
+    let (ball, wakers, directory) = (Word32::alone(0), Wakers::new(), FreshDir::in_shm("gate"));
+    wakers.open_gate(directory.path()).unwrap();
+    let player = Box::new(Player {
+        side: 0,
+        ball: ball.clone(),
+    });
+    let invoker = invoker(make, player, &Halt::with_wakers(&wakers));
+    let node = std::thread::Builder::new();
+    let node = node.spawn(move || play(invoker)).unwrap();
+    let client = RemoteWaker::find(&RegionMapper::of_files(), directory.path(), 7).unwrap();
+    loop {
+        let crossed = ball.load_acquire();
+        if crossed % 2 == 1 {
+            ball.store_release(crossed + 1);
+            client.wake();
+        }
+        if crossed >= CROSSINGS {
+            break;
+        }
+        std::thread::yield_now();
+    }
+    let played = node.join().unwrap();
+    assert!(played.in_vain <= 20, "{played:?}");
+}
+
+/// Sends a datagram back whenever one comes, until enough have.
+struct Echo {
+    socket: Option<Socket>,
+    /// Where the first goes.
+    serves: Option<SocketAddr>,
+    came: usize,
+    tell: Sender<SocketAddr>,
+}
+
+/// Datagrams that each side takes.
+const DATAGRAMS: usize = 1_000;
+
+impl Agent for Echo {
+    fn name(&self) -> &str {
+        "echo"
+    }
+
+    fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
+        let (local, options) = ((Ipv4Addr::LOCALHOST, 0).into(), SocketOptions::UNICAST);
+        cycle
+            .chores
+            .ask(BlockingOp::Bind { local, options })
+            .unwrap();
+        Ok(())
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        for done in cycle.mail.take_completions() {
+            if let Outcome::Socket(token) = done.outcome {
+                self.tell.send(token.local_address()).unwrap();
+                self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
+            }
+        }
+        let Some(socket) = self.socket else {
+            return Ok(WorkStatus::Worked(0));
+        };
+        let back = cycle.mail.datagrams().map(|datagram| datagram.from).last();
+        self.came += usize::from(back.is_some());
+        let Some(to) = back.or_else(|| self.serves.take()) else {
+            return Ok(WorkStatus::Worked(0));
+        };
+        cycle.net.send_copy(socket, b"ball", Some(to)).unwrap();
+        Ok(match self.came {
+            DATAGRAMS => WorkStatus::Finished,
+            _ => WorkStatus::Worked(1),
+        })
+    }
+}
+
+/// A wait, a receive, a send, and a look for more: that is what a datagram costs that comes alone.
+pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
+    let (tell, bound) = unbounded();
+    let player = |serves| {
+        // Two nodes: neither is rung by the other.
+        let halt = Halt::with_wakers(&Wakers::new());
+        let echo = Box::new(Echo {
+            socket: None,
+            serves,
+            came: 0,
+            tell: tell.clone(),
+        });
+        let invoker = invoker(make, echo, &halt);
+        let thread = std::thread::Builder::new();
+        thread.spawn(move || play(invoker)).unwrap()
+    };
+    let receiver = player(None);
+    let server = player(Some(bound.recv().unwrap()));
+    for player in [receiver, server] {
+        let played = player.join().unwrap();
+        let calls = played.work.system_calls;
+        assert!(calls <= 6 * DATAGRAMS as u64, "{played:?}");
+    }
+}
+
+/// Has nothing to do, in a node without strangers. Tells how many turns it has had when its time is over.
+struct Idler {
+    for_ns: i64,
+    until_ns: Option<i64>,
+    turns: usize,
+    tell: Sender<usize>,
+}
+
+impl Agent for Idler {
+    fn name(&self) -> &str {
+        "idler"
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        cycle.waker_registry.expect_strangers(false);
+        let now_ns = cycle.now.mono_ns;
+        let until_ns = *self.until_ns.get_or_insert(now_ns + self.for_ns);
+        self.turns += 1;
+        cycle.wake.at(until_ns);
+        if now_ns < until_ns {
+            return Ok(WorkStatus::Worked(0));
+        }
+        self.tell.send(self.turns).unwrap();
+        Ok(WorkStatus::Finished)
+    }
+}
+
+fn start_idlers(make: Make, for_ns: i64) -> (Runners, Receiver<usize>) {
+    let halt = Halt::with_wakers(&Wakers::new());
+    let mut runners = Runners::new(halt.clone());
+    let (tell, turns) = unbounded();
+    for name in ["one", "two"] {
+        let plan = ThreadPlan {
+            name: name.to_owned(),
+            core: None,
+            idle: IdleStrategy::BACKOFF,
+        };
+        let idler = Box::new(Idler {
+            for_ns,
+            until_ns: None,
+            turns: 0,
+            tell: tell.clone(),
+        });
+        runners.start(plan, invoker(make, idler, &halt)).unwrap();
+    }
+    (runners, turns)
+}
+
+/// A hundred wake-ups a second. (A machine that is slow makes them fewer.)
+pub(crate) fn an_idle_thread_hardly_wakes(make: Make) {
+    let (runners, turns) = start_idlers(make, 500_000_000);
+    assert_eq!(runners.join(), None);
+    for turns in turns.iter() {
+        assert!(turns <= 70, "{turns} turns in half a second");
+    }
+}
+
+/// A halt wakes threads that have nothing to do for an hour.
+pub(crate) fn a_halt_wakes_everybody(make: Make) {
+    let (runners, _turns) = start_idlers(make, 3_600_000_000_000);
+    assert_eq!(runners.stop("test", "enough").unwrap().by, "test");
+}

@@ -1,0 +1,88 @@
+//! Threads that wake each other: whoever is not woken though there is work for it stalls.
+
+use taranis_runtime::{
+    agent::{Agent, WorkStatus},
+    mem::Word32,
+    sim::{NotReached, Settings, Simulation},
+};
+
+use crate::script::{SECOND_NS, Script, thread};
+
+/// Times that the ball crosses the net.
+const CROSSINGS: i32 = 100;
+
+/// What a player says it has done when it has played the ball.
+type Says = fn() -> WorkStatus;
+
+/// Plays the ball back whenever it is on its side.
+fn player(side: i32, ball: Word32, says: Says) -> Box<dyn Agent> {
+    Script::agent(move |_| {
+        let crossed = ball.load_acquire();
+        if crossed % 2 != side {
+            return Ok(WorkStatus::Worked(0));
+        }
+        ball.store_release(crossed + 1);
+        Ok(says())
+    })
+}
+
+/// A game between two threads that look by themselves once a second. It may take ten milliseconds.
+fn game(seed: u64, says: Says) -> Result<(), NotReached> {
+    let mut settings = Settings::seeded(seed);
+    settings.bells = true;
+    settings.longest_idle_ns = SECOND_NS;
+    let mut simulation = Simulation::new(settings);
+    let host = simulation.add_host("host", &[]);
+    let ball = Word32::alone(0);
+    simulation.start("game", host, |place| {
+        let players = [0, 1].map(|side| player(side, ball.clone(), says));
+        players.map(|player| thread(place, vec![player])).into()
+    });
+    simulation.run_until(10_000_000, |_| ball.load_acquire() >= CROSSINGS)
+}
+
+#[test]
+fn whoever_worked_wakes_whoever_waits() {
+    for seed in 0..20 {
+        game(seed, || WorkStatus::Worked(1)).unwrap();
+    }
+}
+
+/// Nobody is woken by somebody who says that he did nothing.
+#[test]
+fn a_missed_ring_is_a_stall() {
+    for seed in 0..20 {
+        game(seed, || WorkStatus::Worked(0)).unwrap_err();
+    }
+}
+
+#[test]
+fn a_thread_that_waits_has_its_wake_ups_and_its_end() {
+    for seed in 0..20 {
+        let mut settings = Settings::seeded(seed);
+        settings.bells = true;
+        settings.longest_idle_ns = SECOND_NS;
+        let mut simulation = Simulation::new(settings);
+        let host = simulation.add_host("host", &[]);
+        let ticks = Word32::alone(0);
+        let ticker = {
+            let (ticks, mut next_ns) = (ticks.clone(), None);
+            Script::agent(move |cycle| {
+                let now_ns = cycle.now.mono_ns;
+                let next_ns = next_ns.get_or_insert(now_ns);
+                if now_ns >= *next_ns {
+                    ticks.fetch_add(1);
+                    *next_ns += 1_000_000;
+                }
+                cycle.wake.at(*next_ns);
+                Ok(WorkStatus::Worked(0))
+            })
+        };
+        let process = simulation.start("ticker", host, |place| vec![thread(place, vec![ticker])]);
+        simulation.run_for(100_000_000);
+        assert!((99..=101).contains(&ticks.load_acquire()), "{ticks:?}");
+        simulation.act(taranis_runtime::sim::Act::Stop(process));
+        let is_over = |simulation: &mut Simulation| !simulation.is_alive(process);
+        simulation.run_until(1_000_000, is_over).unwrap();
+    }
+}

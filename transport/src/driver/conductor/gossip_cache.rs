@@ -1,0 +1,285 @@
+//! The name cache and neighbour list (`GossipCache`) of the gossip protocol through which drivers
+//! resolve each other's names (spec 03 §8.3).
+//!
+//! This module does no I/O. It consumes resolution entries and produces frames, and the caller
+//! passes in the time.
+
+use std::net::{IpAddr, SocketAddr};
+
+use crate::frame::{EntryFault, Resolution, ResolutionEntry, ResolutionWriter};
+
+/// Names and neighbours that are remembered. Whoever sends makes them up: beyond this, strangers have to wait.
+const NAMES_MAX: usize = 1024;
+const NEIGHBORS_MAX: usize = 128;
+/// The longest name that Aeron's drivers take.
+const NAME_LENGTH_MAX: usize = 512;
+const MS: i64 = 1_000_000;
+
+/// Names with their drivers' addresses, and the drivers that are told.
+#[derive(Debug)]
+pub(crate) struct GossipCache {
+    own_name: String,
+    own_address: SocketAddr,
+    timeout_ns: i64,
+    names: Vec<Known>,
+    neighbors: Vec<Neighbor>,
+}
+
+#[derive(Debug)]
+struct Known {
+    name: Box<[u8]>,
+    address: SocketAddr,
+    heard_ns: i64,
+}
+
+#[derive(Debug)]
+struct Neighbor {
+    address: SocketAddr,
+    heard_ns: i64,
+}
+
+impl GossipCache {
+    pub(crate) fn new(own_name: String, own_address: SocketAddr, timeout_ns: i64) -> Self {
+        Self {
+            own_name,
+            own_address,
+            timeout_ns,
+            names: Vec::new(),
+            neighbors: Vec::new(),
+        }
+    }
+
+    /// The socket is bound there, with the port that the system chose if it was to.
+    pub(crate) fn set_own_address(&mut self, address: SocketAddr) {
+        self.own_address = address;
+    }
+
+    pub(crate) fn names(&self) -> usize {
+        self.names.len()
+    }
+
+    /// Where the other drivers are, the newest last.
+    pub(crate) fn neighbors(&self) -> impl Iterator<Item = SocketAddr> {
+        self.neighbors.iter().map(|one| one.address)
+    }
+
+    pub(crate) fn is_neighbor(&self, address: SocketAddr) -> bool {
+        self.neighbors().any(|known| known == address)
+    }
+
+    /// Where the driver of that name is: IPv4 before IPv6, as for all names.
+    pub(crate) fn address_of(&self, name: &str) -> Option<IpAddr> {
+        if name == self.own_name {
+            return Some(self.own_address.ip());
+        }
+        let of_name = self.names.iter();
+        let of_name = of_name.filter(|known| *known.name == *name.as_bytes());
+        let addresses = of_name.map(|known| known.address.ip());
+        addresses.min_by_key(IpAddr::is_ipv6)
+    }
+
+    /// What a driver tells.
+    pub(crate) fn on_frame(
+        &mut self,
+        frame: &Resolution<'_>,
+        from: SocketAddr,
+        now_ns: i64,
+    ) -> Result<(), EntryFault> {
+        for entry in frame.entries() {
+            self.on_entry(&entry?, from, now_ns);
+        }
+        Ok(())
+    }
+
+    fn on_entry(&mut self, entry: &ResolutionEntry<'_>, from: SocketAddr, now_ns: i64) {
+        let is_own =
+            entry.udp_port == self.own_address.port() && entry.name == self.own_name.as_bytes();
+        let mut address = SocketAddr::new(entry.address, entry.udp_port);
+        if entry.is_self && entry.address.is_unspecified() {
+            address = from;
+        }
+        let ip = address.ip();
+        let is_named = (1..=NAME_LENGTH_MAX).contains(&entry.name.len());
+        let is_nowhere = ip.is_unspecified() || ip.is_multicast() || address.port() == 0;
+        let heard_ns = now_ns - i64::from(entry.age_in_ms.max(0)) * MS;
+        if is_own || !is_named || is_nowhere || self.is_over(heard_ns, now_ns) {
+            return;
+        }
+        self.learn_name(entry.name, address, heard_ns);
+        let has_room = self.neighbors.len() < NEIGHBORS_MAX;
+        let mut neighbors = self.neighbors.iter_mut();
+        match neighbors.find(|one| one.address == address) {
+            // What others say of it may be of a driver that is gone.
+            Some(known) if entry.is_self => known.heard_ns = known.heard_ns.max(heard_ns),
+            Some(_) => {}
+            None if has_room => {
+                self.neighbors.push(Neighbor { address, heard_ns });
+            }
+            None => {}
+        }
+    }
+
+    /// The latest word counts: drivers pass on what they heard, also of one that has moved since.
+    fn learn_name(&mut self, name: &[u8], address: SocketAddr, heard_ns: i64) {
+        let is_it = |known: &&mut Known| {
+            *known.name == *name && known.address.is_ipv4() == address.is_ipv4()
+        };
+        let has_room = self.names.len() < NAMES_MAX;
+        match self.names.iter_mut().find(is_it) {
+            Some(known) if heard_ns >= known.heard_ns => {
+                (known.address, known.heard_ns) = (address, heard_ns);
+            }
+            Some(_) => {}
+            None if has_room => self.names.push(Known {
+                name: name.into(),
+                address,
+                heard_ns,
+            }),
+            None => {}
+        }
+    }
+
+    /// Forgets whoever was not heard of for too long; `on_gone` is told of each such neighbour.
+    pub(crate) fn expire(&mut self, now_ns: i64, on_gone: impl FnMut(SocketAddr)) {
+        let timeout_ns = self.timeout_ns;
+        let is_alive = |heard_ns: i64| now_ns < heard_ns.saturating_add(timeout_ns);
+        self.names.retain(|known| is_alive(known.heard_ns));
+        let gone = self.neighbors.extract_if(.., |one| !is_alive(one.heard_ns));
+        gone.map(|one| one.address).for_each(on_gone);
+    }
+
+    fn is_over(&self, heard_ns: i64, now_ns: i64) -> bool {
+        now_ns >= heard_ns.saturating_add(self.timeout_ns)
+    }
+
+    /// The frame with this driver's own name; how long it is.
+    pub(crate) fn write_own(&self, out: &mut [u8]) -> usize {
+        let entry = ResolutionEntry {
+            is_self: true,
+            udp_port: self.own_address.port(),
+            age_in_ms: 0,
+            address: self.own_address.ip(),
+            name: self.own_name.as_bytes(),
+        };
+        let mut writer = ResolutionWriter::new(out);
+        let added = writer.add(&entry);
+        added.and_then(|_| writer.finish()).unwrap_or(0)
+    }
+
+    /// The frames with all other names, each as long as `buffer` at most.
+    pub(crate) fn write_names(&self, buffer: &mut [u8], now_ns: i64, mut send: impl FnMut(&[u8])) {
+        let mut left = self.names.iter().peekable();
+        while left.peek().is_some() {
+            let mut writer = ResolutionWriter::new(buffer);
+            while let Some(known) = left.peek() {
+                let age_ms = (now_ns - known.heard_ns) / MS;
+                let entry = ResolutionEntry {
+                    is_self: false,
+                    udp_port: known.address.port(),
+                    age_in_ms: i32::try_from(age_ms).unwrap_or(i32::MAX),
+                    address: known.address.ip(),
+                    name: &known.name,
+                };
+                if writer.add(&entry) == Ok(false) {
+                    break;
+                }
+                left.next();
+            }
+            let Ok(len) = writer.finish() else {
+                return;
+            };
+            send(&buffer[..len]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: i64 = 1_000 * MS;
+    const TIMEOUT: i64 = 10 * SECOND;
+
+    fn at(host: u8) -> SocketAddr {
+        ([10, 0, 0, host], 8050).into()
+    }
+
+    fn driver(host: u8) -> GossipCache {
+        GossipCache::new(format!("driver{host}"), at(host), TIMEOUT)
+    }
+
+    /// Has a driver hear of another: its own name, and what else it knows.
+    fn tell(from: &GossipCache, to: &mut GossipCache, now_ns: i64) {
+        let mut buffer = [0; 1408];
+        let len = from.write_own(&mut buffer);
+        let mut frames = vec![buffer[..len].to_vec()];
+        from.write_names(&mut buffer, now_ns, |frame| frames.push(frame.to_vec()));
+        for frame in frames {
+            let frame = Resolution::decode(&frame).unwrap();
+            to.on_frame(&frame, from.own_address, now_ns).unwrap();
+        }
+    }
+
+    #[test]
+    fn names_go_from_driver_to_driver_and_end_with_their_owner() {
+        let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
+        tell(&one, &mut two, 0);
+        tell(&two, &mut three, SECOND);
+        tell(&three, &mut one, SECOND);
+        assert_eq!(three.address_of("driver1"), Some(at(1).ip()));
+        assert_eq!(one.neighbors().collect::<Vec<_>>(), [at(3), at(2)]);
+        assert_eq!(one.address_of("driver1"), Some(at(1).ip()), "its own");
+
+        // The first is gone. However often others speak of it, it is not heard of again.
+        for now_ns in (2..12).map(|now| now * SECOND) {
+            tell(&two, &mut three, now_ns);
+            tell(&three, &mut two, now_ns);
+            two.expire(now_ns, drop);
+            three.expire(now_ns, drop);
+        }
+        assert_eq!((two.names(), three.names()), (1, 1));
+        assert_eq!(three.neighbors().collect::<Vec<_>>(), [at(2)]);
+        assert_eq!(three.address_of("driver1"), None);
+    }
+
+    #[test]
+    fn a_driver_that_moved_is_not_taken_back_by_old_news() {
+        let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
+        tell(&one, &mut two, 0);
+        one.set_own_address(at(9));
+        tell(&one, &mut three, SECOND);
+        tell(&two, &mut three, 2 * SECOND);
+        assert_eq!(three.address_of("driver1"), Some(at(9).ip()));
+    }
+
+    /// Somebody who listens at all addresses is where its frame comes from.
+    #[test]
+    fn a_wildcard_is_the_sender() {
+        let [one, mut two] = [1, 2].map(driver);
+        let mut buffer = [0; 1408];
+        let wild = GossipCache::new("wild".to_owned(), ([0, 0, 0, 0], 8050).into(), TIMEOUT);
+        let len = wild.write_own(&mut buffer);
+        let frame = Resolution::decode(&buffer[..len]).unwrap();
+        two.on_frame(&frame, one.own_address, 0).unwrap();
+        assert_eq!(two.address_of("wild"), Some(at(1).ip()));
+        assert!(two.is_neighbor(at(1)));
+    }
+
+    #[test]
+    fn strangers_fill_no_memory_and_all_names_are_told() {
+        let mut one = driver(1);
+        for name in 0..3_000_u16 {
+            let [high, low] = name.to_be_bytes();
+            let address = SocketAddr::from(([10, 1, high, low], 8050));
+            let other = GossipCache::new(format!("stranger{name}"), address, TIMEOUT);
+            tell(&other, &mut one, 0);
+        }
+        assert_eq!(one.names(), NAMES_MAX);
+        assert_eq!(one.neighbors().count(), NEIGHBORS_MAX);
+        let mut entries = 0;
+        one.write_names(&mut [0; 1408], 0, |frame| {
+            entries += Resolution::decode(frame).unwrap().entries().count();
+        });
+        assert_eq!(entries, NAMES_MAX);
+    }
+}
