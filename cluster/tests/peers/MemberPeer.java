@@ -25,6 +25,8 @@ import org.agrona.CloseHelper;
 import org.agrona.DirectBuffer;
 import org.agrona.ErrorHandler;
 import org.agrona.ExpandableArrayBuffer;
+import org.agrona.concurrent.BackoffIdleStrategy;
+import org.agrona.concurrent.IdleStrategy;
 import org.agrona.concurrent.ShutdownSignalBarrier;
 
 import java.io.File;
@@ -52,10 +54,12 @@ public class MemberPeer
         final ShutdownSignalBarrier barrier = new ShutdownSignalBarrier();
         // What a test shows when it fails.
         final ErrorHandler complain = (error) -> System.err.println(LocalTime.now() + " " + error);
+        final DriverIdle driverIdle = new DriverIdle();
         final MediaDriver.Context driver = new MediaDriver.Context()
             .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
             .aeronDirectoryName(driverDir)
             .threadingMode(ThreadingMode.SHARED)
+            .sharedIdleStrategy(driverIdle)
             .termBufferSparseFile(true)
             .publicationTermBufferLength(1024 * 1024)
             .ipcTermBufferLength(1024 * 1024)
@@ -89,7 +93,8 @@ public class MemberPeer
             .aeronDirectoryName(driverDir)
             .clusterDir(clusterDir)
             .archiveContext(local(driverDir))
-            .terminationHook(barrier::signalAll)
+            // The service ends before its consensus module sends TerminationAck, so it must not end the process.
+            .terminationHook(() -> {})
             .errorHandler(complain)
             .clusteredService(new Auction());
         final ArchivingMediaDriver below = ArchivingMediaDriver.launch(driver, archive);
@@ -97,11 +102,52 @@ public class MemberPeer
         final ClusteredServiceContainer service =
             toml.contains("service = \"none\"") ? null : ClusteredServiceContainer.launch(container);
         barrier.await();
+        driverIdle.awaitAllSent();
         consensus.close();
         CloseHelper.close(service);
         below.close();
         // After a signal it would not be a success.
         Runtime.getRuntime().halt(0);
+    }
+
+    /**
+     * Counts the driver's empty duty cycles. A follower offers TerminationAck only once, just before it ends, and a
+     * driver that is closed at once may never send it.
+     */
+    static class DriverIdle implements IdleStrategy
+    {
+        private final IdleStrategy backoff = new BackoffIdleStrategy(10, 20, 1_000, 1_000_000);
+        private volatile long emptyCycles;
+
+        /** Waits for a whole empty duty cycle. A driver under load may have none, so the wait is bounded. */
+        void awaitAllSent()
+        {
+            final long wanted = emptyCycles + 2;
+            final long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(2);
+            while (emptyCycles < wanted && System.nanoTime() < deadline)
+            {
+                Thread.yield();
+            }
+        }
+
+        public void idle(final int workCount)
+        {
+            if (workCount == 0)
+            {
+                emptyCycles++;
+            }
+            backoff.idle(workCount);
+        }
+
+        public void idle()
+        {
+            idle(0);
+        }
+
+        public void reset()
+        {
+            backoff.reset();
+        }
     }
 
     static AeronArchive.Context local(final String driverDir)
