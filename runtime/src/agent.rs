@@ -6,89 +6,96 @@ use std::{error::Error, fmt};
 
 use crate::cycle::Cycle;
 
-/// A piece of work that is done in turns, and never waits.
+/// A component that does its work in duty cycles and never blocks.
 ///
-/// An agent does not know its thread, and nothing but the [`Cycle`] of its turn leads to the outside world. It never waits
-/// for another agent: what it must await is a state of its own, during which it goes on with the rest of its work.
+/// An agent does not know which thread runs it, and reaches the outside world only through the
+/// [`Cycle`] that it is given. It never waits for another agent. It tracks a pending result as a
+/// state of its own, and continues its other work in the meantime.
 pub trait Agent: Send {
-    /// Its name in Aeron's terms (spec 01 §1.7): of its thread, when it has one of its own, and in messages.
+    /// Returns the agent's name in Aeron's terms (spec 01 §1.7). The name appears in messages, and
+    /// is the name of the agent's thread if it has a dedicated one.
     fn name(&self) -> &str;
 
-    /// Called once before the first turn, on the thread of all turns.
+    /// Called once before the first duty cycle, on the thread that runs the agent.
     ///
     /// # Errors
-    /// Ends the agent's life before it began; [`Self::on_close`] still follows.
+    /// An error ends the agent without any duty cycle. [`Self::on_close`] is still called.
     fn on_start(&mut self, _cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         Ok(())
     }
 
-    /// One turn.
+    /// Runs one duty cycle.
     ///
     /// # Errors
-    /// A [`Fault`], whose class says whether the agent goes on.
+    /// A [`Fault`], whose class determines whether the agent keeps running.
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault>;
 
-    /// One turn after the agent was asked to stop, in place of [`Self::do_work`], until it answers [`WorkStatus::Finished`].
-    /// The agents before it on its thread go on working meanwhile.
+    /// Runs one duty cycle during shutdown. After a stop request, this is called instead of
+    /// [`Self::do_work`] until it returns [`WorkStatus::Finished`]. The agents that precede this
+    /// one on its thread keep working in the meantime.
     ///
     /// # Errors
-    /// Any fault ends the agent.
+    /// Any error ends the agent.
     fn close_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         Ok(WorkStatus::Finished)
     }
 
-    /// Called once at the end, on the thread of all turns, also when the start failed. What it stages is submitted, but no
-    /// completion comes back.
+    /// Called once when the agent ends, on the thread that runs it, even if its start failed. I/O
+    /// that is queued here is submitted, but no completion is delivered.
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {}
 
-    /// Whether this agent runs callbacks that may idle, and so is given [`Cycle::run_peers`]. Such an agent is never run
-    /// nested in another's turn.
+    /// Returns whether this agent runs callbacks that may idle, and therefore needs
+    /// [`Cycle::run_peers`]. Such an agent is never run nested in another agent's duty cycle.
     fn may_idle(&self) -> bool {
         false
     }
 
-    /// Whether a turn may last for as long as others like: a callback that does not return, a disk that does not answer. Then this thread's signs of life are
-    /// given in its place ([`crate::heartbeat`]), and an end does not wait for it for ever.
+    /// Returns whether an application callback or a disk can block this agent's duty cycle
+    /// indefinitely. During such a stall, another thread updates this thread's heartbeats
+    /// ([`crate::heartbeat`]), and shutdown waits only for a limited time.
     fn may_be_held_up(&self) -> bool {
         self.may_idle()
     }
 
-    /// Whether a turn may be held up by others for as long as they like (a name server that does not answer), while an orderly end
-    /// needs nothing of it. A thread that has only such agents is not waited for then.
+    /// Returns whether this agent can block indefinitely, for example on a DNS server, and is not
+    /// needed for an orderly shutdown. Shutdown waits only briefly for a thread that has only such
+    /// agents.
     fn may_be_left(&self) -> bool {
         false
     }
 
-    /// Whether nothing brings it work but its own wake-ups and what other agents ask through their backends, as chores and flushes
-    /// are. A thread that has only such agents is not woken by what others do ([`crate::wakers`]).
+    /// Returns whether this agent's work comes only from its own timers and from requests that
+    /// other agents make through their backends, such as blocking operations and fsyncs. Other
+    /// activity does not wake a thread that has only such agents ([`crate::wakers`]).
     fn only_serves(&self) -> bool {
         false
     }
 
-    /// Whether it sends what other agents write. On one thread with an agent that [may idle](Self::may_idle), which is a whole node's,
-    /// it has its turn behind those who write: what came in is answered in the same cycle.
+    /// Returns whether this agent sends the data that other agents write. A thread that has both
+    /// such an agent and one that [may idle](Self::may_idle) runs a whole node. There, this agent
+    /// runs after the writers, so that a request is answered in the cycle in which it arrived.
     fn sends_for_others(&self) -> bool {
         false
     }
 
-    /// Whether no message goes through it: it looks after streams, as conductors do. On a whole node's thread it has its turn when
-    /// the cycle's messages have left.
+    /// Returns whether this agent only manages streams, as conductors do, and is not on the message
+    /// path. On a thread that runs a whole node, it runs after the cycle's messages have been sent.
     fn keeps_house(&self) -> bool {
         false
     }
 }
 
-/// What a turn came to.
+/// The result of an agent's duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkStatus {
-    /// That much was done; 0 lets the thread's idle strategy act.
+    /// The work count. A count of 0 lets the thread's idle strategy act.
     Worked(usize),
-    /// The agent is at its end: its [`Agent::on_close`] is called and its turns are over.
+    /// The agent has finished. Its [`Agent::on_close`] is called, and it is not run again.
     Finished,
 }
 
 impl WorkStatus {
-    /// The work done.
+    /// Returns the work count, which is 1 for `Finished`.
     pub fn work(self) -> usize {
         match self {
             Self::Worked(count) => count,
@@ -97,24 +104,25 @@ impl WorkStatus {
     }
 }
 
-/// Something went wrong in a turn. (A fault that ends one session or stream is that agent's own business.)
+/// An error from an agent's duty cycle. An error that ends only one session or stream is handled by
+/// the agent itself instead.
 #[derive(Debug)]
 pub struct Fault {
     class: FaultClass,
     cause: Box<dyn Error + Send + Sync>,
 }
 
-/// What follows from a fault.
+/// How the runtime responds to a `Fault`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultClass {
-    /// It is counted and reported, and the agent goes on.
+    /// The error is counted and reported, and the agent keeps running.
     Count,
     /// The whole node stops.
     Stop,
 }
 
 impl Fault {
-    /// A fault to count and go on.
+    /// Creates an error that is counted and does not stop the agent.
     pub fn count(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self {
             class: FaultClass::Count,
@@ -122,7 +130,7 @@ impl Fault {
         }
     }
 
-    /// A fault that stops the node.
+    /// Creates an error that stops the node.
     pub fn stop(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self {
             class: FaultClass::Stop,
@@ -130,7 +138,7 @@ impl Fault {
         }
     }
 
-    /// What follows from it.
+    /// Returns how the runtime responds to this error.
     pub fn class(&self) -> FaultClass {
         self.class
     }

@@ -7,17 +7,18 @@ use std::{io, mem, ptr};
 
 const MESSAGE: &[u8] = b"a page of a mapped file can't be had (SIGBUS): most likely there is no room left where the driver's directory is, or an archive's\n";
 
-/// Has this process say on standard error what a SIGBUS means, before it ends of it as ever.
+/// Installs a handler that prints the likely cause of a SIGBUS to standard error. The signal still
+/// terminates the process.
 ///
 /// # Errors
-/// When the system refuses a handler.
+/// Fails if the handler cannot be installed.
 pub fn explain() -> io::Result<()> {
     // SAFETY: all zeros are a valid action: no flags, and an empty mask.
     let mut action: libc::sigaction = unsafe { mem::zeroed() };
     action.sa_sigaction = on_bus_error as *const () as libc::sighandler_t;
-    // Once: the touch is made again, and ends the process.
+    // The handler runs once. The faulting access is then repeated and terminates the process.
     action.sa_flags = libc::SA_RESETHAND;
-    // SAFETY: the handler makes one system call, on memory that is always there.
+    // SAFETY: the handler only makes one system call, on static memory.
     if unsafe { libc::sigaction(libc::SIGBUS, &raw const action, ptr::null_mut()) } == 0 {
         return Ok(());
     }
@@ -25,7 +26,7 @@ pub fn explain() -> io::Result<()> {
 }
 
 extern "C" fn on_bus_error(_signal: libc::c_int) {
-    // SAFETY: may be called by a handler; nobody can be told if it fails.
+    // SAFETY: `write` is async-signal-safe, and `MESSAGE` is static. A failure cannot be reported.
     unsafe { libc::write(libc::STDERR_FILENO, MESSAGE.as_ptr().cast(), MESSAGE.len()) };
 }
 

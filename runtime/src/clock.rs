@@ -1,17 +1,18 @@
 //! The monotonic and epoch clocks. The runtime reads the time once per duty cycle and passes it to
 //! the agent.
 
-/// The clocks, read once per turn.
+/// A reading of both clocks, taken once per duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Monotonic nanoseconds (`CLOCK_MONOTONIC`); liveness and time-outs run on this.
+    /// Monotonic time in nanoseconds (`CLOCK_MONOTONIC`), used for liveness checks and timeouts.
     pub mono_ns: i64,
-    /// Nanoseconds since the Unix epoch; only for what a format carries. May jump.
+    /// Nanoseconds since the Unix epoch. This clock can jump, so use it only where a data format
+    /// requires it.
     pub epoch_ns: i64,
 }
 
 impl Now {
-    /// Reads the system's clocks. Agents don't: their cycle carries the time.
+    /// Reads the system clocks. Agents use the time in their `Cycle` instead.
     #[inline]
     pub fn read() -> Self {
         Self {
@@ -20,20 +21,21 @@ impl Now {
         }
     }
 
-    /// Milliseconds since the Unix epoch, as heartbeats carry them.
+    /// Returns the milliseconds since the Unix epoch, which is the format of heartbeats.
     pub fn epoch_ms(self) -> i64 {
         self.epoch_ns.div_euclid(1_000_000)
     }
 }
 
-/// The clocks of a thread. How far the epoch is ahead of the monotonic clock is read now and then, so that a turn costs one reading.
+/// A thread's time source. It caches the offset between the epoch clock and the monotonic clock, so
+/// that a duty cycle usually needs only one clock reading.
 #[derive(Debug)]
 pub(crate) struct Clocks {
-    /// Both, when they were last compared.
+    /// The readings of both clocks when the offset was last measured.
     compared: Now,
 }
 
-/// For so long it may go unnoticed that somebody has set the epoch's clock.
+/// How often the offset is measured, and so how long a step of the epoch clock can go unnoticed.
 const COMPARED_EVERY_NS: i64 = 100_000;
 
 impl Clocks {
@@ -57,17 +59,18 @@ impl Clocks {
     }
 }
 
-/// The largest number of processes that Linux can be set to.
+/// The highest `pid_max` that Linux allows.
 const PID_MAX: libc::pid_t = 1 << 22;
 
-/// Processor time that a process has used, with all threads it ever had. `None` when there is no such process.
+/// Returns the CPU time in nanoseconds that a process has used, including its terminated threads,
+/// or `None` if the process does not exist.
 pub fn cpu_ns_of(pid: u32) -> Option<i64> {
-    // A clock's id has no room for more.
+    // A clock id cannot encode a larger process id.
     let pid = libc::pid_t::try_from(pid)
         .ok()
         .filter(|pid| *pid <= PID_MAX)?;
     let mut clock = 0;
-    // SAFETY: the kernel fills the clock's id, and refuses processes that are not there.
+    // SAFETY: the kernel writes the clock id to `clock`, or fails if the process does not exist.
     let refusal = unsafe { libc::clock_getcpuclockid(pid, &raw mut clock) };
     (refusal == 0).then(|| read(clock))
 }
@@ -78,7 +81,8 @@ fn read(clock: libc::clockid_t) -> i64 {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: the kernel fills the timespec, or leaves it: the system's clocks exist on every Linux, a process may have ended since.
+    // SAFETY: the kernel either fills the timespec or leaves it unchanged. The system clocks always
+    // exist, but a process's CPU clock disappears with the process.
     let _ = unsafe { libc::clock_gettime(clock, &raw mut time) };
     time.tv_sec * 1_000_000_000 + time.tv_nsec
 }

@@ -9,30 +9,31 @@ use crate::{
     wakers::WakerRegistry,
 };
 
-/// The world as an agent sees it in one turn: built anew for each turn, with public fields so that borrows are disjoint.
+/// An agent's view of the outside world during one duty cycle. It is rebuilt for each duty cycle,
+/// and its fields are public so that they can be borrowed separately.
 ///
-/// `mail` holds what came for the agent since its last turn; `net`, `files` and `chores` take what it stages, which goes to
-/// the system when its turn ends.
+/// `mail` holds what has arrived since the agent's last duty cycle. `net`, `files` and `chores`
+/// queue operations, which are submitted when the duty cycle ends.
 pub struct Cycle<'a> {
-    /// The clocks, read once.
+    /// The time at the start of this duty cycle.
     pub now: Now,
-    /// Datagrams and completions since the last turn.
+    /// The datagrams and completions that have arrived since the last duty cycle.
     pub mail: &'a mut CompletionQueue,
-    /// Sends.
+    /// The submission queue for network sends.
     pub net: &'a mut NetOut,
-    /// Reads, writes and syncs of durable files.
+    /// The submission queue for reads, writes and syncs of durable files.
     pub files: &'a mut FileOps,
-    /// Shared memory by name.
+    /// The mapper that opens shared memory by path.
     pub names: &'a RegionMapper,
-    /// What may block.
+    /// The submission queue for blocking operations.
     pub chores: &'a mut BlockingOps,
-    /// The thread's random numbers.
+    /// The agent's random number generator.
     pub rng: &'a mut Rng,
-    /// When the next turn is wanted at the latest.
+    /// The deadline for the agent's next duty cycle, which the agent can set.
     pub wake: &'a mut Wake,
-    /// Who writes into shared memory and wakes this thread.
+    /// The registry of the clients that wake this thread after writing to shared memory.
     pub waker_registry: &'a WakerRegistry,
-    /// Who gives this thread's signs of life while it is held up.
+    /// The handle for registering heartbeats that must continue while this thread is stalled.
     pub heartbeats: &'a Heartbeats,
     #[doc(hidden)]
     #[deprecated(note = "use `waker_registry`")]
@@ -44,14 +45,15 @@ pub struct Cycle<'a> {
 }
 
 impl Cycle<'_> {
-    /// One turn of the thread's other agents, for a callback that idles (on back-pressure); then reads the clocks again.
-    /// Returns the work they did.
+    /// Runs one duty cycle of each other agent on this thread, and then updates `now`. It is meant
+    /// for a callback that idles, for example on back pressure. Returns the other agents' work
+    /// count.
     ///
     /// # Errors
-    /// [`Stopping`]: the callback must come back without having done what it idled for.
+    /// [`Stopping`] if the node is stopping. The callback must then give up and return.
     ///
     /// # Panics
-    /// For an agent that did not say [`crate::agent::Agent::may_idle`].
+    /// Panics unless the agent's [`crate::agent::Agent::may_idle`] returns `true`.
     pub fn run_peers(&mut self) -> Result<usize, Stopping> {
         let peers = self
             .peers
@@ -63,15 +65,16 @@ impl Cycle<'_> {
     }
 }
 
-/// The random numbers of a thread: seeded by the system, or by the simulator.
+/// The random number generator of agents, seeded by the system or by the simulator.
 pub type Rng = fastrand::Rng;
 
-/// The node is stopping (asked to, a simulated kill, a peer's fault): nothing idles any longer.
+/// The error that ends an idling callback because the node is stopping, after a stop request, a
+/// simulated kill or another agent's failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node is stopping")]
 pub struct Stopping;
 
-/// One turn of the agents beside the running one.
+/// Runs one duty cycle of the other agents on the running agent's thread.
 pub(crate) trait PeerTurns {
     fn turn(&mut self) -> Result<(usize, Now), Stopping>;
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::{heartbeat::Heartbeats, wakers::Wakers};
 
-/// The request to stop, shared by the threads of one node (and by nothing else: two nodes in one process have two).
+/// A stop flag that all threads of one node share. Two nodes in one process have separate flags.
 #[derive(Clone, Debug, Default)]
 pub struct Halt {
     reason: Arc<OnceLock<HaltReason>>,
@@ -13,22 +13,23 @@ pub struct Halt {
     heartbeats: Heartbeats,
 }
 
-/// Who asked first, and why.
+/// The source and the reason of the first stop request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HaltReason {
-    /// The agent, or the application.
+    /// The name of the agent or application that requested the stop.
     pub by: String,
-    /// In words.
+    /// The reason, in human-readable form.
     pub why: String,
 }
 
 impl Halt {
-    /// A halt that nobody requested yet, of threads that look for work by themselves.
+    /// Creates an unset flag for threads that poll for work and do not wake each other.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The same for threads that wake each other, and those of other halts with the same bells.
+    /// Creates an unset flag for threads that wake each other, and that also wake the threads of
+    /// other flags with the same `wakers`.
     pub fn with_wakers(wakers: &Wakers) -> Self {
         Self {
             reason: Arc::default(),
@@ -37,19 +38,20 @@ impl Halt {
         }
     }
 
-    /// The same for threads whose signs of life somebody gives while they are held up.
+    /// Sets the heartbeat thread that updates heartbeats while one of this flag's threads is
+    /// stalled.
     #[must_use]
     pub fn with_heartbeats(self, heartbeats: &Heartbeats) -> Self {
         let heartbeats = heartbeats.clone();
         Self { heartbeats, ..self }
     }
 
-    /// Who gives its threads' signs of life while they are held up.
+    /// Returns the handle of the heartbeat thread that covers for stalled threads.
     pub fn heartbeats(&self) -> &Heartbeats {
         &self.heartbeats
     }
 
-    /// What its threads wake each other by.
+    /// Returns the wakers with which the threads wake each other.
     pub fn wakers(&self) -> &Wakers {
         &self.wakers
     }
@@ -64,13 +66,13 @@ impl Halt {
         self.wakers.wake_all();
     }
 
-    /// Whether somebody asked.
+    /// Returns whether a stop has been requested.
     #[inline]
     pub fn is_requested(&self) -> bool {
         self.reason.get().is_some()
     }
 
-    /// The first reason.
+    /// Returns the reason of the first stop request, if there was one.
     #[inline]
     pub fn reason(&self) -> Option<&HaltReason> {
         self.reason.get()

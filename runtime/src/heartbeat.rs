@@ -5,8 +5,8 @@
 //! meantime, and observers would conclude that all of them have died.
 //!
 //! ```text
-//!   duty cycle that may block ── TurnClock ───► PulseAgent, on its own thread, detects a stall,
-//!   that thread's heartbeats ─── Pulse::keep ─► updates them, and logs the agent and the duration
+//!   duty cycle that may block ── CycleClock ───────► HeartbeatAgent (own thread) sees a stall,
+//!   that thread's heartbeats ─── Heartbeats::keep ─► updates them, logs the agent and duration
 //! ```
 //!
 //! Only duty cycles that an application or a disk can block are watched. If one of Taranis's own
@@ -23,24 +23,28 @@ use crate::{
     mem::Word64,
 };
 
-/// From when on a turn counts as held up. Whoever looks for signs of life waits for several seconds.
+/// The duration after which a duty cycle counts as stalled. Heartbeat timeouts are several seconds
+/// long.
 const HELD_UP_NS: i64 = 1_000_000_000;
-/// Between two looks, and two signs of life.
+/// The interval between stall checks, and between the heartbeats written for a stalled thread.
 const LOOK_NS: i64 = 250_000_000;
-/// From when on it is said; and again whenever it has lasted twice as long.
+/// The duration after which a stall is logged. It is logged again whenever its duration has
+/// doubled.
 const TOLD_NS: i64 = 2_000_000_000;
 
-/// Something by which others see that an agent lives: a heartbeat in shared memory.
+/// Updates an agent's heartbeat in shared memory, which shows others that the agent is alive.
 pub trait HeartbeatWriter: Send {
-    /// Gives it in the agent's place. Returns whether it will be needed again.
+    /// Writes the heartbeat on the agent's behalf. Returns whether this writer is still needed.
     fn beat(&mut self, now: Now) -> bool;
 }
 
-/// The way to a node's [`HeartbeatAgent`]; without one, signs of life end with their thread's turns.
+/// A handle to a node's [`HeartbeatAgent`]. The default value has no agent, so heartbeats stop
+/// while their thread is stalled.
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeats(Option<Sender<News>>);
 
-/// Looks after the threads of a node. Role `pulse`: it needs a thread that nothing holds up.
+/// The agent that watches a node's threads for stalls. Its role is `pulse`, and it needs a thread
+/// that never blocks.
 pub struct HeartbeatAgent {
     news: Receiver<News>,
     threads: Vec<Watched>,
@@ -51,47 +55,48 @@ enum News {
     Sign(ThreadId, Box<dyn HeartbeatWriter>),
 }
 
-/// One thread.
+/// A thread that is watched for stalls.
 struct Watched {
     id: ThreadId,
     name: String,
     agents: Vec<String>,
     clock: TurnClock,
     signs: Vec<Box<dyn HeartbeatWriter>>,
-    /// How long the turn had lasted when it was last told.
+    /// The duration of the current stall when it was last logged, or 0.
     told_ns: i64,
 }
 
-/// Since when a thread has been in a turn that others may hold up, and whose turn it is.
+/// The start time and the agent of a thread's current duty cycle, if that cycle can block.
 ///
 /// | word | writer | ordering | readers |
 /// |---|---|---|---|
-/// | agent | the thread | relaxed, before since | whoever saw since: relaxed |
-/// | since | the thread | release | pulse agent, who waits for the thread's end: acquire |
+/// | `agent` | the thread | relaxed, before `since` | any reader of `since`: relaxed |
+/// | `since` | the thread | release | the heartbeat agent, and a thread that joins this one: acquire |
 #[derive(Clone, Debug)]
 pub(crate) struct TurnClock {
     since: Word64,
     agent: Word64,
 }
 
-/// No such turn.
+/// The value of `since` while no duty cycle that can block is running.
 const NONE: i64 = i64::MIN;
 
 impl Heartbeats {
-    /// A node's.
+    /// Creates the handle and the heartbeat agent of a node.
     pub fn new() -> (Self, HeartbeatAgent) {
-        // Bounded by what the node has: a few messages for each of its threads.
+        // The queue is bounded in practice, because each thread sends only a few messages.
         let (sender, news) = unbounded();
         let threads = Vec::new();
         (Self(Some(sender)), HeartbeatAgent { news, threads })
     }
 
-    /// Has a sign of life given whenever the calling thread is held up. To be called on the thread of the agent whose it is.
+    /// Registers a heartbeat to be written whenever the calling thread is stalled. Call this on the
+    /// thread of the agent that owns the heartbeat.
     pub fn keep(&self, sign: Box<dyn HeartbeatWriter>) {
         self.tell(|| News::Sign(thread::current().id(), sign));
     }
 
-    /// Has the calling thread looked after.
+    /// Registers the calling thread to be watched for stalls.
     pub(crate) fn watch(&self, agents: Vec<String>, clock: TurnClock) {
         self.tell(|| {
             let this = thread::current();
@@ -108,7 +113,7 @@ impl Heartbeats {
 
     fn tell(&self, news: impl FnOnce() -> News) {
         if let Some(sender) = &self.0 {
-            // It ends last of all: who ends after it needs no sign of life.
+            // The heartbeat agent stops last, so no heartbeat is needed once the send can fail.
             let _ = sender.send(news());
         }
     }
@@ -133,7 +138,7 @@ impl HeartbeatAgent {
 }
 
 impl Watched {
-    /// Gives its signs of life if it is held up.
+    /// Writes the thread's heartbeats and returns `Some` if the thread is stalled.
     fn look(&mut self, now: Now) -> Option<()> {
         let held = self.clock.held_up(now.mono_ns);
         let Some((agent, held_ns)) = held.filter(|(_, held_ns)| *held_ns >= HELD_UP_NS) else {
@@ -168,7 +173,7 @@ impl Agent for HeartbeatAgent {
         Ok(WorkStatus::Worked(0))
     }
 
-    /// Nobody's work holds a thread up.
+    /// Activity on other threads creates no work for this agent.
     fn only_serves(&self) -> bool {
         true
     }
@@ -182,7 +187,7 @@ impl TurnClock {
         }
     }
 
-    /// The turn of a thread's agent begins, or goes on after others had theirs.
+    /// Records that an agent's duty cycle begins, or resumes after running the other agents.
     #[inline]
     pub(crate) fn begin(&self, agent: u16, now_ns: i64) {
         self.agent.store_relaxed(agent.into());
@@ -195,7 +200,7 @@ impl TurnClock {
         self.since.store_release(NONE);
     }
 
-    /// Whose turn it is, and for how long it has been.
+    /// Returns the index of the running agent and the duration of its duty cycle so far.
     pub(crate) fn held_up(&self, now_ns: i64) -> Option<(usize, i64)> {
         // SYNC turn-clock: pairs with `begin`.
         let since_ns = self.since.load_acquire();

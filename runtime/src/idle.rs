@@ -7,16 +7,16 @@ use std::{hint, mem, thread, time::Duration};
 
 use crate::invoker::CycleStatus;
 
-/// What to do before the next cycle.
+/// The action to take before the next duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
-    /// Nothing: go on at once.
+    /// Continue immediately.
     None,
     /// One pause hint to the processor.
     Spin,
     /// Give up the rest of the time slice.
     Yield,
-    /// Wait for at most this many nanoseconds; datagrams may end it early.
+    /// Park for at most this many nanoseconds. An arriving datagram may end the park early.
     Park(u64),
 }
 
@@ -25,29 +25,29 @@ pub enum Pause {
 pub enum IdleStrategy {
     /// Never pauses.
     NoOp,
-    /// Pause hints only: lowest latency, one core burnt.
+    /// Issues only pause hints. This has the lowest latency, and occupies a whole core.
     BusySpin,
     /// Yields only.
     Yielding,
     /// Parks for a fixed time.
     Sleeping {
-        /// Length of a park.
+        /// The duration of each park, in nanoseconds.
         park_ns: u64,
     },
-    /// Spins, then yields, then parks ever longer.
+    /// Spins, then yields, then parks for increasing periods.
     Backoff(Backoff),
 }
 
-/// Aeron's backing-off state machine with its parameters and state.
+/// The parameters and the state of Aeron's backoff idle strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// Pause hints before yielding.
+    /// The number of pause hints before the strategy starts to yield.
     pub max_spins: u64,
-    /// Yields before parking.
+    /// The number of yields before the strategy starts to park.
     pub max_yields: u64,
-    /// First park.
+    /// The duration of the first park, in nanoseconds.
     pub min_park_ns: u64,
-    /// Longest park.
+    /// The maximum duration of a park, in nanoseconds.
     pub max_park_ns: u64,
     state: BackoffState,
 }
@@ -64,7 +64,8 @@ impl IdleStrategy {
     /// Aeron's default: `backoff` with 10 spins, 20 yields, parks from 1 µs to 1 ms.
     pub const BACKOFF: Self = Self::Backoff(Backoff::new(10, 20, 1_000, 1_000_000));
 
-    /// The strategy of an Aeron alias (`noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms`, `backoff`), with Aeron's defaults.
+    /// Returns the strategy for an Aeron alias (`noop`, `spin`, `yield`, `sleep-ns`, `sleep-ms`,
+    /// `backoff`), with Aeron's default parameters.
     pub fn from_alias(alias: &str) -> Option<Self> {
         match alias {
             "noop" => Some(Self::NoOp),
@@ -77,11 +78,12 @@ impl IdleStrategy {
         }
     }
 
-    /// The aliases that [`Self::from_alias`] knows.
+    /// The aliases that [`Self::from_alias`] accepts.
     pub const ALIASES: [&'static str; 6] =
         ["noop", "spin", "yield", "sleep-ns", "sleep-ms", "backoff"];
 
-    /// What to do after a cycle with `work`; any work starts the idling over.
+    /// Returns the action to take after a duty cycle with work count `work`. Any work resets the
+    /// strategy.
     #[inline]
     pub fn idle(&mut self, work: usize) -> Pause {
         if work > 0 {
@@ -99,7 +101,8 @@ impl IdleStrategy {
         }
     }
 
-    /// Does what [`Self::idle`] says, on the calling thread: for an application's own loop, never for an agent.
+    /// Performs the action that [`Self::idle`] returns on the calling thread. This is for an
+    /// application's own loop, and an agent must never call it.
     #[inline]
     pub fn pause(&mut self, work: usize) {
         match self.idle(work) {
@@ -112,7 +115,7 @@ impl IdleStrategy {
 }
 
 impl Backoff {
-    /// The state machine at its start.
+    /// Creates the strategy in its initial state.
     pub const fn new(max_spins: u64, max_yields: u64, min_park_ns: u64, max_park_ns: u64) -> Self {
         Self {
             max_spins,
@@ -157,60 +160,63 @@ impl Backoff {
     }
 }
 
-/// How a thread that others wake goes on without work: it waits. What it waits for wakes it, so a wait has an end only for agents that look at
-/// clocks, and for what nobody rings for: messages of other processes, in shared memory.
+/// Decides when, and for how long, an idle thread with a waker parks.
 ///
-/// A thread that meets such messages loses its patience: as long as they keep coming, waits begin short and grow, as with Aeron.
+/// New work normally wakes the thread. A park needs a timeout only for agents' timers and for work
+/// that comes without a wake-up, namely messages that other processes write to shared memory. While
+/// such messages keep arriving, parks start short and grow, as with Aeron's backoff strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WaitPolicy {
     next: Next,
-    /// How long the next wait is at least.
+    /// The minimum duration of the next park. It doubles with each park and is reset by work.
     grown_ns: u64,
-    /// The last wait ended by itself.
+    /// Whether the last park ended without a wake-up or a due timer.
     ran_out: bool,
-    /// Long waits until it is patient again.
+    /// The number of full-length parks that remain until parks no longer start short.
     lost: u32,
-    /// Somebody rang soon after the last wait had begun: more is about to come.
+    /// Whether the last park was woken soon after it began, which suggests that more work is
+    /// coming.
     is_brisk: bool,
-    /// Cycles without work until the next wait.
+    /// The number of idle duty cycles that remain before the next park.
     tries: u32,
 }
 
-/// What comes next.
+/// The thread's next step: another duty cycle or a park.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Next {
-    /// There was work, or there is some soon.
+    /// There was work, or work is expected soon.
     #[default]
     Cycle,
     Wait,
 }
 
-/// How a wait ended.
+/// The reason why a park ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Woken {
-    /// Somebody rang.
+    /// Another thread or a client woke the thread.
     Rung,
-    /// An agent wanted a turn.
+    /// An agent's deadline was reached.
     Due,
-    /// Its time was over, or something came in.
+    /// The park timed out, or a datagram or completion arrived.
     Late,
 }
 
-/// The first wait of a thread without patience.
+/// The duration of the first park while work arrives without wake-ups.
 const SHORT_NS: u64 = 8_000;
-/// Whoever is rung as soon as that looks some more times before it waits again: a wait and a ring cost more than that.
+/// A thread that is woken within this time runs `TRIES` idle duty cycles before it parks again,
+/// because a park and a wake-up cost more than those.
 const BRISK_NS: i64 = 50_000;
 const TRIES: u32 = 20;
-/// Long waits in vain after which nobody is expected any more who does not ring.
+/// The number of full-length parks after which work without a wake-up is no longer expected.
 const FORGOTTEN_AFTER: u32 = 100;
 
 impl WaitPolicy {
-    /// Whether it is time for a wait.
+    /// Returns whether the thread should park next.
     pub(crate) fn may_wait(&self) -> bool {
         self.next == Next::Wait
     }
 
-    /// How long to wait: at first, and at most.
+    /// Returns the duration of the next park, given the initial and the maximum duration.
     pub(crate) fn next_wait(&self, first_ns: u64, longest_ns: u64) -> u64 {
         let first_ns = match self.lost {
             0 => first_ns,
@@ -219,7 +225,8 @@ impl WaitPolicy {
         self.grown_ns.max(first_ns).min(longest_ns)
     }
 
-    /// What a cycle came to. Returns whether it found work when a wait had ended by itself.
+    /// Records the result of a duty cycle. Returns whether the cycle found work after a park that
+    /// ended without a wake-up or a due timer.
     pub(crate) fn note(&mut self, cycled: CycleStatus) -> bool {
         let ran_out = mem::take(&mut self.ran_out);
         let has_worked = cycled != CycleStatus::Worked(0);
@@ -235,23 +242,25 @@ impl WaitPolicy {
         has_worked && ran_out
     }
 
-    /// The work that was just done is likely the last: unless it is rung briskly, the next cycle is the look before a wait.
+    /// Notes that no more work is likely. Unless wake-ups are frequent, the next duty cycle is the
+    /// final check before a park.
     pub(crate) fn expect_no_more(&mut self) {
         if self.tries == 0 {
             self.next = Next::Wait;
         }
     }
 
-    /// Whether the next cycle follows one without work: others may need the core.
+    /// Returns whether the thread is retrying after an idle duty cycle, and so should yield its
+    /// core.
     pub(crate) fn is_trying(&self) -> bool {
         self.next == Next::Cycle && (1..TRIES).contains(&self.tries)
     }
 
-    /// A wait of `ns` is over, after `took_ns`.
+    /// Records that a park with a timeout of `ns` ended after `took_ns`.
     pub(crate) fn waited(&mut self, ns: u64, woken: Woken, took_ns: i64) {
         self.is_brisk = woken == Woken::Rung && took_ns < BRISK_NS;
         if self.grown_ns > ns {
-            // It was as long as it may be.
+            // The park had the maximum duration.
             self.lost = self.lost.saturating_sub(1);
         }
         self.grown_ns = ns.saturating_mul(2);
@@ -261,7 +270,7 @@ impl WaitPolicy {
         }
     }
 
-    /// There was work that nobody rang for.
+    /// Records that work arrived without a wake-up, so that parks start short for a while.
     pub(crate) fn lose(&mut self) {
         self.lost = FORGOTTEN_AFTER;
     }
@@ -273,7 +282,7 @@ mod tests {
 
     const LONGEST_NS: u64 = 20_000;
 
-    /// The next wait, which ends by itself.
+    /// Simulates a park that times out, and returns its duration.
     fn wait(wait_policy: &mut WaitPolicy) -> u64 {
         wait_policy.note(CycleStatus::Worked(0));
         assert!(wait_policy.may_wait());
@@ -344,7 +353,8 @@ mod tests {
         }
     }
 
-    /// 01 §2.2: with 10/20 defaults: 1 free cycle, 10 pauses, 20 yields, 1 free cycle, then 1, 2, 4 … 512 µs, 1 ms, 1 ms.
+    /// 01 §2.2: the default sequence is 1 cycle without a pause, 10 spins, 20 yields, 1 cycle
+    /// without a pause, and then parks of 1, 2, 4 … 512 µs, 1 ms, 1 ms.
     #[test]
     fn backoff_goes_through_aerons_sequence_and_work_resets_it() {
         let mut strategy = IdleStrategy::BACKOFF;

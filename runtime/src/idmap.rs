@@ -7,9 +7,10 @@
 
 use std::mem;
 
-/// A map from `i64` ids to `V`: get, insert and remove take constant time, iteration follows insertion.
+/// A map from `i64` ids to `V` that iterates in insertion order. Lookup, insertion and removal take
+/// constant time.
 ///
-/// Up to its capacity nothing is allocated; beyond it the map doubles.
+/// The map does not allocate within its capacity, and doubles when it is full.
 ///
 /// ```
 /// use taranis_runtime::idmap::IdMap;
@@ -22,9 +23,10 @@ use std::mem;
 /// ```
 #[derive(Clone, Debug)]
 pub struct IdMap<V> {
-    /// Entries in no order, linked in the order of insertion; vacant ones are linked through `next`.
+    /// The entries, linked in insertion order. Vacant entries form a free list through `next`.
     entries: Vec<Entry<V>>,
-    /// Hash table of indices into `entries`, or `NONE`. Its length is 0 or a power of two, at least half of it empty.
+    /// A hash table of indices into `entries`, or `NONE`. Its length is 0 or a power of two, and at
+    /// least half of it is empty.
     table: Vec<u32>,
     first: u32,
     last: u32,
@@ -43,7 +45,7 @@ struct Entry<V> {
 const NONE: u32 = u32::MAX;
 
 impl<V> IdMap<V> {
-    /// An empty map that allocates at the first insertion.
+    /// Creates an empty map, which allocates on the first insertion.
     pub const fn new() -> Self {
         Self {
             entries: Vec::new(),
@@ -55,17 +57,17 @@ impl<V> IdMap<V> {
         }
     }
 
-    /// An empty map with room for `capacity` values.
+    /// Creates an empty map with room for `capacity` values.
     pub fn with_capacity(capacity: usize) -> Self {
         let mut map = Self::new();
         map.reserve(capacity);
         map
     }
 
-    /// Makes room for `additional` more values.
+    /// Reserves room for `additional` more values.
     ///
     /// # Panics
-    /// When there would be more than 2^31 of them.
+    /// Panics if the total would exceed 2^31 values.
     pub fn reserve(&mut self, additional: usize) {
         let wanted = self.len + additional;
         assert!(wanted <= 1 << 31, "{wanted} values in an IdMap");
@@ -77,7 +79,8 @@ impl<V> IdMap<V> {
         }
     }
 
-    /// Stores a value; returns the one stored under that key before, whose place in the order it takes.
+    /// Inserts a value, and returns the key's previous value. An existing key keeps its position in
+    /// the iteration order.
     pub fn insert(&mut self, key: i64, value: V) -> Option<V> {
         if let Some(stored) = self.get_mut(key) {
             return Some(mem::replace(stored, value));
@@ -86,7 +89,7 @@ impl<V> IdMap<V> {
         None
     }
 
-    /// The value of `key`, which is made and stored if there is none.
+    /// Returns the value for `key`, inserting the result of `make` if there is none.
     pub fn get_or_insert_with(&mut self, key: i64, make: impl FnOnce() -> V) -> &mut V {
         let index = match self.find(key) {
             Some((_, index)) => index,
@@ -98,7 +101,7 @@ impl<V> IdMap<V> {
             .expect("a linked entry has a value")
     }
 
-    /// Takes a value out.
+    /// Removes and returns the value for `key`.
     pub fn remove(&mut self, key: i64) -> Option<V> {
         let (slot, index) = self.find(key)?;
         self.close_gap(slot);
@@ -110,7 +113,7 @@ impl<V> IdMap<V> {
         entry.value.take()
     }
 
-    /// Keeps the values for which `keep` says so; asks in the order of insertion.
+    /// Retains the entries for which `keep` returns `true`. Entries are visited in insertion order.
     #[inline]
     pub fn retain(&mut self, mut keep: impl FnMut(i64, &mut V) -> bool) {
         let mut at = self.first;
@@ -133,16 +136,16 @@ impl<V> IdMap<V> {
         self.len = 0;
     }
 
-    /// The value of `key`, for changing it.
+    /// Returns a mutable reference to the value for `key`.
     #[inline]
     pub fn get_mut(&mut self, key: i64) -> Option<&mut V> {
         let (_, index) = self.find(key)?;
         self.entries[index as usize].value.as_mut()
     }
 
-    /// Keys and values, for changing the values, in the order of insertion.
+    /// Calls `visit` with each key and a mutable reference to its value, in insertion order.
     ///
-    /// Constant time per step; needs no look-up.
+    /// Each step takes constant time and needs no lookup.
     #[inline]
     pub fn for_each_mut(&mut self, mut visit: impl FnMut(i64, &mut V)) {
         self.retain(|key, value| {
@@ -151,24 +154,24 @@ impl<V> IdMap<V> {
         });
     }
 
-    /// The value of `key`.
+    /// Returns the value for `key`.
     #[inline]
     pub fn get(&self, key: i64) -> Option<&V> {
         let (_, index) = self.find(key)?;
         self.entries[index as usize].value.as_ref()
     }
 
-    /// Whether there is a value of `key`.
+    /// Returns whether the map contains `key`.
     pub fn contains_key(&self, key: i64) -> bool {
         self.find(key).is_some()
     }
 
-    /// The key inserted first of those there are, with its value.
+    /// Returns the oldest entry.
     pub fn first(&self) -> Option<(i64, &V)> {
         self.iter().next()
     }
 
-    /// Keys and values in the order of insertion.
+    /// Returns an iterator over the keys and values, in insertion order.
     pub fn iter(&self) -> Iter<'_, V> {
         Iter {
             entries: &self.entries,
@@ -176,32 +179,32 @@ impl<V> IdMap<V> {
         }
     }
 
-    /// Keys in the order of insertion.
+    /// Returns an iterator over the keys, in insertion order.
     pub fn keys(&self) -> impl Iterator<Item = i64> {
         self.iter().map(|(key, _)| key)
     }
 
-    /// Values in the order of their keys' insertion.
+    /// Returns an iterator over the values, in insertion order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Number of values.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Number of values there can be before the map allocates.
+    /// Returns the number of entries that the map can hold without allocating.
     pub fn capacity(&self) -> usize {
         self.entries.capacity().min(self.table.len() / 2)
     }
 
-    /// Stores a value under a key that has none; returns its entry.
+    /// Inserts a key that is not in the map yet, and returns the index of its entry.
     fn push_back(&mut self, key: i64, value: V) -> u32 {
         if (self.len + 1) * 2 > self.table.len() {
             self.reserve((self.len + 1).max(4));
@@ -243,7 +246,7 @@ impl<V> IdMap<V> {
         }
     }
 
-    /// Slot in the table and entry of a key.
+    /// Returns the hash table slot and the entry index of a key.
     #[inline]
     fn find(&self, key: i64) -> Option<(usize, u32)> {
         if self.table.is_empty() {
@@ -270,7 +273,7 @@ impl<V> IdMap<V> {
         self.table[slot] = index;
     }
 
-    /// Empties a slot, and moves what was pushed past it back, so that no search ends too early.
+    /// Empties a slot and shifts displaced entries back, so that no probe sequence ends early.
     fn close_gap(&mut self, mut gap: usize) {
         let mask = self.table.len() - 1;
         let mut slot = gap;
@@ -302,7 +305,7 @@ impl<V> IdMap<V> {
     }
 
     fn home(&self, key: i64) -> usize {
-        // Fibonacci hashing: consecutive ids spread evenly, and the high bits are the good ones.
+        // Fibonacci hashing spreads consecutive ids evenly. The high bits are the best mixed.
         let hash = (key as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         (hash >> 32) as usize & (self.table.len() - 1)
     }
@@ -327,7 +330,7 @@ impl<'a, V> IntoIterator for &'a IdMap<V> {
     }
 }
 
-/// Keys and values of an [`IdMap`] in the order of insertion.
+/// An iterator over the keys and values of an [`IdMap`], in insertion order.
 #[derive(Clone, Debug)]
 pub struct Iter<'a, V> {
     entries: &'a [Entry<V>],
@@ -351,7 +354,7 @@ mod tests {
 
     use super::*;
 
-    /// The slow twin: a list in the order of insertion.
+    /// The reference model: a list in insertion order.
     #[derive(Default)]
     struct Twin(Vec<(i64, u32)>);
 
@@ -381,7 +384,7 @@ mod tests {
     }
 
     fn key() -> impl Strategy<Value = i64> {
-        // Few keys, so that they meet again; some that share their home slot in a small table.
+        // Use few keys so that they repeat, and some that collide in a small table.
         prop_oneof![
             0..24_i64,
             (0..8_i64).prop_map(|n| n << 40),

@@ -17,17 +17,18 @@ use crate::{
     wakers::Listener,
 };
 
-/// Makes a thread's backend on that thread.
+/// A function that creates a thread's backend. It is called on that thread.
 pub type BackendMaker = Box<dyn FnOnce() -> Box<dyn Backend> + Send>;
 
-/// Is told each fault, and which agent had it; counts and logs.
+/// A callback that counts and logs errors. It receives the agent's name and the `Fault`.
 pub type FaultHandler = Box<dyn FnMut(&str, &Fault) + Send>;
 
-/// Agents, one backend, and [`Self::cycle`]: a thread's loop, whoever owns the thread.
+/// A set of agents and their I/O backend, which a thread runs by calling [`Self::cycle`] in a loop.
 ///
 /// # Threading
-/// The first call of [`Self::cycle`] binds it to the calling thread and makes the backend there; a call from another
-/// thread is refused by name. It may be moved between threads before.
+/// The first call of [`Self::cycle`] binds the invoker to the calling thread and creates the
+/// backend there. A later call from another thread returns an error that names both threads. Before
+/// the first call, the invoker can be moved between threads.
 pub struct Invoker {
     state: State,
     on_fault: FaultHandler,
@@ -48,27 +49,29 @@ struct Unbound {
     signs: Vec<Box<dyn HeartbeatWriter>>,
 }
 
-/// Refused: an invoker's turns all happen on one thread.
+/// The error for calling an invoker from a thread other than the one that it is bound to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the invoker belongs to thread {owner}; it was called from thread {caller}")]
 pub struct WrongThread {
-    /// The thread of its first turn.
+    /// The thread that ran the invoker's first duty cycle.
     pub owner: String,
-    /// The thread that called.
+    /// The thread that made the rejected call.
     pub caller: String,
 }
 
-/// What a cycle came to.
+/// The result of running each agent of an invoker once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CycleStatus {
-    /// Work done by all agents together; 0 means: idle.
+    /// The total work count of all agents. A count of 0 means that the thread can idle.
     Worked(usize),
-    /// All agents are at their end.
+    /// All agents have finished.
     Ended,
 }
 
 impl Invoker {
-    /// Agents in the order of their turns, but for [`Agent::sends_for_others`] and [`Agent::keeps_house`]; the first is the last to be closed. `halt` is shared by the threads of a node.
+    /// Creates an invoker that runs `agents` in the given order and closes them in reverse order.
+    /// [`Agent::sends_for_others`] and [`Agent::keeps_house`] can make an agent run later. All
+    /// threads of a node share `halt`.
     pub fn new(
         agents: Vec<Box<dyn Agent>>,
         backend: BackendMaker,
@@ -89,51 +92,56 @@ impl Invoker {
         }
     }
 
-    /// Has a sign of life of one of its agents given while its thread is held up ([`crate::heartbeat`]), for an agent that does not see to that itself. Before its
-    /// first turn.
+    /// Registers a heartbeat to be written while this invoker's thread is stalled
+    /// ([`crate::heartbeat`]), for an agent that does not register its own. This has an effect only
+    /// before the first duty cycle.
     pub fn keep(&mut self, sign: Box<dyn HeartbeatWriter>) {
         if let State::Unbound(unbound) = &mut self.state {
             unbound.signs.push(sign);
         }
     }
 
-    /// Since when its thread is held up.
+    /// Returns the clock that shows how long this invoker's thread has been stalled.
     pub(crate) fn clock(&self) -> &TurnClock {
         &self.clock
     }
 
-    /// One turn of each agent. After the node's halt was requested: closes them, the last agent first, one after the
-    /// other, while the ones before it work on.
+    /// Runs one duty cycle of each agent. After a stop request, it closes the agents one at a time
+    /// in reverse order, while the earlier ones keep working.
     ///
     /// # Errors
-    /// [`WrongThread`] when another thread made the first call.
+    /// [`WrongThread`] if another thread made the first call.
     pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| {
-            // The caller may have done something for others since its last call.
+            // The caller may have produced work for other threads since its last call.
             group.wake_others();
             group.cycle(Turns::All, halt, on_fault)
         })
     }
 
-    /// As [`Self::cycle`], for a loop that does nothing else.
+    /// Like [`Self::cycle`], for a loop that does nothing between calls and so has no reason to
+    /// wake other threads first.
     pub(crate) fn go_round(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| group.cycle(Turns::All, halt, on_fault))
     }
 
-    /// As [`Self::cycle`], but while an agent of another invoker idles on this thread (the simulator's world runs on one):
-    /// agents that may idle themselves have no turn, so that one that could go on is never held up beneath another.
+    /// Like [`Self::cycle`], for use while an agent of another invoker idles on this thread, as
+    /// happens in the single-threaded simulator. It skips agents that may idle themselves, so that
+    /// an agent that could continue is never stuck below another one on the call stack.
     pub(crate) fn cycle_nested(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| group.cycle(Turns::NoIdlers, halt, on_fault))
     }
 
-    /// Waits until something comes in or an agent's wake-up is due, for at most `max_ns`; at most a millisecond while agents await
-    /// chores or, without bells, read sockets.
+    /// Parks the thread until a datagram or completion arrives or an agent's deadline is due, for
+    /// at most `max_ns`. The limit is one millisecond while agents await blocking operations, or
+    /// while they receive on sockets and the thread has no waker.
     ///
-    /// Where the node's threads wake each other ([`Halt::with_wakers`]), work that one of them does for these agents ends the wait, too.
-    /// So that none is missed, each agent has one more turn before, and there is no wait if that brings work.
+    /// If the node's threads wake each other ([`Halt::with_wakers`]), work that another thread
+    /// produces also ends the park. To avoid a lost wake-up, each agent first runs one more duty
+    /// cycle, and the thread does not park if that finds work.
     ///
     /// # Errors
-    /// [`WrongThread`] as [`Self::cycle`].
+    /// [`WrongThread`], as for [`Self::cycle`].
     pub fn park(&mut self, max_ns: u64) -> Result<(), WrongThread> {
         if let State::Unbound(_) = self.state {
             return Ok(());
@@ -145,37 +153,40 @@ impl Invoker {
         parked.map(|_| ())
     }
 
-    /// One step in the life of a thread that others wake: a cycle, and a wait if there was nothing to do for a while.
+    /// Runs one loop iteration of a thread with a waker: a duty cycle, followed by a park if the
+    /// thread has been idle for a while.
     pub(crate) fn go_on(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| group.go_on(halt, on_fault))
     }
 
-    /// The last cycle before a wait, which is the caller's to do. It ends with [`Self::wake`].
+    /// Announces a park and runs the final duty cycle before it. The caller does the parking, and
+    /// then calls [`Self::wake`].
     pub(crate) fn look(&mut self) -> Result<Looked, WrongThread> {
         let mut may_wait = false;
         let cycled = self.with_group(|group, halt, on_fault| {
             let looked = group.look(halt, on_fault);
-            // The simulator's threads don't wait in doubt.
+            // A simulated thread does not park after any activity, even if the work count was 0.
             may_wait = looked.may_wait && !group.has_stirred();
             looked.cycled
         })?;
         Ok(Looked { cycled, may_wait })
     }
 
-    /// The thread does not wait any more.
+    /// Withdraws the announcement that the thread is parked.
     pub(crate) fn wake(&self) {
         if let Some(group) = self.group() {
             group.wake();
         }
     }
 
-    /// Whether the thread, which waits, has a reason not to: it was rung, or something came in.
+    /// Returns whether the parked thread should resume, because it was woken or I/O has arrived.
     pub(crate) fn is_woken(&self) -> bool {
         let group = self.group();
         group.is_some_and(|group| group.is_woken() || group.backend.has_mail())
     }
 
-    /// Waits as long as told, unless something comes in or a wake-up is due. No ring ends it.
+    /// Parks for `ns`, unless I/O arrives or an agent's deadline is due. The park is not announced,
+    /// so other threads do not wake it.
     pub(crate) fn sleep(&mut self, ns: u64) {
         if let State::Bound(bound) = &mut self.state
             && let Some(group) = bound.get()
@@ -184,12 +195,13 @@ impl Invoker {
         }
     }
 
-    /// What wakes its thread, once it has had a cycle; `None` if nobody does.
+    /// Returns what the thread is woken for, or `None` before the first duty cycle or without a
+    /// waker.
     pub(crate) fn listens(&self) -> Option<Listener> {
         self.group()?.listens()
     }
 
-    /// Does something with the crew that may end it.
+    /// Calls `act` on the agent group, which is created on first use and dropped once it has ended.
     fn with_group(
         &mut self,
         act: impl FnOnce(&mut AgentGroup, &Halt, &mut FaultHandler) -> CycleStatus,
@@ -214,19 +226,21 @@ impl Invoker {
         }
     }
 
-    /// What the backend asked of the system so far, and the rings of other threads' bells; `None` before the first turn and after the end.
+    /// Returns the backend's kind and its I/O counters, which include the wake-ups sent to other
+    /// threads. Returns `None` before the first duty cycle and after all agents have finished.
     pub fn io_work(&self) -> Option<(&'static str, IoWork)> {
         let group = self.group()?;
         Some((group.backend.kind(), group.work()))
     }
 
-    /// When an agent wants its next turn at the latest, in monotonic nanoseconds.
+    /// Returns the earliest deadline that an agent has set for its next duty cycle, in monotonic
+    /// nanoseconds.
     pub fn next_wake_ns(&self) -> Option<i64> {
         self.group()?.next_wake_ns()
     }
 
-    /// After a panic on its thread: drops everything without closing it, the agents first, so that whoever waits for one learns
-    /// that it is gone.
+    /// Drops everything without closing it, after a panic on this thread. The agents are dropped
+    /// first, so that anything that waits for one of them notices that it is gone.
     pub(crate) fn abandon(mut self) {
         if let State::Bound(bound) = &mut self.state
             && let Some(group) = bound.get()
@@ -235,7 +249,8 @@ impl Invoker {
         }
     }
 
-    /// Whether an orderly end needs nothing of its agents, which may be held up.
+    /// Returns whether shutdown may abandon this thread, because all of its agents can block and
+    /// are not needed for an orderly shutdown.
     pub(crate) fn may_be_left(&self) -> bool {
         match &self.state {
             State::Unbound(unbound) => unbound.agents.iter().all(|agent| agent.may_be_left()),
@@ -243,7 +258,7 @@ impl Invoker {
         }
     }
 
-    /// The halt it obeys.
+    /// Returns the stop flag that this invoker observes.
     pub fn halt(&self) -> &Halt {
         &self.halt
     }
@@ -265,7 +280,7 @@ impl Invoker {
     }
 }
 
-/// The crew, on its own thread.
+/// Returns the agent group, or an error if the caller is not on the group's thread.
 fn here(bound: &mut ThreadBound<Box<AgentGroup>>) -> Result<&mut AgentGroup, WrongThread> {
     if !bound.is_here() {
         let (owner, caller) = (name_of(bound.owner()), name_of(&thread::current()));

@@ -1,16 +1,17 @@
-//! A rate limiter for log messages (`LogLimiter`). A recurring warning is logged only occasionally, with
-//! its repeat count.
+//! A rate limiter for log messages (`LogLimiter`). A recurring warning is logged only occasionally,
+//! with its repeat count.
 
 use std::{collections::VecDeque, fmt};
 
-/// Until the same is told again.
+/// The minimum interval between two log entries for the same warning.
 const QUIET_NS: i64 = 10_000_000_000;
-/// Different warnings that are remembered.
+/// The number of distinct warnings that are remembered.
 const REMEMBERED: usize = 16;
 
-/// What was told lately. Whoever may have the same to say in every turn says it by this.
+/// A rate limiter for warnings that could otherwise be logged in every duty cycle.
 ///
-/// Two warnings are the same when they differ in numbers alone: ids, positions and times are others each time that the same thing goes wrong.
+/// Two warnings count as the same if they differ only in their numbers, because ids, positions and
+/// times change each time that the same problem occurs.
 ///
 /// ```
 /// use taranis_runtime::log_limiter::LogLimiter;
@@ -31,11 +32,12 @@ pub struct LogLimiter(VecDeque<Entry>);
 struct Entry {
     text: String,
     told_ns: i64,
-    /// How often it came since.
+    /// The number of occurrences since the warning was last logged.
     count: u64,
 }
 
-/// How often something came since it was told last; nothing the first time. It stands behind the warning.
+/// The number of occurrences since a warning was last logged. It is displayed as a suffix to the
+/// warning, and is empty for a single occurrence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepeatCount {
     count: u64,
@@ -43,7 +45,8 @@ pub struct RepeatCount {
 }
 
 impl LogLimiter {
-    /// Hears a warning; `None`: it is counted, and not to be told now.
+    /// Records a warning. Returns its repeat count if it should be logged now, or `None` if it is
+    /// suppressed.
     pub fn admit(&mut self, text: &str, now_ns: i64) -> Option<RepeatCount> {
         let Some(entry) = self.0.iter_mut().find(|entry| is_same(&entry.text, text)) else {
             if self.0.len() == REMEMBERED {
@@ -80,7 +83,7 @@ impl fmt::Display for RepeatCount {
     }
 }
 
-/// Whether two texts differ in numbers alone.
+/// Returns whether two texts differ only in their numbers.
 fn is_same(one: &str, other: &str) -> bool {
     let words =
         |text| str::split(text, |c: char| c.is_ascii_digit()).filter(|part| !part.is_empty());

@@ -2,28 +2,29 @@
 
 use std::{cell::Cell, io, mem, sync::OnceLock, thread};
 
-/// A processor core, by the system's number.
+/// A CPU core, identified by the operating system's number for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Core(pub usize);
 
-/// The core can't be had.
+/// The error for a core that this process cannot use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("core {core} can't be had; this process may run on cores {allowed:?}")]
 pub struct CoreRefused {
-    /// The core asked for.
+    /// The requested core.
     pub core: usize,
     /// The cores that the kernel allows this process.
     pub allowed: Vec<usize>,
 }
 
-/// The cores that the kernel allows this process: those that are online and in its cpuset. These can be more than it runs on
-/// by itself: isolated cores (`isolcpus`) are in no mask until somebody asks for them.
+/// Returns the cores that the kernel allows this process to use: those that are online and in its
+/// cpuset. This can be more than its affinity mask, which includes isolated cores (`isolcpus`) only
+/// on request.
 pub fn allowed_cores() -> &'static [Core] {
     static CORES: OnceLock<Vec<Core>> = OnceLock::new();
     CORES.get_or_init(ask_kernel)
 }
 
-/// The cores that the calling thread may run on at present.
+/// Returns the cores in the calling thread's current affinity mask.
 pub fn present_cores() -> Vec<Core> {
     whole_mask().map_or_else(|_| Vec::new(), |mask| cores_of(&mask))
 }
@@ -46,14 +47,15 @@ pub fn usable_core_count(pinned: &[Core]) -> usize {
 }
 
 thread_local! {
-    /// The mask that the thread had before it was pinned.
+    /// The thread's affinity mask before it was pinned.
     static UNPINNED: Cell<Option<Mask>> = const { Cell::new(None) };
 }
 
-/// Binds the calling thread to one core. Those that [`Runners`](crate::runner::Runners) start from it are not bound with it.
+/// Pins the calling thread to one core. Threads that [`Runners`](crate::runner::Runners) starts
+/// from this thread do not inherit the pinning.
 ///
 /// # Errors
-/// [`CoreRefused`] when the process may not run there.
+/// [`CoreRefused`] if the process is not allowed to run on that core.
 pub fn pin_current_thread(core: Core) -> Result<(), CoreRefused> {
     let before = unpinned_mask().or_else(|| whole_mask().ok());
     if bind(core) {
@@ -69,46 +71,48 @@ pub fn pin_current_thread(core: Core) -> Result<(), CoreRefused> {
 fn bind(core: Core) -> bool {
     match core.0 {
         id @ ..SET_CORES => core_affinity::set_for_current(core_affinity::CoreId { id }),
-        // `core_affinity` knows one set, and panics beyond it.
+        // `core_affinity` supports only one `cpu_set_t`, and panics for higher core numbers.
         SET_CORES..MASK_CORES => set_mask(&mask_of([core])).is_ok(),
         _ => false,
     }
 }
 
-/// What the calling thread's mask would be, had it not been pinned; `None` when it was not, or not by [`pin_current_thread`].
+/// Returns the calling thread's affinity mask from before [`pin_current_thread`] pinned it, or
+/// `None` if that function has not pinned it.
 pub(crate) fn unpinned_mask() -> Option<Mask> {
     UNPINNED.get()
 }
 
-/// The first set of the calling thread's mask, for calls that take no more.
+/// Returns the first `cpu_set_t` of the calling thread's affinity mask, for calls that take only
+/// one.
 pub(crate) fn present_mask() -> io::Result<libc::cpu_set_t> {
     whole_mask().map(|[first, ..]| first)
 }
 
-/// The calling thread's mask, as the kernel has it.
+/// Returns the calling thread's whole affinity mask.
 fn whole_mask() -> io::Result<Mask> {
     let mut mask = mask_of([]);
-    // SAFETY: the kernel fills the mask, whose size it is told; 0 is the calling thread.
+    // SAFETY: the kernel fills at most the given size of the mask. Pid 0 is the calling thread.
     match unsafe { libc::sched_getaffinity(0, size_of::<Mask>(), mask.as_mut_ptr()) } {
         0 => Ok(mask),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// Asks for all cores there can be, and looks which of them were given.
+/// Finds the allowed cores by requesting all possible cores and reading back the resulting mask.
 fn ask_kernel() -> Vec<Core> {
     let ask = || {
-        // Where even the question is refused, the present mask is all there is.
+        // If the kernel rejects the request, the inherited mask is the result.
         let _ = set_mask(&mask_of((0..MASK_CORES).map(Core)));
         present_cores()
     };
-    // On a thread of its own, whose mask goes with it: a caller's that was pinned stays so.
+    // Use a temporary thread, so that the caller's affinity does not change.
     thread::scope(|scope| scope.spawn(ask).join()).unwrap_or_default()
 }
 
-/// Has the calling thread run on the cores of a mask.
+/// Sets the calling thread's affinity mask.
 pub(crate) fn set_mask(mask: &Mask) -> io::Result<()> {
-    // SAFETY: the kernel reads the mask, whose size it is told; 0 is the calling thread.
+    // SAFETY: the kernel reads at most the given size of the mask. Pid 0 is the calling thread.
     match unsafe { libc::sched_setaffinity(0, size_of::<Mask>(), mask.as_ptr()) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
@@ -119,35 +123,37 @@ fn mask_of(cores: impl IntoIterator<Item = Core>) -> Mask {
     // SAFETY: all zeros are an empty set of cores.
     let mut mask: Mask = unsafe { mem::zeroed() };
     for core in cores {
-        // SAFETY: no pointers; a core beyond the mask would be a panic.
+        // SAFETY: no pointers are involved, and a core beyond the mask causes a panic.
         unsafe { libc::CPU_SET(core.0 % SET_CORES, &mut mask[core.0 / SET_CORES]) };
     }
     mask
 }
 
 fn cores_of(mask: &Mask) -> Vec<Core> {
-    // SAFETY: no pointers; the mask has that many.
+    // SAFETY: no pointers are involved, and each tested core lies within the mask.
     let is_set =
         |core: &Core| unsafe { libc::CPU_ISSET(core.0 % SET_CORES, &mask[core.0 / SET_CORES]) };
     (0..MASK_CORES).map(Core).filter(is_set).collect()
 }
 
-/// Sets of cores in a row: the kernel fills no mask that is shorter than its machine.
+/// An affinity mask made of several `cpu_set_t`s, because the kernel rejects a mask that has fewer
+/// bits than the machine has cores.
 pub(crate) type Mask = [libc::cpu_set_t; MASK_CORES / SET_CORES];
 /// The most cores that Linux can be built for.
 const MASK_CORES: usize = 8_192;
-/// By its size, which `CPU_SETSIZE` is not with every C library.
+/// The number of cores in a `cpu_set_t`. `CPU_SETSIZE` does not match this in every C library.
 const SET_CORES: usize = 8 * size_of::<libc::cpu_set_t>();
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// As a process starts on a machine with isolated cores: its mask lacks them, and yet they are its to take.
+    /// On a machine with isolated cores, a process starts with a mask that lacks them, but can
+    /// still use them.
     #[test]
     #[cfg_attr(miri, ignore = "asks the kernel")]
     fn a_core_outside_the_present_mask_can_be_had() {
-        // On a thread of its own, whose mask goes with it.
+        // Use a temporary thread, so that the test thread's affinity does not change.
         let narrowed = thread::Builder::new().spawn(|| {
             let all = ask_kernel();
             let (first, last) = (all[0], all[all.len() - 1]);

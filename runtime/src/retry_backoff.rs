@@ -1,9 +1,12 @@
 //! Exponential backoff (`RetryBackoff`) for retrying failed operations.
 
-/// Pauses between tries that fail one after the other: each is twice as long as the one before, up to a longest one.
+/// Exponential backoff between retries. Each consecutive failure doubles the delay, up to a
+/// maximum.
 ///
-/// Whoever tries something again does it by this, so that what fails for long (a full disk, a peer that refuses) costs a try now and then, and not a thousand a
-/// second. A try that comes later than the longest pause begins a new row: whatever lies between went well, or took its time.
+/// With it, a lasting failure, such as a full disk or a peer that rejects requests, causes an
+/// occasional retry instead of a thousand per second. The sequence starts over if the next failure
+/// comes at least the maximum delay after the retry was due, because the attempt then either
+/// succeeded or was slow anyway.
 ///
 /// ```
 /// use taranis_runtime::retry_backoff::RetryBackoff;
@@ -19,15 +22,16 @@
 pub struct RetryBackoff {
     first_ns: i64,
     longest_ns: i64,
-    /// After one failure alone.
+    /// The delay after the first failure of a sequence.
     begins_with_ns: i64,
-    /// The last one.
+    /// The most recent delay.
     pause_ns: i64,
     again_ns: i64,
 }
 
 impl RetryBackoff {
-    /// For something that was never tried: it may be at once.
+    /// Creates a backoff with the given initial and maximum delays. The first attempt is due
+    /// immediately.
     pub const fn new(first_ns: i64, longest_ns: i64) -> Self {
         Self {
             first_ns,
@@ -38,7 +42,8 @@ impl RetryBackoff {
         }
     }
 
-    /// The same, but one failure costs no pause: for what may well succeed in a second try, and is waited for.
+    /// Like `new`, but the first retry has no delay. Use this if a second attempt is likely to
+    /// succeed and a caller is waiting for the result.
     pub const fn forgiving(first_ns: i64, longest_ns: i64) -> Self {
         Self {
             begins_with_ns: 0,
@@ -46,7 +51,7 @@ impl RetryBackoff {
         }
     }
 
-    /// A try has failed, or what it led to.
+    /// Records that an attempt, or the operation that it started, has failed.
     pub fn failed(&mut self, now_ns: i64) {
         let is_in_a_row = now_ns < self.again_ns.saturating_add(self.longest_ns);
         self.pause_ns = if is_in_a_row {
@@ -58,12 +63,12 @@ impl RetryBackoff {
         self.again_ns = now_ns.saturating_add(self.pause_ns);
     }
 
-    /// When it may be tried, at the earliest.
+    /// Returns the earliest time for the next attempt.
     pub const fn again_ns(&self) -> i64 {
         self.again_ns
     }
 
-    /// Whether it may be tried.
+    /// Returns whether the next attempt is due.
     pub const fn is_due(&self, now_ns: i64) -> bool {
         now_ns >= self.again_ns
     }
@@ -75,7 +80,7 @@ mod tests {
 
     const SECOND: i64 = 1_000_000_000;
 
-    /// When it is tried in that time, by who fails at once each time.
+    /// Returns the times of the attempts, in tenths of a second, if each one fails immediately.
     fn tries(mut backoff: RetryBackoff, until_ns: i64) -> Vec<i64> {
         let step = SECOND / 10;
         let mut tries = Vec::new();
@@ -101,7 +106,8 @@ mod tests {
         assert!(backoff.is_due(0));
         backoff.failed(0);
         assert!(!backoff.is_due(9) && backoff.is_due(10));
-        // What went on for longer than the longest pause had not failed.
+        // An attempt that lasted for the maximum delay counts as a success, so the sequence starts
+        // over.
         backoff.failed(110);
         assert!(backoff.is_due(110));
     }

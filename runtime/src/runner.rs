@@ -19,20 +19,20 @@ use crate::{
     wakers::Listener,
 };
 
-/// A thread to start: its name, its core, and how it idles.
+/// The name, core and idle strategy of a thread to start.
 #[derive(Clone, Debug)]
 pub struct ThreadPlan {
-    /// Visible up to 15 bytes.
+    /// The thread's name. Linux shows only the first 15 bytes.
     pub name: String,
-    /// The one core it may run on; `None` leaves it to the system. Then it has the cores of the thread that starts it, and where
-    /// that was bound to one by [`pin::pin_current_thread`], those from before. A thread that was bound by other means binds what it
-    /// starts, too: start before you pin.
+    /// The core to pin the thread to. With `None`, the thread inherits the affinity of the thread
+    /// that starts it, ignoring any pinning by [`pin::pin_current_thread`]. Pinning by other means
+    /// is inherited, so start the threads before you pin your own.
     pub core: Option<Core>,
-    /// What it does when there is no work.
+    /// The thread's idle strategy.
     pub idle: IdleStrategy,
 }
 
-/// Running threads of one node. Dropping it halts the node and joins them.
+/// The running threads of one node. Dropping this value stops the node and joins the threads.
 #[derive(Debug)]
 pub struct Runners {
     halt: Halt,
@@ -43,31 +43,34 @@ pub struct Runners {
 struct Started {
     thread: JoinHandle<()>,
     clock: TurnClock,
-    /// It is not waited for when any call holds it up.
+    /// Whether shutdown waits only briefly for this thread.
     may_be_left: bool,
 }
 
-/// A thread that an end did not wait for any longer: it was in a turn that others held up. It ends by itself if that returns, or with the process.
+/// A thread that shutdown stopped waiting for, because its duty cycle was blocked. The thread ends
+/// when the blocking call returns, or with the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Left {
-    /// Its name.
+    /// The thread's name.
     pub thread: String,
-    /// For how long its agent had been in that turn.
+    /// How long the duty cycle had been blocked, in nanoseconds.
     pub held_ns: i64,
 }
 
-/// How much later than asked for a wait of a thread may end.
+/// The timer slack in nanoseconds: how much later than requested a park may end.
 const TIMER_SLACK_NS: libc::c_ulong = 1_000;
 
-/// For how long an ending node waits for a thread that may be left, and how often it looks.
+/// How long shutdown waits for a thread whose agents it does not need.
 const LEFT_AFTER_NS: i64 = 200_000_000;
-/// The same for a turn that a callback or a disk holds up: one that had begun before, and one of the end itself, in which an application may save what it has.
+/// How long shutdown waits for a duty cycle that a callback or a disk blocks. The first limit is
+/// for a cycle that began before the stop request. The second is for one that began after it, in
+/// which an application may be saving its state.
 const HELD_UP_MAX_NS: i64 = 5_000_000_000;
 const ENDING_MAX_NS: i64 = 60_000_000_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 impl Runners {
-    /// No thread yet; all that are started share the halt.
+    /// Creates an empty set of threads, which will share `halt`.
     pub fn new(halt: Halt) -> Self {
         Self {
             halt,
@@ -75,10 +78,10 @@ impl Runners {
         }
     }
 
-    /// Starts a thread that owns the invoker's loop until its agents are at their end.
+    /// Starts a thread that runs the invoker until all of its agents have finished.
     ///
     /// # Errors
-    /// When the system refuses the thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start(&mut self, plan: ThreadPlan, invoker: Invoker) -> io::Result<()> {
         let halt = self.halt.clone();
         let name = plan.name.clone();
@@ -96,25 +99,26 @@ impl Runners {
         Ok(())
     }
 
-    /// Waits until all threads are at their end, and says why the node stopped.
+    /// Waits until all threads have ended, and returns the reason why the node stopped.
     pub fn join(mut self) -> Option<HaltReason> {
         self.join_all();
         self.halt.reason().cloned()
     }
 
-    /// Asks all threads to close their agents and waits for them; not for ever for one that a callback or a disk holds up.
+    /// Asks all threads to close their agents, and waits for them. The wait is limited for a thread
+    /// that a callback or a disk blocks.
     pub fn stop(self, by: &str, why: &str) -> Option<HaltReason> {
         self.halt.request(by, why);
         self.join()
     }
 
-    /// The same; gives those that it did not wait for until their end.
+    /// Like `stop`, but returns the blocked threads that it stopped waiting for.
     pub fn end(mut self, by: &str, why: &str) -> Vec<Left> {
         self.halt.request(by, why);
         self.join_all()
     }
 
-    /// Whether every thread is at its end.
+    /// Returns whether all threads have ended.
     pub fn is_finished(&self) -> bool {
         let mut threads = self.threads.iter();
         threads.all(|started| started.thread.is_finished())
@@ -122,7 +126,8 @@ impl Runners {
 
     fn join_all(&mut self) -> Vec<Left> {
         let caller = thread::current().id();
-        // One of them may be the caller: a callback that drops what it was called by. It ends by itself, unwaited for.
+        // The caller may be one of the threads, if a callback drops the node that called it. That
+        // thread cannot be joined, and ends by itself.
         let (helpers, others): (Vec<_>, Vec<_>) = mem::take(&mut self.threads)
             .into_iter()
             .filter(|started| started.thread.thread().id() != caller)
@@ -137,7 +142,7 @@ impl Runners {
         left
     }
 
-    /// Once the node ends, a thread in a call that does not return is left to end by itself.
+    /// Joins a thread. After a stop request, it abandons a thread that stays blocked for too long.
     fn join_or_leave(&self, started: Started) -> Option<Left> {
         let mut since_ns = None;
         while !started.thread.is_finished() {
@@ -150,7 +155,7 @@ impl Runners {
             }
             thread::park_timeout(LOOK_AGAIN);
         }
-        // A panic was caught at the thread's top and is in the halt's reason.
+        // A panic has already been caught in the thread and recorded as the stop reason.
         let _ = started.thread.join();
         None
     }
@@ -169,7 +174,8 @@ impl Started {
     }
 }
 
-/// Whether a turn that has lasted so long is waited for no longer, so long after the end was asked for.
+/// Returns whether to stop waiting for a duty cycle that has lasted `held_ns`, when `waited_ns`
+/// have passed since the stop request.
 const fn is_given_up(held_ns: i64, waited_ns: i64) -> bool {
     let had_begun_before = held_ns >= waited_ns;
     if had_begun_before {
@@ -188,18 +194,19 @@ impl Drop for Runners {
     }
 }
 
-/// Has the waits of the calling thread end within a microsecond of when they should. Without that, Linux lets them last up to 50 µs longer.
+/// Sets the calling thread's timer slack to 1 µs. By default, Linux lets timed waits end up to 50
+/// µs late.
 pub fn end_waits_on_time() {
-    // SAFETY: numbers alone are passed. Where it is refused, nothing changes.
+    // SAFETY: only integers are passed. If the call fails, nothing changes.
     unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, TIMER_SLACK_NS) };
 }
 
-/// Has the calling thread run where its plan says, and its waits end on time; `unpinned` is what its starter's mask was before that was
-/// pinned.
+/// Sets the calling thread's affinity according to `plan`, and reduces its timer slack. `unpinned`
+/// is the mask that the parent thread had before it was pinned.
 fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
     end_waits_on_time();
     if let Some(mask) = unpinned {
-        // Where that is refused, it stays with its starter, and it is said below.
+        // If this fails, the thread stays on its parent's core, which is logged below.
         let _ = pin::set_mask(&mask);
     }
     if let Some(core) = plan.core {
@@ -220,7 +227,8 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
     }
 }
 
-/// A thread's life. A panic stops the node as a kill would: nothing of this thread is closed.
+/// The body of a runner thread. A panic stops the node, and as with a kill, this thread's agents
+/// are not closed.
 fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
     let looped = catch_unwind(AssertUnwindSafe(|| run_loop(&mut invoker, plan.idle)));
     if let Err(panic) = looped {
@@ -233,7 +241,7 @@ fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
 }
 
 fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
-    // The thread owns the invoker, so it can't be refused.
+    // This thread owns the invoker, so `WrongThread` cannot occur.
     let Ok(CycleStatus::Worked(_)) = invoker.go_round() else {
         return;
     };

@@ -28,18 +28,21 @@ use crate::{
 /// The signals that ask a process to end.
 const SIGNALS: [i32; 3] = [SIGINT, SIGTERM, SIGHUP];
 
-/// SIGINT, SIGTERM and SIGHUP, for a program that looks for them itself. They no longer kill the process, however many come: for one
-/// that has something to clean up, and deadlines by which it is done. A SIGHUP that was ignored, as under `nohup`, stays ignored.
+/// A record of SIGINT, SIGTERM and SIGHUP, for a program that polls for them.
+///
+/// These signals no longer kill the process, however many arrive. This suits a program that has to
+/// clean up and has its own deadlines for doing so. A SIGHUP that was ignored, as under `nohup`,
+/// stays ignored.
 #[derive(Clone, Debug, Default)]
 pub struct Signals {
     raised: Arc<AtomicUsize>,
 }
 
 impl Signals {
-    /// Takes over the process's signals, for the rest of its life.
+    /// Installs the signal handlers for the rest of the process's life.
     ///
     /// # Errors
-    /// When the system refuses a handler.
+    /// Fails if a handler cannot be installed.
     pub fn take_over() -> io::Result<Self> {
         let signals = Self::default();
         for signal in taken_over() {
@@ -48,9 +51,9 @@ impl Signals {
         Ok(signals)
     }
 
-    /// The name of the last one that came.
+    /// Returns the name of the most recent signal, if any has arrived.
     pub fn raised(&self) -> Option<&'static str> {
-        // Relaxed: nothing else is passed along with the number.
+        // Relaxed: the number publishes no other data.
         match i32::try_from(self.raised.load(Ordering::Relaxed)) {
             Ok(SIGINT) => Some("SIGINT"),
             Ok(SIGTERM) => Some("SIGTERM"),
@@ -65,10 +68,12 @@ impl Signals {
     }
 }
 
-/// Looks once per turn whether SIGINT, SIGTERM or SIGHUP came, and then asks the halt, in the name of [`Self::NAME`]. Role `signals`.
+/// An agent that checks for SIGINT, SIGTERM and SIGHUP in each duty cycle, and then requests a stop
+/// under the name [`Self::NAME`]. Its role is `signals`.
 ///
-/// A look is one load: it may share a thread with anything. From when this is made the signals no longer kill the process; one
-/// that comes a second or more after the first does, with status 1, in case closing hangs. A SIGHUP that was ignored, as under `nohup`, stays ignored.
+/// The check is a single load, so the agent can share any thread. Once the agent exists, the first
+/// signal no longer kills the process. In case shutdown hangs, another signal that arrives at least
+/// a second later exits with status 1. A SIGHUP that was ignored, as under `nohup`, stays ignored.
 #[derive(Debug)]
 pub struct SignalAgent {
     signals: Signals,
@@ -76,49 +81,52 @@ pub struct SignalAgent {
 }
 
 impl SignalAgent {
-    /// Who asked, in the halt's reason.
+    /// The agent's name, which also appears in the stop reason.
     pub const NAME: &'static str = "signals";
 
-    /// Takes over the process's signals.
+    /// Creates the agent and installs the signal handlers.
     ///
     /// # Errors
-    /// When the system refuses a handler.
+    /// Fails if a handler cannot be installed.
     pub fn new(halt: Halt) -> io::Result<Self> {
         let signals = Signals::default();
         let first_ns = Arc::new(AtomicI64::new(NEVER));
         for signal in taken_over() {
             let first_ns = Arc::clone(&first_ns);
-            // SAFETY: a handler may interrupt anything: this one reads clocks, touches one atomic word, and may end the process without
-            // running anything of it.
+            // SAFETY: the handler is async-signal-safe. It reads the clocks, accesses one atomic,
+            // and may exit without running destructors or exit handlers.
             unsafe { low_level::register(signal, move || end_if_asked_again(&first_ns)) }?;
             signals.register(signal)?;
         }
         Ok(Self { signals, halt })
     }
 
-    /// What it looks for, for whoever looks, too: this agent's thread may be held up.
+    /// Returns the signal record, so that other code can poll it even if this agent's thread is
+    /// stalled.
     pub fn signals(&self) -> Signals {
         self.signals.clone()
     }
 }
 
-/// Between two looks.
+/// The interval between checks for a signal.
 const LOOK_AGAIN_NS: i64 = 20_000_000;
-/// No signal came yet.
+/// The value of the first signal's time until a signal arrives.
 const NEVER: i64 = i64::MIN;
-/// Signals that come within this time are one request: GNU `timeout` sends its own to the child, and then to the child's group.
+/// Signals within this time count as one request, because GNU `timeout` signals both the child and
+/// the child's process group.
 const ONE_REQUEST_NS: i64 = 1_000_000_000;
 
 fn end_if_asked_again(first_ns: &AtomicI64) {
     let now_ns = Now::read().mono_ns;
-    // Relaxed: nothing else is passed along with the time.
+    // Relaxed: the time publishes no other data.
     let first = first_ns.compare_exchange(NEVER, now_ns, Ordering::Relaxed, Ordering::Relaxed);
     if first.is_err_and(|first_ns| now_ns - first_ns >= ONE_REQUEST_NS) {
         low_level::exit(1);
     }
 }
 
-/// The number of a signal that the agent names in the halt's reason: what `aeronmd` exits with (spec 04 §3.3).
+/// Returns the number of a signal that is named in a stop reason. `aeronmd` uses this number as its
+/// exit status (spec 04 §3.3).
 pub fn signal_number(name: &str) -> Option<u8> {
     match name {
         "SIGINT" => u8::try_from(SIGINT).ok(),
@@ -128,23 +136,27 @@ pub fn signal_number(name: &str) -> Option<u8> {
     }
 }
 
-/// The signals that end this process. Shells have the background jobs of scripts ignore SIGINT, which means nothing: whoever sends it to one wants it to end.
+/// Returns the signals to handle. SIGINT is included even if it was ignored, because shells ignore
+/// it by default in a script's background jobs, and an explicit SIGINT should still stop such a
+/// job.
 fn taken_over() -> impl Iterator<Item = i32> {
     let signals = SIGNALS.into_iter();
     signals.filter(|signal| *signal != SIGHUP || !is_ignored(SIGHUP))
 }
 
-/// Whether whoever started this process had it ignore a signal.
+/// Returns whether a signal is ignored, which is a disposition inherited from the parent process.
 fn is_ignored(signal: i32) -> bool {
     let mut action = std::mem::MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: no new action is passed, so nothing is changed; the present one is written to memory that is ours, and read only if it was.
+    // SAFETY: no new action is passed, so nothing changes. The current action is written to our
+    // buffer, which is read only if the call succeeded.
     unsafe {
         libc::sigaction(signal, std::ptr::null(), action.as_mut_ptr()) == 0
             && action.assume_init().sa_sigaction == libc::SIG_IGN
     }
 }
 
-/// Has a child be killed when the thread that starts it ends, whatever ends it: a child that nobody looks after must not stay.
+/// Configures `command` so that the child is killed when the spawning thread ends for any reason.
+/// This prevents orphaned children.
 pub fn end_with_this_thread(command: &mut Command) {
     let parent = std::process::id();
     let bind = move || {
@@ -156,7 +168,7 @@ pub fn end_with_this_thread(command: &mut Command) {
         if bound != 0 {
             return Err(io::Error::last_os_error());
         }
-        // It may have ended before it was asked for.
+        // The parent may have exited before the `prctl` call.
         if parent_now.unsigned_abs() != parent {
             return Err(io::Error::from_raw_os_error(libc::ESRCH));
         }
@@ -168,10 +180,11 @@ pub fn end_with_this_thread(command: &mut Command) {
     }
 }
 
-/// Asks a child to end, with SIGTERM. One that has ended is left alone: its id may be another's by now.
+/// Sends SIGTERM to a child. It does nothing if the child has exited, because its process id may
+/// have been reused.
 ///
 /// # Errors
-/// What the system says.
+/// Returns the operating system's error.
 pub fn terminate(child: &mut Child) -> io::Result<()> {
     if child.try_wait()?.is_some() {
         return Ok(());
@@ -197,7 +210,7 @@ impl Agent for SignalAgent {
         Ok(WorkStatus::Worked(0))
     }
 
-    /// Nobody's work brings a signal.
+    /// Activity on other threads creates no work for this agent.
     fn only_serves(&self) -> bool {
         true
     }
@@ -212,7 +225,7 @@ mod tests {
         cycle::Rng, invoker::Invoker, io::plain::PlainBackend, mem::RegionMapper, testing::wait_for,
     };
 
-    /// Of a child that lived on.
+    /// The exit status of a child that survived the signals.
     const ALIVE: i32 = 42;
 
     fn child(test: &str) -> Option<i32> {
@@ -277,7 +290,7 @@ mod tests {
         exit(ALIVE);
     }
 
-    /// As `nohup` and the background jobs of scripts are.
+    /// `nohup` and the background jobs of scripts start with these signals ignored.
     #[test]
     #[cfg_attr(miri, ignore = "starts a process")]
     fn a_script_can_end_its_background_job() {

@@ -7,15 +7,18 @@ use std::{
 };
 
 thread_local! {
-    /// Asking the thread's handle counts a reference up and down, in every cycle.
+    /// The cached thread id. Calling `thread::current` in every duty cycle would update a reference
+    /// count.
     static THIS: ThreadId = thread::current().id();
 }
 
-/// A value that only the thread that made it can reach. Elsewhere it can be moved about and dropped; then it is leaked.
+/// A value that only the thread that created it can access. Other threads can move the wrapper, and
+/// leak the value if they drop it.
 ///
 /// # Soundness
-/// The value need not be `Send`: [`Self::get`] gives it out on its own thread alone, and dropping anywhere else leaks it
-/// (a ring whose buffers the kernel may still write must not be freed by another thread either).
+/// The value need not be `Send`, because [`Self::get`] returns it only on the owning thread and a
+/// drop on any other thread leaks it. In particular, another thread never frees an `io_uring`
+/// instance whose buffers the kernel may still write to.
 pub(crate) struct ThreadBound<T> {
     owner: Thread,
     value: ManuallyDrop<T>,
@@ -30,22 +33,22 @@ impl<T> ThreadBound<T> {
         }
     }
 
-    /// The value, on its own thread.
+    /// Returns the value, or `None` if the caller is not on the owning thread.
     pub(crate) fn get(&mut self) -> Option<&mut T> {
         self.is_here().then(|| &mut *self.value)
     }
 
-    /// As [`Self::get`], for reading.
+    /// Like [`Self::get`], but returns a shared reference.
     pub(crate) fn peek(&self) -> Option<&T> {
         self.is_here().then(|| &*self.value)
     }
 
-    /// The thread it belongs to.
+    /// Returns the owning thread.
     pub(crate) fn owner(&self) -> &Thread {
         &self.owner
     }
 
-    /// Whether the caller is on that thread.
+    /// Returns whether the caller is on the owning thread.
     pub(crate) fn is_here(&self) -> bool {
         THIS.with(|this| *this == self.owner.id())
     }
@@ -60,9 +63,9 @@ impl<T> Drop for ThreadBound<T> {
     }
 }
 
-// SAFETY: see the paragraph on soundness.
+// SAFETY: the value is accessed and dropped only on the owning thread.
 unsafe impl<T> Send for ThreadBound<T> {}
-// SAFETY: as above; a shared one gives the value out on its own thread alone, too.
+// SAFETY: a shared reference also gives access to the value only on the owning thread.
 unsafe impl<T> Sync for ThreadBound<T> {}
 
 #[cfg(test)]

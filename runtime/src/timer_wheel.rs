@@ -4,14 +4,15 @@
 //! All members of a cluster must agree on the order in which the timers of one tick fire, so this
 //! implementation assigns and visits slots exactly as Agrona does.
 
-/// A slot that holds no timer.
+/// The marker for a slot that holds no timer.
 const NO_DEADLINE: i64 = i64::MAX;
-/// Most slots of a wheel.
+/// The maximum number of slots in a wheel.
 const MAX_SLOTS: usize = 1 << 30;
-/// Slots per tick in the beginning, unless said otherwise.
+/// The default initial number of slots per tick.
 pub const INITIAL_TICK_ALLOCATION: usize = 16;
 
-/// Timers by deadline, in any one unit of time. Scheduling and cancelling take constant time; a poll looks at one tick.
+/// A wheel of timers with deadlines in any one unit of time. Scheduling and cancelling take
+/// constant time, and each poll examines one tick.
 #[derive(Clone, Debug)]
 pub struct TimerWheel {
     start: i64,
@@ -26,12 +27,13 @@ pub struct TimerWheel {
     timers: usize,
 }
 
-/// Names a timer until it expired or was cancelled; afterwards another may get the same.
+/// The id of a timer. It can be reused after the timer has expired or been cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimerId(i64);
 
 impl TimerId {
-    /// Agrona's number: the tick's index in the upper half, the slot's in the lower.
+    /// Returns the id in Agrona's format: the tick index in the upper 32 bits and the slot index in
+    /// the lower 32.
     pub fn as_i64(self) -> i64 {
         self.0
     }
@@ -50,11 +52,12 @@ impl TimerId {
 }
 
 impl TimerWheel {
-    /// A wheel that stands at `start`, with ticks of `tick_resolution`, each with `initial_slots` slots to begin with
-    /// (usually [`INITIAL_TICK_ALLOCATION`]).
+    /// Creates a wheel that starts at `start` and has ticks of length `tick_resolution`. Each tick
+    /// initially has `initial_slots` slots, usually [`INITIAL_TICK_ALLOCATION`].
     ///
     /// # Errors
-    /// [`BadWheel`] when one of the three numbers is not a power of two, or the wheel would be too large.
+    /// [`BadWheel`] if `tick_resolution`, `ticks_per_wheel` or `initial_slots` is not a power of
+    /// two, or if the wheel would be too large.
     pub fn new(
         start: i64,
         tick_resolution: i64,
@@ -86,12 +89,13 @@ impl TimerWheel {
         })
     }
 
-    /// Schedules a timer. A deadline that is past expires in the current tick.
+    /// Schedules a timer. A deadline in the past expires in the current tick.
     ///
-    /// Allocates when the deadline's tick has no free slot.
+    /// This allocates if the deadline's tick has no free slot.
     ///
     /// # Errors
-    /// [`ScheduleError`] when the wheel would have more than 2^30 slots, or when the deadline is `i64::MAX`.
+    /// [`ScheduleError`] if the wheel would have more than 2^30 slots, or if the deadline is
+    /// `i64::MAX`.
     pub fn schedule(&mut self, deadline: i64) -> Result<TimerId, ScheduleError> {
         if deadline == NO_DEADLINE {
             return Err(ScheduleError::NoDeadline);
@@ -110,7 +114,7 @@ impl TimerWheel {
         Ok(TimerId::new(spoke, slot))
     }
 
-    /// Removes a timer; returns whether there was one of that name.
+    /// Cancels a timer, and returns whether it was scheduled.
     pub fn cancel(&mut self, timer: TimerId) -> bool {
         let Some(at) = self.occupied(timer) else {
             return false;
@@ -120,11 +124,11 @@ impl TimerWheel {
         true
     }
 
-    /// Expires up to `limit` timers of the current tick whose deadline is reached, and goes on to the next tick when this
-    /// one is over: at most one tick per call. Returns how many expired.
+    /// Expires up to `limit` due timers of the current tick, and advances by one tick if the
+    /// current one is over. Returns the number of expired timers.
     ///
-    /// `on_expiry` gets the timer, which is free already. When it returns false, the timer is put back and the poll
-    /// ends; the next one begins with it.
+    /// `on_expiry` is called with each timer after its slot has been freed. If it returns `false`,
+    /// the timer is restored and the poll ends. The next poll starts with that timer.
     pub fn poll(
         &mut self,
         now: i64,
@@ -161,7 +165,8 @@ impl TimerWheel {
         expired
     }
 
-    /// Goes on to the tick of `now` without expiring anything: timers passed over wait until the wheel comes round.
+    /// Advances to the tick of `now` without expiring any timer. Skipped timers wait for the
+    /// wheel's next revolution.
     pub fn advance(&mut self, now: i64) {
         self.current_tick = self.tick_of(now).max(self.current_tick);
     }
@@ -172,10 +177,10 @@ impl TimerWheel {
         self.timers = 0;
     }
 
-    /// Begins anew at `start`.
+    /// Restarts the wheel at time `start`.
     ///
     /// # Errors
-    /// [`TimersActive`] when there are timers.
+    /// [`TimersActive`] if any timer is scheduled.
     pub fn reset_start_time(&mut self, start: i64) -> Result<(), TimersActive> {
         if self.timers > 0 {
             return Err(TimersActive(self.timers));
@@ -186,22 +191,22 @@ impl TimerWheel {
         Ok(())
     }
 
-    /// Deadline of a timer, if there is one of that name.
+    /// Returns the deadline of a timer, or `None` if it is not scheduled.
     pub fn deadline(&self, timer: TimerId) -> Option<i64> {
         self.occupied(timer).map(|at| self.wheel[at])
     }
 
-    /// Number of timers.
+    /// Returns the number of scheduled timers.
     pub fn timer_count(&self) -> usize {
         self.timers
     }
 
-    /// When the current tick ends.
+    /// Returns the time at which the current tick ends.
     pub fn current_tick_time(&self) -> i64 {
         (self.current_tick.wrapping_add(1) << self.resolution_bits).wrapping_add(self.start)
     }
 
-    /// Timers with their deadlines, by tick and slot.
+    /// Returns an iterator over the timers and their deadlines, ordered by tick and slot.
     pub fn iter(&self) -> impl Iterator<Item = (TimerId, i64)> {
         self.wheel
             .iter()
@@ -222,7 +227,7 @@ impl TimerWheel {
         time.wrapping_sub(self.start) >> self.resolution_bits
     }
 
-    /// Gives each tick twice its slots; ids keep their meaning. Returns the first new slot.
+    /// Doubles the slots per tick, and returns the first new slot. Timer ids stay valid.
     fn double_slots(&mut self) -> Result<usize, ScheduleError> {
         let old = self.slots;
         if self.wheel.len() > MAX_SLOTS / 2 {
@@ -241,20 +246,20 @@ impl TimerWheel {
     }
 }
 
-/// Measures that are no wheel's.
+/// The error for invalid timer wheel parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadWheel {
-    /// The length of a tick.
+    /// The tick resolution is not a power of two.
     #[error("tick resolution {0}: must be a power of two")]
     TickResolution(i64),
-    /// The number of ticks.
+    /// The number of ticks is not a power of two.
     #[error("{0} ticks per wheel: must be a power of two")]
     TicksPerWheel(usize),
-    /// Slots per tick.
+    /// The number of slots per tick is not a power of two.
     #[error("{0} slots per tick: must be a power of two")]
     InitialSlots(usize),
-    /// Their product.
+    /// The total number of slots exceeds 2^30.
     #[error("ticks per wheel times slots per tick: must be at most 2^30")]
     TooLarge,
 }
@@ -266,12 +271,13 @@ pub enum ScheduleError {
     /// No slot is left in the deadline's tick.
     #[error("the timer wheel is full: it has at most 2^30 slots")]
     Full,
-    /// The deadline means "none": such a timer would never expire. (Agrona takes it, and never expires or cancels it.)
+    /// The deadline is `i64::MAX`, which marks an empty slot. Agrona accepts such a timer, but
+    /// never expires or cancels it.
     #[error("a timer's deadline must be below i64::MAX")]
     NoDeadline,
 }
 
-/// The wheel can't begin anew while this many timers are scheduled.
+/// The error for resetting a wheel that still has timers. It holds their number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the timer wheel can't be reset: {0} timers are scheduled")]
 pub struct TimersActive(usize);
@@ -284,7 +290,8 @@ mod tests {
 
     use super::*;
 
-    /// The slow twin: timers by spoke and slot in a sorted map, with the rules of spec 01 §11 word by word.
+    /// The reference model: a sorted map of timers by spoke and slot that follows spec 01 §11
+    /// literally.
     struct Twin {
         start: i64,
         resolution: i64,

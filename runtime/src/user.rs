@@ -2,11 +2,11 @@
 
 use std::{ffi::CStr, mem, path::PathBuf, ptr};
 
-/// Room for a user's entry, as most systems advise.
+/// The buffer size for a password database entry, as most systems recommend it.
 const ENTRY_BYTES: usize = 16_384;
 
-/// Where Aeron's drivers and clients of this user meet, unless they are told (spec 04 §4.2). `lookup` is
-/// [`system_environment`](crate::config::system_environment), outside tests.
+/// Returns the default Aeron directory of the current user (spec 04 §4.2). Outside tests, `lookup`
+/// is [`system_environment`](crate::config::system_environment).
 pub fn default_aeron_dir(lookup: impl Fn(&str) -> Option<String>) -> PathBuf {
     let user = lookup("USER").filter(|user| !user.is_empty());
     let user = user
@@ -15,13 +15,14 @@ pub fn default_aeron_dir(lookup: impl Fn(&str) -> Option<String>) -> PathBuf {
     PathBuf::from(format!("/dev/shm/aeron-{user}"))
 }
 
-/// The name of the process's real user, as the system's list of users has it; `None` where it has none, as in containers
-/// that run under a mere number.
+/// Returns the name of the process's real user from the password database, or `None` if there is no
+/// entry, as in containers that run under a bare user id.
 pub fn user_name() -> Option<String> {
     let mut entry = mem::MaybeUninit::<libc::passwd>::uninit();
     let mut texts = vec![0; ENTRY_BYTES];
     let mut found = ptr::null_mut();
-    // SAFETY: the entry, the buffer whose length is told, and the result outlive the call.
+    // SAFETY: the entry, the buffer and the result pointer outlive the call, and the buffer's
+    // length is passed.
     let refused = unsafe {
         libc::getpwuid_r(
             libc::getuid(),
@@ -34,7 +35,8 @@ pub fn user_name() -> Option<String> {
     if refused != 0 || found.is_null() {
         return None;
     }
-    // SAFETY: the call filled the entry that `found` leads to, and its name is a text in the buffer, which is still there.
+    // SAFETY: the call filled the entry that `found` points to. Its name is a C string in `texts`,
+    // which is still alive.
     let name = unsafe { CStr::from_ptr((*found).pw_name) };
     name.to_str().ok().map(str::to_owned)
 }

@@ -2,7 +2,8 @@
 
 use super::{ConfigError, Settings};
 
-/// Takes each row's `AERON_*` variable from `lookup`, where it is set and not empty.
+/// Applies each setting's environment variable if `lookup` returns a non-empty value for it.
+/// Returns an error for each invalid value.
 pub fn apply_env<S: Settings>(
     settings: &mut S,
     lookup: impl Fn(&str) -> Option<String>,
@@ -26,7 +27,8 @@ pub fn apply_env<S: Settings>(
     errors
 }
 
-/// The process's environment, for [`apply_env`]. Values that are not UTF-8 count as not set.
+/// Reads a variable of the process's environment, for [`apply_env`]. A value that is not UTF-8
+/// counts as unset.
 #[expect(
     clippy::disallowed_methods,
     reason = "the one place where the environment is read"
@@ -35,7 +37,7 @@ pub fn system_environment(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// The names of the process's variables that are set and not empty, sorted.
+/// Returns the sorted names of the process's non-empty environment variables.
 pub fn system_variables() -> Vec<String> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
     let mut names: Vec<_> = set
@@ -53,7 +55,7 @@ mod tests {
     use crate::{config::Nanos, settings};
 
     settings! {
-        /// Something to try.
+        /// Settings for the tests.
         pub struct Sample {
             /// A duration.
             pub timeout_ns: Nanos = "10s", env "AERON_TIMEOUT", allowed "a duration";

@@ -18,34 +18,34 @@ pub use quantity::{BadQuantity, Bytes, Nanos, parse_bytes, parse_duration};
 pub use table::{Row, Setting, Settings};
 pub use toml_file::{Taken, TomlFile};
 
-/// A setting that can't be taken.
+/// An error in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The text is no value of the setting.
+    /// A setting has an invalid value.
     #[error("{place}: {value} is refused; allowed is {allowed}")]
     BadValue {
-        /// File, line and key, or the environment variable.
+        /// The file, line and key, or the name of the environment variable.
         place: String,
-        /// What stood there.
+        /// The invalid value.
         value: String,
-        /// In words.
+        /// A description of the allowed values.
         allowed: String,
     },
-    /// A key that nobody knows.
+    /// A key is unknown.
     #[error("{place}: there is no such key{}", did_you_mean(nearest.as_deref()))]
     UnknownKey {
-        /// File, line and key.
+        /// The file, line and key.
         place: String,
         /// The known key that may have been meant.
         nearest: Option<String>,
     },
-    /// The file can't be read, or is no TOML.
+    /// The file cannot be read or is not valid TOML.
     #[error("{file}: {problem}")]
     Syntax {
         /// The file, and the line if it is known.
         file: String,
-        /// What the parser says.
+        /// The error message of the read or the parser.
         problem: String,
     },
     /// Settings that contradict each other. The text names them by their keys.
@@ -54,7 +54,8 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    /// A text that a setting refused, as [`Settings::set`] did, with what it said is allowed.
+    /// Creates the error for a value that [`Settings::set`] rejected. `allowed` is the description
+    /// that `set` returned.
     pub fn refused(
         settings: &impl Settings,
         (key, text): (&str, &str),

@@ -1,8 +1,8 @@
 //! "Did you mean" suggestions: finds the known word with the smallest edit distance from a misspelt
 //! one.
 
-/// The candidate with the fewest single-character edits from `word`; the first of equals. `None` when all are too far away to
-/// have been meant.
+/// Returns the candidate with the smallest edit distance from `word`, or the first one in a tie.
+/// Returns `None` if no candidate is close enough to be plausible.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .into_iter()

@@ -2,15 +2,16 @@
 
 use std::{num::TryFromIntError, str::FromStr, time::Duration};
 
-/// A number of bytes: decimal digits with an optional `k`, `m` or `g` (binary) behind them.
+/// A size in bytes, written as a decimal number with an optional binary suffix `k`, `m` or `g`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bytes(pub u64);
 
-/// A duration in nanoseconds: decimal digits with an optional `s`, `ms`, `us` or `ns` behind them.
+/// A duration in nanoseconds, written as a decimal number with an optional suffix `s`, `ms`, `us`
+/// or `ns`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Nanos(pub i64);
 
-/// Parses a size; `None` when it is none, or does not fit 64 bits.
+/// Parses a size in Aeron's notation. Returns `None` if it is invalid or does not fit in 64 bits.
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let (digits, suffix) = split_digits(text)?;
     let shift = match suffix.to_ascii_lowercase().as_str() {
@@ -23,7 +24,8 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(1 << shift)
 }
 
-/// Parses a duration into nanoseconds; `None` when it is none. One too long for 64 bits is the longest there is.
+/// Parses a duration in Aeron's notation into nanoseconds, saturating at `i64::MAX`. Returns `None`
+/// if it is invalid.
 pub fn parse_duration(text: &str) -> Option<i64> {
     let (digits, suffix) = split_digits(text)?;
     let unit: i64 = match suffix.to_ascii_lowercase().as_str() {
@@ -41,7 +43,8 @@ pub fn parse_duration(text: &str) -> Option<i64> {
 }
 
 impl Bytes {
-    /// Reads a size as people write it: `64k`, `16 MB`, `1.5GiB`. Units are binary, as Aeron's are.
+    /// Parses a size in any common notation, such as `64k`, `16 MB` or `1.5GiB`. Units are binary,
+    /// as in Aeron.
     pub(super) fn spelled(text: &str) -> Option<Self> {
         let (number, unit) = Decimal::split(text)?;
         let shift = match unit.as_str() {
@@ -59,8 +62,9 @@ impl Bytes {
 }
 
 impl Nanos {
-    /// Reads a duration as people write it: `500ms`, `10 s`, `1.5s`, `2min`. A bare number is one of nanoseconds, as Aeron has it;
-    /// one below a microsecond was meant otherwise, and is refused.
+    /// Parses a duration in any common notation, such as `500ms`, `10 s`, `1.5s` or `2min`. A bare
+    /// number means nanoseconds, as in Aeron. One from 1 to 999 is rejected, because another unit
+    /// was probably intended.
     pub(super) fn spelled(text: &str) -> Option<Self> {
         let (number, unit) = Decimal::split(text)?;
         let unit = match unit.as_str() {
@@ -84,7 +88,7 @@ impl Nanos {
     pub(super) const UNITS: &str = "durations are written as 100us, 500ms, 10s, 2min or 1h";
 }
 
-/// A text that is no size, or no duration.
+/// The error for a text that is not a valid size or duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is refused; {units}")]
 pub struct BadQuantity {
@@ -123,14 +127,14 @@ impl From<u64> for Bytes {
     }
 }
 
-/// One too long for 64 bits is the longest there is.
+/// Saturates at `i64::MAX` nanoseconds.
 impl From<Duration> for Nanos {
     fn from(duration: Duration) -> Self {
         Self(duration.as_nanos().try_into().unwrap_or(i64::MAX))
     }
 }
 
-/// Fails for a negative one.
+/// Fails for a negative duration.
 impl TryFrom<Nanos> for Duration {
     type Error = TryFromIntError;
 
@@ -146,7 +150,7 @@ struct Decimal<'t> {
 }
 
 impl<'t> Decimal<'t> {
-    /// The number at the beginning, and the unit behind it in small letters.
+    /// Splits a text into its leading number and its unit, in lower case.
     fn split(text: &'t str) -> Option<(Self, String)> {
         let (whole, rest) = split_digits(text.trim())?;
         let (fraction, unit) = match rest.strip_prefix('.') {
@@ -156,7 +160,7 @@ impl<'t> Decimal<'t> {
         Some((Self { whole, fraction }, unit.trim_start().to_lowercase()))
     }
 
-    /// So many units, if that is a whole number that fits.
+    /// Multiplies by `unit`. Returns `None` if the result is fractional or overflows.
     fn times(&self, unit: u64) -> Option<u64> {
         let whole = self.whole.parse::<u64>().ok()?.checked_mul(unit)?;
         if self.fraction.is_empty() {
@@ -191,7 +195,7 @@ impl std::fmt::Display for Bytes {
 }
 
 impl std::fmt::Display for Nanos {
-    /// The largest unit that divides exactly, as Aeron prints durations.
+    /// Uses the largest unit that divides the duration exactly, as Aeron does.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self(ns) = *self;
         let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us")];

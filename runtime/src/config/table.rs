@@ -3,38 +3,38 @@
 use super::{Bytes, Nanos, system_environment};
 use crate::idle::IdleStrategy;
 
-/// One setting, as documentation and parsers see it.
+/// The description of one setting, for parsers and documentation.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// Key in the TOML file.
+    /// The key in the TOML file.
     pub key: &'static str,
-    /// Aeron's environment variable, if it has one.
+    /// The setting's environment variable, if it has one.
     pub env: Option<&'static str>,
-    /// Default, in the form a user would write it.
+    /// The default value, as a user would write it.
     pub default: &'static str,
-    /// What is allowed, in words.
+    /// A description of the allowed values.
     pub allowed: &'static str,
-    /// What it is for: the field's documentation.
+    /// The setting's documentation, taken from the field's doc comment.
     pub sentence: &'static str,
 }
 
-/// A struct made of rows.
+/// A struct of settings that can be read and written by key.
 pub trait Settings {
-    /// All rows, in the order of the reference page.
+    /// Returns the descriptions of all settings, in the order of the reference page.
     fn rows() -> &'static [Row]
     where
         Self: Sized;
 
-    /// Takes a value in text form.
+    /// Parses `text` and stores it in the setting `key`.
     ///
     /// # Errors
-    /// What is allowed, in words, when the text is no value of the setting, or when there is no such key.
+    /// Returns a description of what is allowed if the value is invalid or the key is unknown.
     fn set(&mut self, key: &str, text: &str) -> Result<(), &'static str>;
 
-    /// The present value in text form; `None` when there is no such key.
+    /// Returns a setting's current value as text, or `None` if the key is unknown.
     fn get(&self, key: &str) -> Option<String>;
 
-    /// What is wrong with a text that [`Self::set`] refused, where the setting's type can tell.
+    /// Explains why [`Self::set`] rejected a text, if the setting's type can tell.
     fn fault(&self, _key: &str, _text: &str) -> Option<String> {
         None
     }
@@ -42,18 +42,19 @@ pub trait Settings {
 
 /// A type that a setting can have.
 pub trait Setting: Sized {
-    /// Reads a value; `None` when the text is none.
+    /// Parses a value, or returns `None` if the text is invalid.
     fn parse(text: &str) -> Option<Self>;
 
-    /// The value in the form [`Self::parse`] reads.
+    /// Formats the value so that [`Self::parse`] can read it.
     fn show(&self) -> String;
 
-    /// What is wrong with a text that [`Self::parse`] refuses, for types that can tell.
+    /// Explains why [`Self::parse`] rejects a text, if the type can tell.
     fn fault(_text: &str) -> Option<String> {
         None
     }
 
-    /// Whether a text, though a value, is refused for want of a unit by the setting that has this variable.
+    /// Returns whether a text that parses must still be rejected because it has no unit. `env` is
+    /// the setting's environment variable.
     fn lacks_unit(_text: &str, _env: Option<&str>) -> bool {
         false
     }
@@ -75,7 +76,7 @@ macro_rules! setting_by_from_str {
 
 setting_by_from_str!(i32, i64, u8, u16, u32, u64, usize, String);
 
-/// Also in Aeron's other spellings.
+/// Accepts Aeron's other spellings too: `on`, `off`, `yes`, `no`, `1` and `0`.
 impl Setting for bool {
     fn parse(text: &str) -> Option<Self> {
         match text.trim().to_ascii_lowercase().as_str() {
@@ -120,14 +121,16 @@ impl Setting for Nanos {
         is_misspelt.then(|| Self::UNITS.to_owned())
     }
 
-    /// Aeron's settings take bare nanoseconds. Our own don't where the number may as well mean seconds or milliseconds.
+    /// Aeron's settings accept a bare number of nanoseconds. Taranis's own settings reject one that
+    /// is small enough to have been meant as seconds or milliseconds.
     fn lacks_unit(text: &str, env: Option<&str>) -> bool {
         let is_aerons = env.is_some_and(|name| name.starts_with("AERON_"));
         !is_aerons && matches!(text.trim().parse(), Ok(1..100_000_000_u32))
     }
 }
 
-/// Quotes around it and a `~` before it are for shells; those that reach us were not taken off by one.
+/// Removes surrounding quotes and expands a leading `~/`, since the value may not have passed
+/// through a shell.
 impl Setting for std::path::PathBuf {
     fn parse(text: &str) -> Option<Self> {
         let quoted = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
@@ -164,7 +167,7 @@ impl Setting for IdleStrategy {
     }
 }
 
-/// Empty text is no value.
+/// An empty text means `None`.
 impl<T: Setting> Setting for Option<T> {
     fn parse(text: &str) -> Option<Self> {
         if text.is_empty() {
@@ -187,7 +190,8 @@ impl<T: Setting> Setting for Option<T> {
     }
 }
 
-/// Makes a settings struct of rows `field: type = default, env NAME or none, allowed "words" [if check];`.
+/// Generates a settings struct from rows of the form `field: type = default, env NAME or none,
+/// allowed "words" [if check];`.
 ///
 /// ```
 /// use taranis_runtime::{config::{Bytes, Settings}, settings};
@@ -294,15 +298,15 @@ mod tests {
     use super::*;
 
     settings! {
-        /// Something to try the macro with.
+        /// Settings for testing the macro.
         pub struct Sample {
             /// A size.
             pub length: Bytes = "64k", env "AERON_LENGTH", allowed "64k to 1g" if |v: &Bytes| v.0 >= 65_536;
             /// A path or none.
             pub directory: Option<std::path::PathBuf> = "", env none, allowed "a path";
-            /// A duration of Aeron's.
+            /// A duration that Aeron also has.
             pub linger: Nanos = "5s", env "AERON_LINGER", allowed "a duration";
-            /// One of ours.
+            /// A duration that only Taranis has.
             pub interval: Option<Nanos> = "", env "TARANIS_INTERVAL", allowed "a duration";
         }
     }

@@ -7,7 +7,8 @@ use toml::{
 
 use super::{ConfigError, Settings, nearest};
 
-/// A parsed TOML file whose keys are taken section by section; what nobody took is an error at the end.
+/// A parsed TOML file that is applied to settings one section at a time. Any key that is left
+/// unused at the end is an error.
 pub struct TomlFile<'t> {
     name: String,
     text: &'t str,
@@ -17,22 +18,22 @@ pub struct TomlFile<'t> {
     taken: Vec<Taken>,
 }
 
-/// A key that was taken from a file.
+/// A key from a file that matched a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// Its section.
+    /// The key's section.
     pub section: &'static str,
     /// The key.
     pub key: &'static str,
-    /// Where it stands, from 1.
+    /// The key's line number, starting at 1.
     pub line: usize,
 }
 
 impl<'t> TomlFile<'t> {
-    /// Parses `text`; `name` stands in messages.
+    /// Parses `text`. `name` identifies the file in error messages.
     ///
     /// # Errors
-    /// [`ConfigError::Syntax`].
+    /// [`ConfigError::Syntax`] if the text is not valid TOML.
     pub fn parse(name: &str, text: &'t str) -> Result<Self, ConfigError> {
         let root = DeTable::parse(text).map_err(|error| {
             let at = error.span().map_or(0, |span| span.start);
@@ -52,7 +53,8 @@ impl<'t> TomlFile<'t> {
         })
     }
 
-    /// Takes the section `[section]` into the settings. Each key at most once; an absent section changes nothing.
+    /// Applies the section `[section]` to `settings`. Each key is applied at most once, and a
+    /// missing section changes nothing.
     pub fn take<S: Settings>(&mut self, section: &'static str, settings: &mut S) {
         self.sections.push(section);
         let Some((_, value)) = self.root.remove_entry(section) else {
@@ -72,7 +74,7 @@ impl<'t> TomlFile<'t> {
             });
             return;
         };
-        // In the order of the file, as a reader goes through it.
+        // Apply the keys in file order, so that errors are reported in that order.
         let mut keys: Vec<_> = table.iter().collect();
         keys.sort_by_key(|(key, _)| key.span().start);
         for (key, value) in keys {
@@ -80,12 +82,13 @@ impl<'t> TomlFile<'t> {
         }
     }
 
-    /// All keys that were taken so far.
+    /// Returns all keys that have matched a setting so far.
     pub fn taken(&self) -> &[Taken] {
         &self.taken
     }
 
-    /// All that was wrong, in the order of the file.
+    /// Returns all errors: those of each applied section in file order, followed by unknown
+    /// sections.
     pub fn finish(mut self) -> Vec<ConfigError> {
         let left: Vec<_> = self
             .root
@@ -140,13 +143,14 @@ impl<'t> TomlFile<'t> {
     }
 }
 
-/// The line, from 1, of a byte of the text.
+/// Returns the line number, starting at 1, of the byte at offset `at`.
 fn line_at(text: &str, at: usize) -> usize {
     let before = text.as_bytes().iter().take(at);
     before.filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// What editors and people do to the line of that byte, and the parser does not name. The line itself is not shown: it may hold a password.
+/// Returns a hint about common editing mistakes in the line at offset `at`, which the parser does
+/// not explain. The hint does not quote the line, because it may contain a password.
 fn likely_cause(text: &str, at: usize) -> String {
     let line = text.lines().nth(line_at(text, at) - 1).unwrap_or_default();
     let line = line
@@ -172,7 +176,7 @@ fn likely_cause(text: &str, at: usize) -> String {
     String::new()
 }
 
-/// The text form of a scalar, or of a list of scalars (joined by commas).
+/// Returns a scalar as text, or a list of scalars joined by commas.
 fn text_of(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
@@ -198,7 +202,7 @@ mod tests {
     use crate::{config::Bytes, settings};
 
     settings! {
-        /// Something to try.
+        /// Settings for the tests.
         pub struct Sample {
             /// A size.
             pub length: Bytes = "64k", env none, allowed "a size";

@@ -24,61 +24,63 @@ use crate::{
     wakers::{Listener, Waker},
 };
 
-/// Whose turns a cycle is made of.
+/// Selects the agents that run in a cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turns {
     All,
-    /// All but those of agents that may idle.
+    /// All agents except those whose callbacks may idle.
     NoIdlers,
 }
 
 /// The agents of a thread and their backend.
 pub(crate) struct AgentGroup {
     slots: Vec<Slot>,
-    /// The slots in the order of this cycle's turns.
+    /// The slot indices, in the order in which the agents run in this cycle.
     order: Vec<u16>,
-    /// From sender to service: its cycles are long, and it is rarely rung.
+    /// Whether this thread runs a whole node, from the sender to the service. Its cycles are then
+    /// long, and other threads rarely wake it.
     is_whole_node: bool,
     pub(crate) backend: Box<dyn Backend>,
     now: Now,
-    /// Agents at or above this slot are being closed or gone; counts down once the node halts.
+    /// Agents at or above this slot are closing or closed. It counts down after a stop request.
     closing_from: usize,
-    /// Where the node's threads wake each other.
+    /// This thread's waker, if the node's threads wake each other.
     waker: Option<Rc<Waker>>,
     /// What this thread is woken for.
     listens: Listener,
     wait_policy: WaitPolicy,
-    /// For who looks whether this thread is held up.
+    /// The clock with which other threads detect that this thread is stalled.
     clock: TurnClock,
-    /// What happened in this cycle.
+    /// The highest level of activity in this cycle.
     stir: Stir,
-    /// This cycle is the last before a wait, unless there is work.
+    /// Whether this cycle is the last one before a park, unless it finds work.
     is_about_to_wait: bool,
 }
 
-/// What happens in a cycle: others may have work by that, and those who did it, too.
+/// The level of activity in a cycle. Any activity may create more work, on this or another thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stir {
     Nothing,
-    /// An agent worked or staged something.
+    /// An agent did work or queued an operation.
     Work,
-    /// An agent had mail.
+    /// An agent received a datagram or a completion.
     Completion,
 }
 
-/// What one turn came to.
+/// The result of one agent's duty cycle.
 #[derive(Default)]
 struct Turned {
     work: usize,
-    /// On a whole node's thread: something that it staged has ended already.
+    /// Whether an operation that the agent queued has already completed. It is set only on a thread
+    /// that runs a whole node.
     has_ended: bool,
 }
 
 struct Slot {
     at: u16,
-    /// Out of its slot while it has its turn: that bounds nesting.
+    /// The agent. It is taken out while it runs, so that a nested cycle cannot run it again.
     agent: Option<Box<dyn Agent>>,
-    /// With its agent, and gone with it.
+    /// The agent's I/O queues, which are taken out while it runs and retired when it finishes.
     queues: Option<Box<IoQueues>>,
     life: Life,
     may_idle: bool,
@@ -90,7 +92,7 @@ enum Life {
     New,
     Working,
     Closing,
-    /// Asked to stop before it started: only its close is called.
+    /// The agent was stopped before it started, so only its `on_close` is called.
     Unstarted,
     Gone,
 }
@@ -133,7 +135,7 @@ impl AgentGroup {
         }
     }
 
-    /// Has its signs of life given while it is held up.
+    /// Registers this thread with the heartbeat agent, which writes its heartbeats during a stall.
     pub(crate) fn take_heartbeats(&mut self, heartbeats: &Heartbeats) {
         let slots = self.slots.iter_mut();
         let mut names = Vec::with_capacity(slots.len());
@@ -152,7 +154,8 @@ impl AgentGroup {
         work
     }
 
-    /// Drops the agents after a panic: a destructor may meet what that left half done, and the first panic is the one to report.
+    /// Drops the agents after a panic. A destructor may panic on inconsistent state, which is
+    /// ignored so that the first panic is the one reported.
     pub(crate) fn abandon_agents(&mut self) {
         for slot in self.slots.drain(..) {
             let _ = catch_unwind(AssertUnwindSafe(|| drop(slot)));
@@ -177,7 +180,7 @@ impl AgentGroup {
         CycleStatus::Worked(work)
     }
 
-    /// One turn of each agent that is in its slot, in this cycle's order.
+    /// Runs one duty cycle of each agent that is not already running, in this cycle's order.
     fn round(&mut self, turns: Turns, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
         if mem::take(&mut self.is_about_to_wait) {
             self.backend.collect_before_park();
@@ -190,7 +193,8 @@ impl AgentGroup {
             if turns == Turns::All || !self.slots[at].may_idle {
                 let turned = self.turn(at, halt, on_fault);
                 work += turned.work;
-                // A write or a send that is done at once is made known at once: the agents behind go on with it in this cycle.
+                // Deliver an immediate completion of a write or send right away, so that the later
+                // agents can act on its result in this cycle.
                 if turned.has_ended {
                     work += self.turn(at, halt, on_fault).work;
                 }
@@ -199,7 +203,8 @@ impl AgentGroup {
         work
     }
 
-    /// Asks the last agent that still works to close, once the ones behind it are gone.
+    /// Starts to close the last agent that is still working, once all agents after it have
+    /// finished.
     fn close_next(&mut self) {
         if self.slots[self.closing_from..]
             .iter()
@@ -217,7 +222,7 @@ impl AgentGroup {
         }
     }
 
-    /// One turn of the agent in a slot, with mail before and submission after it.
+    /// Delivers completions to the agent in slot `at`, runs its duty cycle, and submits its I/O.
     fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> Turned {
         let slot = &mut self.slots[at];
         let (life, may_idle) = (slot.life, slot.may_idle);
@@ -259,7 +264,7 @@ impl AgentGroup {
             self.clock.end();
         }
         if self.backend.is_lost() {
-            // Nothing of this turn leaves the thread, and the agent stays out of its slot.
+            // After a simulated kill, the queued I/O is discarded and the agent is dropped.
             return Turned::default();
         }
         let (next, work) = self.judge(agent.name(), life, result, halt, on_fault);
@@ -314,7 +319,7 @@ impl AgentGroup {
                 if fault.class() == FaultClass::Stop {
                     halt.request(name, &fault.to_string());
                 }
-                // An agent that failed to start or to close is not tried again.
+                // An agent that failed to start or to close is not retried.
                 let ends = life != Life::Working || fault.class() == FaultClass::Stop;
                 (if ends { Life::Gone } else { life }, 0)
             }
@@ -335,7 +340,7 @@ impl AgentGroup {
 
 impl Drop for AgentGroup {
     fn drop(&mut self) {
-        // A panic on its way through a caller's loop.
+        // A panic is unwinding through the caller's own loop.
         if thread::panicking() {
             self.abandon_agents();
         }
@@ -364,9 +369,9 @@ impl Slot {
     }
 }
 
-/// The other agents of a thread, during one agent's turn.
+/// The other agents of a thread, as seen from the agent that is running.
 struct Peers<'a> {
-    /// Whose turn it is.
+    /// The slot of the running agent.
     at: u16,
     group: &'a mut AgentGroup,
     halt: &'a Halt,
@@ -377,7 +382,7 @@ impl PeerTurns for Peers<'_> {
     fn turn(&mut self) -> Result<(usize, Now), Stopping> {
         self.check()?;
         let group = &mut *self.group;
-        // What the callback did before it idled may be what others wait for.
+        // Other threads may be waiting for what the callback did before it idled.
         group.wake_others();
         let mut work = group.round(Turns::NoIdlers, self.halt, self.on_fault);
         work += group.backend.run_others();

@@ -10,27 +10,30 @@ use crate::{
     wakers::{Listener, Wakers},
 };
 
-/// For how long a thread may wait that is woken when there is work: if all its agents say when their clocks have some; if not, they are late by no
-/// more; and where somebody may do something who does not ring, as long as Aeron's threads wait at most.
+/// The maximum park durations of a thread with a waker. The first applies if all agents have set a
+/// deadline. The second applies otherwise, and bounds how late their timers fire. The third applies
+/// if some client sends no wake-ups, and matches Aeron's longest park. The fourth is for threads
+/// that only serve requests.
 const LONGEST_NS: u64 = 100_000_000;
 const LONGEST_IN_DOUBT_NS: u64 = 10_000_000;
 const LONGEST_FOR_STRANGERS_NS: u64 = 1_000_000;
 const LONGEST_OF_HELPERS_NS: u64 = 100_000_000;
 
-/// The first wait while an agent may have more to do than it says: it does not ask when it is to have its next turn, or took in or staged
-/// something and called that no work.
+/// The duration of the first park if an agent may have unreported work, because it set no deadline,
+/// or received or queued I/O with a work count of 0.
 const FIRST_IN_DOUBT_NS: u64 = 1_000_000;
 
-/// What a look before a wait came to.
+/// The result of the final duty cycle before a park.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Looked {
     pub(crate) cycled: CycleStatus,
-    /// Nobody had work, and nobody rang.
+    /// Whether the thread may park, because no agent had work and no wake-up arrived.
     pub(crate) may_wait: bool,
 }
 
 impl AgentGroup {
-    /// Lets other threads wake this one. A backend that can't be woken looks for work by itself.
+    /// Registers a waker, so that other threads can wake this one. If the backend does not support
+    /// wakers, the thread polls for work instead.
     pub(crate) fn register_waker(&mut self, wakers: &Wakers) {
         self.listens = listener(&self.slots);
         let waker = wakers.register(self.listens).map(Rc::new);
@@ -47,19 +50,19 @@ impl AgentGroup {
         self.waker = waker.filter(|waker| self.backend.hear(waker));
     }
 
-    /// What wakes this thread; `None` if nobody does.
+    /// Returns what this thread is woken for, or `None` if it has no waker.
     pub(crate) fn listens(&self) -> Option<Listener> {
         self.waker.is_some().then_some(self.listens)
     }
 
-    /// Wakes those who wait for what this thread did.
+    /// Wakes the parked threads, for which this thread may have produced work.
     pub(crate) fn wake_others(&self) {
         if let Some(waker) = &self.waker {
             waker.wake_others();
         }
     }
 
-    /// One cycle of a thread that others wake, and a wait after cycles without work.
+    /// Runs one duty cycle of a thread with a waker, and parks if the recent cycles were idle.
     pub(crate) fn go_on(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> CycleStatus {
         if self.is_whole_node && self.has_stirred() {
             self.wait_policy.expect_no_more();
@@ -104,7 +107,7 @@ impl AgentGroup {
         cycled
     }
 
-    /// Waits for at most `max_ns`, after a last look.
+    /// Checks for work once more, and then parks for at most `max_ns`.
     pub(crate) fn park(
         &mut self,
         max_ns: u64,
@@ -123,7 +126,8 @@ impl AgentGroup {
         cycled
     }
 
-    /// The last cycle before a wait, until whose end others may wake this thread. Without bells there is none.
+    /// Announces a park, so that other threads wake this one from now on, and runs a final duty
+    /// cycle. Without a waker, it runs no cycle.
     pub(crate) fn look(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> Looked {
         let Some(waker) = &self.waker else {
             let cycled = CycleStatus::Worked(0);
@@ -133,7 +137,8 @@ impl AgentGroup {
             };
         };
         waker.announce();
-        // A whole node looks after each cycle, and may not come to a wait for as long as mail keeps coming.
+        // A whole-node thread does this after every cycle, and may not reach a park while I/O keeps
+        // arriving. In that case it must still poll its sockets.
         self.is_about_to_wait = !self.is_whole_node || self.stir != Stir::Completion;
         let cycled = self.cycle(Turns::All, halt, on_fault);
         Looked {
@@ -142,24 +147,25 @@ impl AgentGroup {
         }
     }
 
-    /// The thread does not wait any more.
+    /// Withdraws the announcement that the thread is parked.
     pub(crate) fn wake(&self) {
         if let Some(waker) = &self.waker {
             waker.withdraw();
         }
     }
 
-    /// Whether somebody rang since the thread announced that it waits.
+    /// Returns whether the thread has been woken since it announced its park.
     pub(crate) fn is_woken(&self) -> bool {
         self.waker.as_ref().is_some_and(|waker| waker.is_woken())
     }
 
-    /// Whether somebody did something in the last cycle, though it may have been no work.
+    /// Returns whether the last cycle had any activity, even if its work count was 0.
     pub(crate) fn has_stirred(&self) -> bool {
         self.stir != Stir::Nothing
     }
 
-    /// Whether each agent that looks at clocks has said when it is to have its next turn.
+    /// Returns whether every agent, except those that only serve requests, has set a deadline for
+    /// its next duty cycle.
     fn all_ask(&self) -> bool {
         let mut slots = self.slots.iter().filter(|slot| !slot.only_serves);
         slots.all(|slot| {
@@ -168,7 +174,8 @@ impl AgentGroup {
         })
     }
 
-    /// Waits as long as told, unless something comes in or a wake-up is due. Returns whether it is.
+    /// Parks for `max_ns`, unless I/O arrives or an agent's deadline comes first. Returns whether a
+    /// deadline determined the timeout.
     pub(crate) fn sleep(&mut self, max_ns: u64) -> bool {
         let due_in = self.next_wake_ns().map_or(u64::MAX, |at| {
             let now = self.backend.now().mono_ns;
@@ -182,7 +189,7 @@ impl AgentGroup {
     }
 }
 
-/// What a thread with these agents is woken for.
+/// Returns what a thread with these agents must be woken for.
 fn listener(slots: &[Slot]) -> Listener {
     let mut helpers = slots.iter().map(|slot| slot.only_serves);
     match (helpers.clone().all(|only| only), helpers.any(|only| only)) {

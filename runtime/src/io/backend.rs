@@ -5,90 +5,105 @@ use std::rc::Rc;
 use super::queues::IoQueues;
 use crate::{clock::Now, mem::RegionMapper, wakers::Waker};
 
-/// What a thread's agents stage goes through its one backend: io_uring, plain syscalls, or the simulator's world.
+/// Executes the I/O that a thread's agents queue, using `io_uring`, plain system calls or the
+/// simulator.
 ///
 /// # Threading
-/// Created and used on one thread (a ring is bound to the thread that enters it).
+/// A backend is created and used on one thread, because a ring is bound to the thread that enters
+/// it.
 pub trait Backend {
-    /// `io_uring`, `plain` or `simulated`: for messages and reports.
+    /// Returns `io_uring`, `plain` or `simulated`, for messages and reports.
     fn kind(&self) -> &'static str;
 
-    /// Reads the clocks; called once per turn.
+    /// Reads the clocks. This is called before each agent's duty cycle.
     fn now(&mut self) -> Now;
 
-    /// The names that this thread's agents may open.
+    /// Returns the mapper with which this thread's agents open shared memory.
     fn names(&self) -> &RegionMapper;
 
-    /// Takes everything an agent staged in its turn. Order per socket is kept; a full socket fails the send with
-    /// `EAGAIN` and does not block, and fails with it what is staged behind on that socket: what was sent is a prefix.
+    /// Submits everything that an agent queued in its duty cycle.
+    ///
+    /// Sends keep their order per socket. If a socket's buffer is full, the send fails with
+    /// `EAGAIN` instead of blocking, and so do all sends queued after it on that socket. The
+    /// datagrams sent are therefore a prefix of those queued.
     fn submit(&mut self, queues: &mut IoQueues);
 
-    /// Once per loop, before the first agent: takes completions and receives datagrams.
+    /// Collects completions and receives datagrams. This is called once per loop iteration, before
+    /// the first agent runs.
     fn collect(&mut self);
 
-    /// The same before a park, which a datagram ends at once: none has to be looked for.
+    /// Like `collect`, for the last iteration before a park. It may skip polling the sockets,
+    /// because a pending datagram ends the park immediately.
     fn collect_before_park(&mut self) {
         self.collect();
     }
 
-    /// Gives an agent what came for it since its last turn, and takes its used mail back.
+    /// Gives an agent the datagrams and completions that have arrived since its last duty cycle,
+    /// and reclaims the previous ones.
     fn deliver(&mut self, queues: &mut IoQueues);
 
-    /// After [`Self::submit`]: whether something of what the agent staged has ended already.
+    /// Returns whether any of the agent's operations has already completed after [`Self::submit`].
     fn has_ended(&self, _queues: &IoQueues) -> bool {
         false
     }
 
-    /// An agent is gone, and this is its desk: closes what it still held. Nothing of it reaches a later agent in its slot.
+    /// Takes the queues of a finished agent and closes its remaining sockets and files. None of its
+    /// completions reach a later agent in the same slot.
     fn retire(&mut self, queues: IoQueues);
 
-    /// Waits until a datagram or a completion is there, for at most `max_ns`; never longer than a millisecond while agents await what
-    /// other threads do or, without a bell, read sockets; and never as long as a second.
+    /// Waits for a datagram or a completion, for at most `max_ns` and always for less than a
+    /// second. The limit is one millisecond while agents await results from other threads, or while
+    /// they receive on sockets and the thread has no waker.
     fn park(&mut self, max_ns: u64);
 
-    /// From now on the thread's bell ends a park, too, and those who do chores and flushes are rung by it when there are some. Returns
-    /// whether this backend can do so.
+    /// Attaches the thread's waker. From then on, a wake-up also ends a park, and the backend wakes
+    /// the workers to which it sends blocking operations and fsyncs. Returns whether the backend
+    /// supports this.
     fn hear(&mut self, _waker: &Rc<Waker>) -> bool {
         false
     }
 
-    /// Whether something came in that ends a park. Asked of the simulator alone, whose threads are not the system's.
+    /// Returns whether I/O has arrived that would end a park. Only the simulator needs this,
+    /// because its threads are not real ones.
     fn has_mail(&self) -> bool {
         false
     }
 
-    /// Once per loop, before the turns: may change the order of the thread's agents, given as their slots. The simulator
-    /// shuffles it; the others keep it.
+    /// Lets the backend reorder the agents' slots once per loop iteration, before they run. The
+    /// simulator shuffles them, and the other backends keep the order.
     fn order_turns(&mut self, _slots: &mut [u16]) {}
 
-    /// A turn of the agents on other threads, while an agent of this one idles; returns the work they did. Threads of the
-    /// system go on by themselves; the simulator's share one with this one, and time passes in here.
+    /// Runs the agents of other threads while an agent of this thread idles, and returns their work
+    /// count. Real threads run by themselves, but simulated ones share this thread, and simulated
+    /// time advances in this call.
     fn run_others(&mut self) -> usize {
         0
     }
 
-    /// Whether this thread's process is no more (a simulated kill): no agent has another turn, and nothing that is staged
-    /// leaves. Asked before and after each turn.
+    /// Returns whether the simulator has killed this thread's process. If so, no agent runs again
+    /// and no queued I/O is submitted. This is checked before and after each duty cycle.
     fn is_lost(&self) -> bool {
         false
     }
 
-    /// What was asked of the system so far.
+    /// Returns the backend's I/O counters.
     fn work(&self) -> IoWork;
 }
 
-/// How a thread that is awake learns which of its sockets have something.
+/// How a running thread finds out which of its sockets have datagrams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Asking {
-    /// One look says it for all, and only those are received from.
+    /// Check the readiness of all sockets with one call, and receive only from the ready ones.
     #[default]
     First,
-    /// It receives from each in every cycle, but for those that it knows from a wait to be empty.
+    /// Try to receive from every socket in every cycle, except those that a park has just shown to
+    /// be empty.
     Never,
 }
 
-/// How long a thread parks that may wait for `max_ns`. What ends a park are datagrams, the ring's completions and a bell, so whoever
-/// may get anything else looks for it every millisecond. A thread without sockets has agents that chose their pace themselves.
+/// Caps the duration of a park. Only datagrams, ring completions and the waker end a park, so a
+/// thread that expects anything else (`is_quiet` is false) checks for it every millisecond. The
+/// agents of a thread without sockets set their own pace.
 pub(super) fn park_ns(max_ns: u64, is_quiet: bool) -> u64 {
     max_ns.min(if is_quiet {
         LONGEST_QUIET_PARK_NS
@@ -98,28 +113,29 @@ pub(super) fn park_ns(max_ns: u64, is_quiet: bool) -> u64 {
 }
 
 pub(super) const LONGEST_PARK_NS: u64 = 1_000_000;
-/// Also how long a thread may take to notice that it is to end.
+/// The cap for a thread that has nothing to poll. It also bounds how late the thread notices a stop
+/// request.
 const LONGEST_QUIET_PARK_NS: u64 = 100_000_000;
 
-/// What a backend asked of the system, for work budgets: counted, never timed.
+/// A backend's I/O counters. Work budgets are based on these counts, not on timings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IoWork {
-    /// System calls: each `sendmsg`, `recvmsg`, `pread` … of the plain backend, each `io_uring_enter` of the ring.
+    /// The number of system calls, such as `sendmsg`, `recvmsg`, `pread` and `io_uring_enter`.
     pub system_calls: u64,
-    /// Entries put on the ring.
+    /// The number of entries submitted to `io_uring`.
     pub ring_entries: u64,
-    /// Sends that the ring carried.
+    /// The number of sends performed through `io_uring`.
     pub ring_sends: u64,
-    /// Receives (with a datagram in them) that the ring carried.
+    /// The number of receives through `io_uring` that returned a datagram.
     pub ring_receives: u64,
-    /// Direct writes that the ring carried.
+    /// The number of direct writes performed through `io_uring`.
     pub ring_direct_writes: u64,
-    /// Datagrams sent; segments of one send counted one by one.
+    /// The number of datagrams sent. Each segment of a segmented send counts as one.
     pub datagrams_sent: u64,
-    /// Receives with at least one datagram.
+    /// The number of receives that returned at least one datagram.
     pub receives: u64,
-    /// Bytes of small frames copied on their way out.
+    /// The number of bytes copied to send small frames.
     pub copied_bytes: u64,
-    /// Waits in `park`.
+    /// The number of times that `park` waited.
     pub parks: u64,
 }

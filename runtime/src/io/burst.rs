@@ -1,10 +1,10 @@
 //! Adaptive batch sizing for receives from a socket. A batch starts at one datagram and grows while
 //! datagrams keep arriving.
 
-/// Receives from one socket in one turn.
+/// The maximum number of receives from one socket per duty cycle.
 pub(super) const RECEIVES_PER_SOCKET: usize = 16;
 
-/// One at first, and more while they keep coming, since a receive that finds nothing costs, too.
+/// A socket's receive batch size. It starts at one, because an empty receive has a cost too.
 #[derive(Default)]
 pub(super) struct Burst {
     turn: usize,
@@ -13,8 +13,9 @@ pub(super) struct Burst {
 }
 
 impl Burst {
-    /// For a turn by its number. Doubles from turn to turn while all that is asked for comes, up to [`RECEIVES_PER_SOCKET`]; falls back
-    /// to what came, and to one after a turn without.
+    /// Returns the batch size for duty cycle number `turn`. The size doubles, up to
+    /// [`RECEIVES_PER_SOCKET`], while every receive returns data. Otherwise it drops to the number
+    /// that did, or to one if a duty cycle was skipped.
     pub(super) fn next(&mut self, turn: usize) -> usize {
         let next = match self.filled {
             _ if self.turn.wrapping_add(1) != turn => 0,
@@ -27,7 +28,7 @@ impl Burst {
         self.asked
     }
 
-    /// One came.
+    /// Records that a receive returned data.
     pub(super) fn came(&mut self) {
         self.filled += 1;
     }

@@ -11,20 +11,21 @@ use super::{
 };
 use crate::{invoker::BackendMaker, mem::RegionMapper};
 
-/// Which backend is wanted.
+/// The requested I/O backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BackendChoice {
-    /// io_uring, or plain system calls where the kernel refuses it: with one warning that names the cause.
+    /// Use `io_uring` if the kernel allows it. Otherwise use plain system calls, and log one
+    /// warning with the cause.
     #[default]
     Auto,
-    /// io_uring or nothing.
+    /// Use `io_uring`, and fail if it is unavailable.
     Ring,
-    /// Plain system calls.
+    /// Use plain system calls.
     Plain,
 }
 
-/// Makes the backends of a node's threads. With [`BackendChoice::Auto`], they use io_uring until the
-/// kernel refuses a ring, and plain system calls from then on.
+/// A factory for the backends of a node's threads. With [`BackendChoice::Auto`], they use
+/// `io_uring` until the kernel refuses a ring, and plain system calls from then on.
 ///
 /// ```
 /// use taranis_runtime::{io::{BackendChoice, Backends}, mem::RegionMapper};
@@ -43,10 +44,10 @@ pub struct Backends {
 }
 
 impl Backends {
-    /// Asks the kernel once, for the whole node.
+    /// Creates the factory for a node, and probes the kernel for `io_uring` support if needed.
     ///
     /// # Errors
-    /// [`RingRefused`] for [`BackendChoice::Ring`] where the kernel gives none.
+    /// [`RingRefused`] if the choice is [`BackendChoice::Ring`] and the kernel refuses a ring.
     pub fn choose(choice: BackendChoice) -> Result<Self, RingRefused> {
         let backends = Self {
             choice,
@@ -78,7 +79,7 @@ impl Backends {
         }
     }
 
-    /// How they learn which sockets have something.
+    /// Sets how the backends find out which sockets have datagrams.
     #[must_use]
     pub fn asking(self, asking: Asking) -> Self {
         Self { asking, ..self }
@@ -93,17 +94,19 @@ impl Backends {
         }
     }
 
-    /// Why it is not io_uring, where that was wanted.
+    /// Returns the reason for falling back from `io_uring` to plain system calls, if that has
+    /// happened.
     pub fn refusal(&self) -> Option<&RingRefused> {
         self.refusal.get()
     }
 
-    /// The maker of one thread's backend. A ring is created here, so that a refusal is known at once, and bound to the
-    /// thread that calls the maker. Without a counter, chores are done inline.
+    /// Returns a function that creates one thread's backend. The ring is created now, so that a
+    /// refusal is known immediately, and is bound to the thread that calls the function. If
+    /// `chores` is `None`, blocking operations are performed inline.
     ///
     /// # Errors
-    /// [`RingRefused`] for [`BackendChoice::Ring`] if the kernel refuses a further ring, for example
-    /// for lack of memory.
+    /// [`RingRefused`] for [`BackendChoice::Ring`] if the kernel refuses a further ring, for
+    /// example for lack of memory.
     pub fn maker(
         &self,
         names: RegionMapper,

@@ -1,5 +1,5 @@
-//! An agent's completion queue (`CompletionQueue`), which holds the datagrams and completions that have
-//! arrived since its last duty cycle.
+//! An agent's completion queue (`CompletionQueue`), which holds the datagrams and completions that
+//! have arrived since its last duty cycle.
 
 use std::{fmt, net::SocketAddr, vec::Drain};
 
@@ -12,7 +12,8 @@ use super::{
 };
 use crate::mem::Region;
 
-/// An agent's datagrams and completions since its last turn. What it does not take in its turn is dropped afterwards.
+/// The datagrams and completions that have arrived for an agent since its last duty cycle. Anything
+/// that the agent does not take in this duty cycle is dropped.
 #[derive(Debug, Default)]
 pub struct CompletionQueue {
     datagrams: Vec<Received>,
@@ -20,29 +21,33 @@ pub struct CompletionQueue {
 }
 
 impl CompletionQueue {
-    /// The datagrams, in order of arrival per socket.
+    /// Returns the datagrams, in order of arrival per socket.
     pub fn datagrams(&self) -> impl Iterator<Item = Datagram<'_>> {
         self.runs().flat_map(Run::datagrams)
     }
 
-    /// The same, as they came out of the sockets: neighbours that the kernel joined lie one behind the other.
+    /// Returns the datagrams grouped by receive. Datagrams that the kernel coalesced form one
+    /// contiguous `Run`.
     pub fn runs(&self) -> impl Iterator<Item = Run<'_>> {
         self.datagrams.iter().map(Received::run)
     }
 
-    /// The same, each with the time at which the kernel got it, in ns since the epoch: `None` but on sockets of the system that
-    /// were [asked for it](SocketToken::time_arrivals).
+    /// Like `runs`, with the kernel's receive timestamp in nanoseconds since the epoch. The
+    /// timestamp is `None` unless the socket is a real one with [timestamps
+    /// enabled](SocketToken::time_arrivals).
     pub fn timed_runs(&self) -> impl Iterator<Item = (Run<'_>, Option<i64>)> {
         self.datagrams.iter().map(|one| (one.run(), one.arrived_ns))
     }
 
-    /// Takes the completions, in order of completion. An operation's ticket comes back exactly once.
+    /// Drains the completions, in order of completion. Each operation's ticket is returned exactly
+    /// once.
     #[inline]
     pub fn take_completions(&mut self) -> Drain<'_, Completion> {
         self.completions.drain(..)
     }
 
-    /// Takes the outcome of one operation, if it came: for those who share an agent's mail.
+    /// Takes the outcome of one operation, if it has arrived. This lets several components share
+    /// one agent's queue.
     pub fn take_outcome(&mut self, ticket: Ticket) -> Option<Outcome> {
         let at = self
             .completions
@@ -51,7 +56,7 @@ impl CompletionQueue {
         Some(self.completions.remove(at).outcome)
     }
 
-    /// Whether there is nothing.
+    /// Returns whether the queue holds no datagrams and no completions.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.datagrams.is_empty() && self.completions.is_empty()
@@ -65,47 +70,47 @@ impl CompletionQueue {
         self.completions.push(Completion { ticket, outcome });
     }
 
-    /// How many receives lie in it.
+    /// Returns the number of receives in the queue, each of which holds one buffer.
     pub(crate) fn receives(&self) -> usize {
         self.datagrams.len()
     }
 
-    /// Empties it and gives the receive buffers back to their pool.
+    /// Empties the queue and returns its receive buffers to `pool`.
     pub(crate) fn recycle(&mut self, pool: &mut Vec<ReceiveBuffer>) {
         self.completions.clear();
         pool.extend(self.datagrams.drain(..).map(|received| received.buffer));
     }
 }
 
-/// One datagram.
+/// A received datagram.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagram<'a> {
-    /// The socket it came in on.
+    /// The socket that received the datagram.
     pub socket: Socket,
-    /// The sender.
+    /// The sender's address.
     pub from: SocketAddr,
-    /// Its bytes.
+    /// The datagram's payload.
     pub bytes: &'a [u8],
 }
 
-/// One datagram, or several of one sender's that the kernel joined (`UDP_GRO`): all equally long but the last, which may be
-/// shorter.
+/// One datagram, or several from one sender that the kernel coalesced (`UDP_GRO`). All have the
+/// same length, except that the last may be shorter.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
-    /// The socket they came in on.
+    /// The socket that received the datagrams.
     pub socket: Socket,
-    /// The sender.
+    /// The sender's address.
     pub from: SocketAddr,
-    /// Their bytes, without anything between them.
+    /// The concatenated payloads.
     pub bytes: &'a [u8],
-    /// Length of each datagram but the last; of a single one its own.
+    /// The length of each datagram except the last, or the whole length if there is only one.
     pub segment: usize,
 }
 
 impl<'a> Run<'a> {
-    /// Its datagrams, one by one.
+    /// Returns an iterator over the run's datagrams.
     pub fn datagrams(self) -> impl Iterator<Item = Datagram<'a>> {
-        // A datagram without bytes is one, too; chunks would make none of it.
+        // An empty payload is still one datagram, but `chunks` would yield nothing for it.
         let whole = self.bytes.is_empty().then_some(self.bytes);
         let parts = self.bytes.chunks(self.segment.max(1));
         whole
@@ -114,13 +119,14 @@ impl<'a> Run<'a> {
             .map(move |bytes| self.one(bytes))
     }
 
-    /// The first of its datagrams.
+    /// Returns the run's first datagram.
     #[inline]
     pub fn first(&self) -> Datagram<'a> {
         self.one(&self.bytes[..self.segment.min(self.bytes.len())])
     }
 
-    /// What is left behind the first datagrams, which have that many bytes together; `None` when those were all.
+    /// Returns the rest of the run after its first `bytes` bytes, which must be whole datagrams.
+    /// Returns `None` if nothing is left.
     #[inline]
     pub fn behind(self, bytes: usize) -> Option<Self> {
         let rest = self.bytes.get(bytes..).filter(|rest| !rest.is_empty())?;
@@ -139,21 +145,21 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The end of one operation.
+/// The completion of one operation.
 #[derive(Debug)]
 pub struct Completion {
-    /// What staging the operation returned.
+    /// The ticket that was returned when the operation was queued.
     pub ticket: Ticket,
-    /// How it ended.
+    /// The operation's result.
     pub outcome: Outcome,
 }
 
-/// How an operation ended.
+/// The result of an operation.
 #[derive(Debug)]
 pub enum Outcome {
-    /// Bytes sent, read or written; fewer than asked for is not a failure of the system's.
+    /// The number of bytes sent, read or written. It can be less than requested.
     Moved(usize),
-    /// A sync, a release, an unlink and the like took place.
+    /// An operation without a return value, such as a sync, release or unlink, succeeded.
     Done,
     /// A shared-memory object was created or opened.
     Region(Region),
@@ -161,31 +167,33 @@ pub enum Outcome {
     File(FileToken),
     /// A socket was bound.
     Socket(SocketToken),
-    /// A host name was resolved: at least one address.
+    /// A hostname was resolved to at least one address.
     Addresses(Vec<std::net::IpAddr>),
     /// The addresses of this machine's interfaces, in the system's order.
     Interfaces(Vec<InterfaceAddress>),
-    /// A directory was read, in order of name.
+    /// The entries of a directory, sorted by name.
     Entries(Vec<Entry>),
-    /// The system refused.
+    /// The operation failed with an operating system error.
     Failed(IoFailure),
 }
 
-/// A receive that filled (part of) a buffer: one datagram, or several of `segment` bytes when the kernel joined them.
+/// The result of one receive: a single datagram, or several of `segment` bytes that the kernel
+/// coalesced.
 pub(crate) struct Received {
     pub(crate) socket: Socket,
     pub(crate) from: SocketAddr,
     pub(crate) buffer: ReceiveBuffer,
     pub(crate) len: usize,
-    /// Length of each datagram but the last; `None` when there is one.
+    /// The length of each datagram except the last, or `None` for a single datagram.
     pub(crate) segment: Option<u16>,
     pub(crate) arrived_ns: Option<i64>,
 }
 
-/// Memory for one receive; owned by the kernel's side while a receive is under way, by the mail afterwards.
+/// The buffer for one receive. The backend owns it during the receive, and the completion queue
+/// afterwards.
 pub(crate) type ReceiveBuffer = Box<[u8]>;
 
-/// Length of a receive buffer: no UDP datagram and no joined batch is longer.
+/// The length of a receive buffer, which fits any UDP datagram or coalesced batch.
 pub(crate) const RECEIVE_BUFFER_BYTES: usize = 65_536;
 
 impl Received {

@@ -11,9 +11,9 @@ use std::{io, ops::Range, os::fd::AsRawFd};
 
 /// `FS_IOC_FIEMAP`: read and write, type `f`, number 11, 32 bytes.
 const FS_IOC_FIEMAP: u32 = 0xC020_660B;
-/// What is still in memory is written first, so that it counts.
+/// The flag that flushes the file first, so that data in the page cache counts as written.
 const FLAG_SYNC: u32 = 1;
-/// An extent whose blocks are there and were never written.
+/// The flag of an extent whose blocks are allocated but have never been written.
 const UNWRITTEN: u32 = 0x800;
 const EXTENTS: usize = 32;
 
@@ -42,10 +42,11 @@ struct Extent {
     reserved: [u32; 3],
 }
 
-/// The next bytes from `at` on, before `len`, that were never written.
+/// Returns the first range between `at` and `len` that has never been written.
 ///
 /// # Errors
-/// [`io::ErrorKind::Unsupported`] where the file system does not tell; else as the system reports it.
+/// [`io::ErrorKind::Unsupported`] if the file system does not report extents, or else the operating
+/// system's error.
 pub(super) fn next_unwritten(
     file: &impl AsRawFd,
     at: u64,
@@ -98,7 +99,8 @@ fn extents_from(file: &impl AsRawFd, from: u64, to: u64, flags: u32) -> io::Resu
         extent_count: EXTENTS as u32,
         ..Fiemap::default()
     };
-    // SAFETY: an open descriptor, and a structure with room for as many extents as it says, which the kernel fills.
+    // SAFETY: the descriptor is open, and `map` has room for the `extent_count` extents that the
+    // kernel may fill in.
     let done = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &raw mut map) };
     if done == 0 {
         return Ok(map);
@@ -122,7 +124,7 @@ mod tests {
         testing::{dir::FreshDir, skip::left_out},
     };
 
-    /// Also where the file was read before, and where more extents are than are asked for at once.
+    /// This also covers a file that was read before, and more extents than one request returns.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn zeros_that_were_written_are_told_from_those_that_were_not() {

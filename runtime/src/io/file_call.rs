@@ -14,7 +14,7 @@ use super::{
 };
 use crate::mem::{Span, region::REGION_ALIGNMENT};
 
-/// An open file. Calls that another thread makes keep it open.
+/// An open file. It is shared, so that a call pending on another thread keeps it open.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     pub(crate) fd: OwnedFd,
@@ -22,7 +22,7 @@ pub(crate) struct OpenFile {
     pub(crate) is_patient: bool,
 }
 
-/// One call.
+/// One system call on an open file.
 #[derive(Debug)]
 pub(crate) struct FileCall {
     pub(crate) file: Arc<OpenFile>,
@@ -44,7 +44,7 @@ pub(crate) enum Act {
         /// If this is set, all blocks outside it are deallocated after the sync.
         keep: Option<Range<u64>>,
     },
-    /// Lets go of the file.
+    /// Drops this reference to the file, which closes it if it is the last one.
     Close,
 }
 
@@ -57,8 +57,9 @@ impl OpenFile {
         })
     }
 
-    /// The rule of [`FileAccess::Direct`], kept here because file systems differ in what they let pass; and the kernel takes a
-    /// position that is no `i64` for "where the last call ended".
+    /// Checks the alignment rule of [`FileAccess::Direct`], because file systems differ in what
+    /// they accept. It also rejects an offset that does not fit an `i64`, which the kernel could
+    /// take to mean the current file position.
     pub(crate) fn check(&self, span: &Span, at: u64) -> io::Result<()> {
         offset(at)?;
         let block = REGION_ALIGNMENT;
@@ -74,11 +75,12 @@ impl OpenFile {
 }
 
 impl FileCall {
-    /// Whether the call returns only when a disk has answered, which may take long. A buffered read does where the page cache
-    /// lacks its bytes: see [`Self::perform_at_once`]. A buffered write does now and then, and nobody can tell before.
+    /// Returns whether the call is known to wait for the disk, which can take long. A buffered read
+    /// also waits on a cache miss: see [`Self::perform_at_once`]. A buffered write occasionally
+    /// waits, but that cannot be predicted.
     pub(crate) fn waits_for_disk(&self) -> bool {
         match &self.act {
-            // One that is refused waits for nothing.
+            // An invalid read fails without waiting.
             Act::Read { span, at } => {
                 self.file.access == FileAccess::Direct && self.file.check(span, *at).is_ok()
             }
@@ -103,7 +105,8 @@ impl FileCall {
         match read_cached(self.file.fd.as_raw_fd(), span, *at) {
             Ok(moved) => Some(Outcome::Moved(moved)),
             Err(error) if error.raw_os_error() == Some(libc::EAGAIN) => None,
-            // A file system that does not know whether it would wait; or what fails in any case, and then says why.
+            // Either the file system lacks `RWF_NOWAIT`, or the read fails anyway and the retry
+            // reports the cause.
             Err(_) => Some(self.perform()),
         }
     }
@@ -137,12 +140,13 @@ impl FileCall {
 
 fn read(fd: RawFd, span: &Span, at: u64) -> io::Result<Outcome> {
     let at = offset(at)?;
-    // SAFETY: the span's bytes are valid for its length while the span lives, here through the call.
+    // SAFETY: the span's bytes are valid for its length, and the span outlives the call.
     let count = unsafe { libc::pread(fd, span.as_ptr().cast(), span.len(), at) };
     moved(count)
 }
 
-/// Reads what the page cache holds, up to the end of the span or of the file: fails with `EAGAIN` when there is more on disk.
+/// Reads from the page cache, up to the end of the span or of the file. Fails with `EAGAIN` if any
+/// of that data is not cached.
 fn read_cached(fd: RawFd, span: &Span, at: u64) -> io::Result<usize> {
     let mut moved = 0;
     while moved < span.len() {
@@ -151,7 +155,7 @@ fn read_cached(fd: RawFd, span: &Span, at: u64) -> io::Result<usize> {
             iov_base: span.as_ptr().wrapping_add(moved).cast(),
             iov_len: span.len() - moved,
         };
-        // SAFETY: one part, the rest of the span's bytes, which are valid while the span lives, here through the call.
+        // SAFETY: the single `iovec` covers the rest of the span, which outlives the call.
         let count = unsafe { libc::preadv2(fd, &raw const rest, 1, at, libc::RWF_NOWAIT) };
         match usize::try_from(count) {
             // Linux 5.9 and 5.10 may also return 0 for a page that is not in the cache.
@@ -176,7 +180,7 @@ fn write(fd: RawFd, span: &Span, at: u64, durability: Durability) -> io::Result<
         Durability::Taken => 0,
         Durability::OnDisk => libc::RWF_DSYNC,
     };
-    // SAFETY: one part, whose bytes are valid while the span lives, here through the call.
+    // SAFETY: the single `iovec` covers the span, which outlives the call.
     let count = unsafe { libc::pwritev2(fd, &raw const part, 1, at, flags) };
     moved(count)
 }

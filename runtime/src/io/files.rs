@@ -12,15 +12,16 @@ use super::{
 };
 use crate::{mem::Span, sim::SimFile};
 
-/// Operations of one agent that may be staged in one turn.
+/// The maximum number of reads, writes and syncs that an agent can queue in one duty cycle.
 pub const FILE_OPS_PER_TURN: usize = 64;
-/// Files that one agent may hold open.
+/// The maximum number of open files per agent.
 pub const FILES_PER_AGENT: u16 = 1024;
 
-/// The agent's way to durable files. Everything is staged and completes through the mail, in any order.
+/// An agent's submission queue for durable files. Completions arrive in the agent's completion
+/// queue, in any order.
 ///
 /// # Threading
-/// Belongs to one agent on one thread.
+/// The queue belongs to one agent on one thread.
 #[derive(Debug)]
 pub struct FileOps {
     tickets: Tickets,
@@ -60,12 +61,13 @@ pub(crate) enum FileOp {
     },
 }
 
-/// An open file on its way to the agent that will own it. Made by a chore.
+/// An open file that no agent owns yet. `BlockingOp::OpenFile` creates it, and `FileOps::adopt`
+/// takes it over.
 pub struct FileToken {
     pub(crate) source: FileSource,
     pub(crate) access: FileAccess,
     pub(crate) len: u64,
-    /// All that writes into it is done where disks are waited for.
+    /// Whether all writes to the file go to the fsync worker, including buffered ones.
     pub(crate) is_patient: bool,
 }
 
@@ -75,10 +77,10 @@ pub(crate) enum FileSource {
 }
 
 impl FileSource {
-    /// The descriptor, for a backend of the system.
+    /// Returns the descriptor, for a real backend.
     ///
     /// # Panics
-    /// For a simulated file: worlds are not mixed.
+    /// Panics if the file is simulated.
     pub(crate) fn into_os(self) -> OwnedFd {
         match self {
             Self::Os(fd) => fd,
@@ -88,20 +90,20 @@ impl FileSource {
 }
 
 impl FileToken {
-    /// Has all writes made where disks are waited for, also those that the page cache takes: it may wait, too. For files of an agent that others wait for,
-    /// and that need not be written quickly.
+    /// Sends all writes to this file to the fsync worker, because even a write to the page cache
+    /// can block. Use this if the agent must not stall and the file's write latency is unimportant.
     #[must_use]
     pub fn patient(self) -> Self {
         let is_patient = true;
         Self { is_patient, ..self }
     }
 
-    /// Length in bytes when it was opened.
+    /// Returns the file's length in bytes at the time it was opened.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether the file had no bytes when it was opened.
+    /// Returns whether the file was empty when it was opened.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -113,25 +115,27 @@ impl fmt::Debug for FileToken {
     }
 }
 
-/// How a file's bytes travel. One file, one way: never two modes on one segment.
+/// Whether a file uses buffered or direct I/O. Never mix both modes on one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileAccess {
-    /// Through the page cache.
+    /// I/O goes through the page cache.
     Buffered,
-    /// `O_DIRECT`: span, position and length are multiples of 4,096, and written blocks were allocated before.
+    /// I/O uses `O_DIRECT`. The span's address, the offset and the length must be multiples of
+    /// 4,096, and written blocks should be allocated beforehand.
     Direct,
 }
 
 /// When a write is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// When the system has taken the bytes (page cache, or the device's cache for direct access).
+    /// When the data is in the page cache, or in the device's cache for direct I/O.
     Taken,
-    /// When they survive a power cut (`RWF_DSYNC`).
+    /// When the data would survive a power failure (`RWF_DSYNC`).
     OnDisk,
 }
 
-/// A file that an agent adopted: valid for that agent alone, until it releases it.
+/// A handle to an adopted file. It is valid only for the adopting agent, until that agent releases
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct File {
     pub(crate) slot: u16,
@@ -157,10 +161,10 @@ impl FileOps {
         }
     }
 
-    /// Takes a file over into this thread's backend.
+    /// Transfers an open file to this thread's backend, and returns its handle.
     ///
     /// # Errors
-    /// [`Full`] when the agent holds [`FILES_PER_AGENT`] files; the token is then closed.
+    /// [`Full`] if the agent already holds [`FILES_PER_AGENT`] files. The file is then closed.
     pub fn adopt(&mut self, token: FileToken) -> Result<File, Full> {
         let (slot, generation) = self.files.take()?;
         let file = File { slot, generation };
@@ -168,18 +172,20 @@ impl FileOps {
         Ok(file)
     }
 
-    /// How many more reads, writes and syncs fit into this turn: for those that make sense only together.
+    /// Returns how many more reads, writes and syncs can be queued in this duty cycle. Check this
+    /// before queueing operations that only make sense together.
     pub fn room(&self) -> usize {
         FILE_OPS_PER_TURN - self.transfers
     }
 
-    /// Reads the span's length at byte `at` into the span. The completion tells how many bytes there were.
+    /// Queues a read that fills `span` from offset `at`. The completion holds the number of bytes
+    /// read.
     ///
     /// # Errors
-    /// [`Full`] when [`FILE_OPS_PER_TURN`] operations are staged in this turn.
+    /// [`Full`] if [`FILE_OPS_PER_TURN`] operations are already queued in this duty cycle.
     ///
     /// # Panics
-    /// When `file` was released: handles are the agent's own.
+    /// Panics if `file` has been released. Only this agent's own handles are valid.
     pub fn read(&mut self, file: File, span: Span, at: u64) -> Result<Ticket, Full> {
         let ticket = self.ticket_for(file)?;
         self.staged.push(FileOp::Read {
@@ -191,7 +197,8 @@ impl FileOps {
         Ok(ticket)
     }
 
-    /// Writes the span at byte `at`. The region lives, and its bytes must not change, until the completion.
+    /// Queues a write of `span` at offset `at`. The span keeps its region alive, and its bytes must
+    /// not change until the completion.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -216,7 +223,7 @@ impl FileOps {
         Ok(ticket)
     }
 
-    /// Makes everything written before, and completed, survive a power cut (`fdatasync`).
+    /// Queues an `fdatasync`, which makes all previously completed writes durable.
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -247,7 +254,7 @@ impl FileOps {
         Ok(ticket)
     }
 
-    /// Closes a file. The completion tells that nothing of it is in flight any more.
+    /// Closes a file. The completion arrives once none of the file's operations is in flight.
     ///
     /// # Panics
     /// As [`Self::read`].

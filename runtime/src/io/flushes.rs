@@ -24,7 +24,8 @@ use crate::{
     wakers::{WakeTarget, Waker},
 };
 
-/// Makes calls that wait for a disk, one per turn, in the order they were handed over.
+/// An agent that makes the file calls that wait for a disk, one per duty cycle and in request
+/// order.
 #[derive(Debug)]
 pub struct FsyncWorker {
     requests: Receiver<Request>,
@@ -32,11 +33,12 @@ pub struct FsyncWorker {
     said: bool,
 }
 
-/// A call on its way. It is made however this ends: a desk that closes, or a thread that does, loses none.
+/// A pending file call. It is performed on drop if necessary, so no call is lost when the worker or
+/// a thread stops.
 #[derive(Debug)]
 pub(in crate::io) struct Request {
     ticket: Ticket,
-    /// `None` when it was made.
+    /// The call, or `None` once it has been performed.
     call: Option<FileCall>,
     file: RawFd,
     from: ThreadId,
@@ -52,7 +54,8 @@ struct Reply {
 
 impl FsyncWorker {
     fn new() -> (Self, Sender<Request>) {
-        // Bounded by what agents have under way. A bounded channel would keep requests that nobody takes any more.
+        // The agents' outstanding operations bound the queue. A bounded channel would keep its
+        // requests alive after the receiver is dropped.
         let (sender, requests) = unbounded();
         let queues = Self {
             requests,
@@ -75,7 +78,8 @@ impl FsyncWorker {
 }
 
 impl BlockingOpCounter {
-    /// Adds a desk for what waits for a disk: syncs, writes that are complete only there, and reads of what is only there.
+    /// Adds a worker for the calls that wait for a disk: fsyncs, synchronous writes and uncached
+    /// reads.
     #[must_use]
     pub fn with_flushes(mut self) -> (FsyncWorker, Self) {
         let (queues, requests) = FsyncWorker::new();
@@ -106,7 +110,8 @@ impl Agent for FsyncWorker {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        // The agents before it on its thread may live on, and it with them. What came meanwhile is done as it is dropped.
+        // Disconnect the queue now, because this value lives as long as the other agents on its
+        // thread. Any requests in it are performed as they are dropped.
         self.requests = never();
     }
 
@@ -119,14 +124,14 @@ impl Request {
     fn perform(&mut self) {
         let Some(call) = self.call.take() else { return };
         let outcome = call.perform();
-        // The span goes before the agent hears of it.
+        // Release the span before the agent sees the completion.
         drop(call);
         let reply = Reply {
             ticket: self.ticket,
             file: self.file,
             outcome,
         };
-        // If the asking thread is gone, nobody wants to know.
+        // If the requesting thread has ended, the reply is dropped.
         let _ = self.reply.send(reply);
     }
 }
@@ -137,26 +142,26 @@ impl Drop for Request {
     }
 }
 
-/// A backend's side.
+/// A backend's link to the fsync worker.
 #[derive(Debug)]
 pub(super) struct FlushLink {
-    /// `None` when calls are made inline.
+    /// The worker's request queue and wake target, or `None` if calls are made inline.
     queues: Option<(Sender<Request>, WakeTarget)>,
-    /// To be handed over.
+    /// The requests that have not been sent to the worker yet.
     waiting: VecDeque<Request>,
-    /// Handed over, and not heard of since.
+    /// The number of sent requests that have no reply yet.
     under_way: usize,
-    /// The file of each call that waits or is under way.
+    /// The file descriptor of each call that is queued or in progress.
     busy: Vec<RawFd>,
     reply: Sender<Reply>,
     replies: Receiver<Reply>,
     said: bool,
-    /// For the desk to notice at once.
+    /// This thread's waker, used to wake the worker after sending a request.
     waker: Option<Rc<Waker>>,
 }
 
 impl FlushLink {
-    /// To the desk behind the counter, if there is one.
+    /// Creates a link to the fsync worker of `counter`, if it has one.
     pub(super) fn new(counter: Option<&BlockingOpCounter>) -> Self {
         let (reply, replies) = unbounded();
         Self {
@@ -171,12 +176,13 @@ impl FlushLink {
         }
     }
 
-    /// Has the desk woken by this bell.
+    /// Sets the waker with which the worker is woken.
     pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
         self.waker = Some(Rc::clone(waker));
     }
 
-    /// Makes a call now, or hands it over: then its outcome comes from [`Self::turn`].
+    /// Makes a call now and returns its outcome, or sends it to the worker and returns `None`. In
+    /// that case, [`Self::turn`] delivers the outcome later.
     pub(super) fn perform(
         &mut self,
         ticket: Ticket,
@@ -201,7 +207,7 @@ impl FlushLink {
         None
     }
 
-    /// Makes a call now, unless it would wait for the disk and there is a desk for that.
+    /// Makes a call now, unless it would wait for the disk and there is an fsync worker.
     pub(super) fn perform_here(&mut self, call: &FileCall, work: &mut IoWork) -> Option<Outcome> {
         if self.queues.is_some() {
             let outcome = call.perform_at_once();
@@ -215,17 +221,17 @@ impl FlushLink {
         Some(call.perform())
     }
 
-    /// Whether calls on a file are not heard of yet.
+    /// Returns whether any call on `file` is outstanding.
     pub(super) fn is_busy(&self, file: RawFd) -> bool {
         self.busy.contains(&file)
     }
 
-    /// Whether no call is to be heard of.
+    /// Returns whether no call is outstanding.
     pub(super) fn is_idle(&self) -> bool {
         self.busy.is_empty()
     }
 
-    /// Moves calls on, and gives each outcome that is there to `deliver`.
+    /// Sends the queued calls, and passes each available outcome to `deliver`.
     pub(super) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
         if self.busy.is_empty() {
             return;
@@ -245,7 +251,8 @@ impl FlushLink {
             if let Some((queues, _)) = &self.queues
                 && let Err(refused) = queues.send(request)
             {
-                // The desk is gone. What it had is being done, and goes first; the rest is done here, as it is dropped.
+                // The worker has stopped. Its pending calls must finish first. The remaining ones
+                // are then performed here, as their requests are dropped.
                 let request = refused.into_inner();
                 if self.under_way > 0 {
                     self.waiting.push_front(request);
@@ -261,7 +268,7 @@ impl FlushLink {
     }
 }
 
-/// Says once that a slow disk holds a thread up.
+/// Logs, once, that a slow disk can stall the agents on this thread.
 fn say_inline(said: &mut bool) {
     if !std::mem::replace(said, true) {
         tracing::info!(

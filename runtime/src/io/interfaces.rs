@@ -7,65 +7,67 @@ use std::{
     ptr,
 };
 
-/// One address of an interface of this machine that is up.
+/// An address of a local network interface that is up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterfaceAddress {
     /// The interface's name.
     pub name: String,
-    /// Its index.
+    /// The interface's index.
     pub index: u32,
     /// The address.
     pub address: IpAddr,
-    /// Bits of its netmask.
+    /// The prefix length of the address's netmask.
     pub prefix_length: u8,
-    /// Is it the loopback interface?
+    /// Whether this is the loopback interface.
     pub is_loopback: bool,
-    /// Can it send multicast?
+    /// Whether the interface supports multicast.
     pub is_multicast: bool,
 }
 
-/// The system's list.
+/// The list that `getifaddrs` returns.
 ///
 /// # Soundness
-/// It is the system's memory, which is read while this value lives, and given back once.
+/// The C library allocates the list. It is read only while this value lives, and freed once, on
+/// drop.
 struct List(*mut libc::ifaddrs);
 
 impl Drop for List {
     fn drop(&mut self) {
-        // SAFETY: it comes from `getifaddrs`, and nobody else gives it back.
+        // SAFETY: the pointer comes from `getifaddrs`, and only this value frees it.
         unsafe { libc::freeifaddrs(self.0) };
     }
 }
 
-/// The addresses of all interfaces that are up, in the order of the system's list.
+/// Returns the addresses of all interfaces that are up, in the system's order.
 pub(crate) fn list() -> io::Result<Vec<InterfaceAddress>> {
     let mut first = ptr::null_mut();
-    // SAFETY: the pointer is there to be written to.
+    // SAFETY: `first` is valid for writing.
     if unsafe { libc::getifaddrs(&raw mut first) } != 0 {
         return Err(io::Error::last_os_error());
     }
     let list = List(first);
     let mut found = Vec::new();
     let mut next = list.0;
-    // SAFETY: the elements of the list are chained by valid pointers, the last one by none, and live as long as `list`.
+    // SAFETY: each `ifa_next` is valid or null, and the elements live as long as `list`.
     while let Some(one) = unsafe { next.as_ref() } {
-        // SAFETY: as above.
+        // SAFETY: the element belongs to `list`, which has not been freed.
         found.extend(unsafe { address_of(one) });
         next = one.ifa_next;
     }
     Ok(found)
 }
 
-/// What an element says, if it is an address of an interface that is up.
+/// Converts a list element, if it holds an IP address of an interface that is up.
 ///
 /// # Safety
-/// The element is one of a list that `getifaddrs` made, and that was not given back yet.
+/// The element must belong to a list from `getifaddrs` that has not been freed.
 unsafe fn address_of(one: &libc::ifaddrs) -> Option<InterfaceAddress> {
     let has = |flag: libc::c_int| one.ifa_flags & flag.cast_unsigned() != 0;
     if !has(libc::IFF_UP) {
         return None;
     }
-    // SAFETY: both are absent, or addresses as long as their family says, and the name is a string; the caller vouches for it.
+    // SAFETY: the caller guarantees a valid element, so both addresses are null or as long as their
+    // family requires, and the name is a C string.
     let (address, mask, name) = unsafe {
         (
             ip_of(one.ifa_addr)?,
@@ -73,7 +75,8 @@ unsafe fn address_of(one: &libc::ifaddrs) -> Option<InterfaceAddress> {
             CStr::from_ptr(one.ifa_name),
         )
     };
-    // SAFETY: a string. An interface that has gone meanwhile has index 0, and is left out.
+    // SAFETY: `name` is a C string. An interface that has since disappeared has index 0 and is
+    // skipped.
     let index = unsafe { libc::if_nametoindex(name.as_ptr()) };
     (index != 0).then(|| InterfaceAddress {
         name: name.to_string_lossy().into_owned(),
@@ -85,15 +88,16 @@ unsafe fn address_of(one: &libc::ifaddrs) -> Option<InterfaceAddress> {
     })
 }
 
-/// The address, if it is one of the internet.
+/// Returns the address if it is an IPv4 or IPv6 address.
 ///
 /// # Safety
-/// There is none, or it is as long as its family says.
+/// `address` must be null, or point to an address that is as long as its family requires.
 unsafe fn ip_of(address: *const libc::sockaddr) -> Option<IpAddr> {
     if address.is_null() {
         return None;
     }
-    // SAFETY: each address begins with its family; the one read is of that family. The caller vouches for both.
+    // SAFETY: every address begins with its family, and the caller guarantees that it is as long as
+    // that family's type.
     unsafe {
         match i32::from((*address).sa_family) {
             libc::AF_INET => {
@@ -110,7 +114,7 @@ unsafe fn ip_of(address: *const libc::sockaddr) -> Option<IpAddr> {
     }
 }
 
-/// Bits of a netmask; an address without one is alone in its subnet.
+/// Returns the prefix length of a netmask. An address without a netmask gets the full length.
 fn prefix_length(address: IpAddr, mask: Option<IpAddr>) -> u8 {
     let bits = match mask {
         Some(IpAddr::V4(mask)) => mask.to_bits().count_ones(),

@@ -8,8 +8,8 @@
 //!   chores.ask(..)   ┘           system calls or simulation    └
 //! ```
 //!
-//! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes the
-//! queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
+//! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes
+//! the queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
 //! Read [`queues`] first.
 
 pub mod backend;

@@ -9,29 +9,30 @@ use super::{
 };
 use crate::mem::Span;
 
-/// Sends of one agent that may be staged in one turn.
+/// The maximum number of sends that an agent can queue in one duty cycle.
 pub const SENDS_PER_TURN: usize = 256;
-/// Sockets that one agent may hold.
+/// The maximum number of sockets per agent.
 pub const SOCKETS_PER_AGENT: u16 = 8192;
-/// Length up to which a frame may be copied instead of named by a span.
+/// The maximum length of a frame that is sent by copying instead of by reference to a span.
 pub const SMALL_SEND_BYTES: usize = 2048;
 
-/// The agent's way to the network. Everything is staged; the backend takes it after the agent's turn and sends with
-/// `MSG_DONTWAIT`, in order per socket. Each ticket comes back as one completion in the agent's mail.
+/// An agent's submission queue for network operations. After the agent's duty cycle, the backend
+/// performs the sends with `MSG_DONTWAIT`, in order per socket. Each ticket is returned in exactly
+/// one completion.
 ///
 /// # Threading
-/// Belongs to one agent on one thread.
+/// The queue belongs to one agent on one thread.
 #[derive(Debug)]
 pub struct NetOut {
     tickets: Tickets,
     sockets: Slots,
     pub(crate) staged: Vec<NetOp>,
     sends: usize,
-    /// Bytes of the small frames staged in this turn.
+    /// The bytes of the small frames that were copied in this duty cycle.
     pub(crate) small: Vec<u8>,
 }
 
-/// One staged operation.
+/// A queued network operation.
 #[derive(Debug)]
 pub(crate) enum NetOp {
     Adopt {
@@ -46,22 +47,22 @@ pub(crate) enum NetOp {
     },
 }
 
-/// A staged send: one datagram, or several of equal length when `segment` says so.
+/// A queued send of one datagram, or of several equal-sized ones if `segment` is set.
 #[derive(Clone, Debug)]
 pub(crate) struct Send {
     pub(crate) ticket: Ticket,
     pub(crate) socket: Socket,
     pub(crate) payload: Payload,
-    /// Length of each datagram but the last; `None` for a single one.
+    /// The length of each datagram except the last, or `None` for a single datagram.
     pub(crate) segment: Option<u16>,
-    /// `None` on a connected socket.
+    /// The destination, or `None` on a connected socket.
     pub(crate) to: Option<SocketAddr>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
     Span(Span),
-    /// Range in [`NetOut::small`].
+    /// A range of [`NetOut::small`].
     Small {
         at: usize,
         len: usize,
@@ -79,10 +80,11 @@ impl NetOut {
         }
     }
 
-    /// Takes a socket over into this thread's backend.
+    /// Transfers a bound socket to this thread's backend, and returns its handle.
     ///
     /// # Errors
-    /// [`Full`] when the agent holds [`SOCKETS_PER_AGENT`] sockets; the token is then closed.
+    /// [`Full`] if the agent already holds [`SOCKETS_PER_AGENT`] sockets. The socket is then
+    /// closed.
     pub fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full> {
         let socket = self.reserve()?;
         self.staged.push(NetOp::Adopt {
@@ -93,19 +95,20 @@ impl NetOut {
         Ok(socket)
     }
 
-    /// Takes a place in the agent's socket table.
+    /// Reserves a slot in the agent's socket table.
     pub(crate) fn reserve(&mut self) -> Result<Socket, Full> {
         let (slot, generation) = self.sockets.take()?;
         Ok(Socket { slot, generation })
     }
 
-    /// Sends the span's bytes as one datagram; the region lives until the completion.
+    /// Queues a send of the span's bytes as one datagram. The span keeps its region alive until the
+    /// completion.
     ///
     /// # Errors
-    /// [`Full`] when [`SENDS_PER_TURN`] sends are staged in this turn.
+    /// [`Full`] if [`SENDS_PER_TURN`] sends are already queued in this duty cycle.
     ///
     /// # Panics
-    /// When `socket` was released: handles are the agent's own.
+    /// Panics if `socket` has been released. Only this agent's own handles are valid.
     pub fn send(
         &mut self,
         socket: Socket,
@@ -115,13 +118,14 @@ impl NetOut {
         self.stage(socket, Payload::Span(span), None, to)
     }
 
-    /// Sends the span's bytes as datagrams of `segment` bytes each, the last one possibly shorter (`UDP_SEGMENT`).
+    /// Queues a send of the span's bytes as datagrams of `segment` bytes each (`UDP_SEGMENT`). The
+    /// last one may be shorter.
     ///
     /// # Errors
     /// As [`Self::send`].
     ///
     /// # Panics
-    /// As [`Self::send`], and when the span is not 1 to 64 segments long.
+    /// As [`Self::send`], and if the span is not 1 to 64 segments long.
     pub fn send_segments(
         &mut self,
         socket: Socket,
@@ -137,13 +141,14 @@ impl NetOut {
         self.stage(socket, Payload::Span(span), Some(segment), to)
     }
 
-    /// Copies a small frame (status messages, NAKs, set-ups) and sends it as one datagram.
+    /// Copies a small frame, such as a status message, NAK or setup frame, and queues it as one
+    /// datagram.
     ///
     /// # Errors
     /// As [`Self::send`].
     ///
     /// # Panics
-    /// As [`Self::send`], and when the frame is longer than [`SMALL_SEND_BYTES`].
+    /// As [`Self::send`], and if the frame is longer than [`SMALL_SEND_BYTES`].
     pub fn send_copy(
         &mut self,
         socket: Socket,
@@ -169,10 +174,11 @@ impl NetOut {
         )
     }
 
-    /// Closes a socket. The completion tells that nothing of it is in flight any more and its port is free.
+    /// Closes a socket. The completion arrives once none of its operations is in flight and its
+    /// port is free.
     ///
     /// # Panics
-    /// When `socket` was released already.
+    /// Panics if `socket` has already been released.
     pub fn release(&mut self, socket: Socket) -> Ticket {
         self.must_hold(socket);
         self.sockets.give_back(socket.slot);
@@ -181,13 +187,13 @@ impl NetOut {
         ticket
     }
 
-    /// How many sends may still be staged in this turn.
+    /// Returns how many more sends can be queued in this duty cycle.
     #[inline]
     pub fn remaining(&self) -> usize {
         SENDS_PER_TURN - self.sends
     }
 
-    /// Called by the backend when it has taken what was staged.
+    /// Resets the queue after the backend has taken its operations.
     pub(crate) fn taken(&mut self) {
         self.staged.clear();
         self.small.clear();

@@ -1,5 +1,5 @@
-//! An agent's I/O queues (`IoQueues`): the submission queues that it fills during a duty cycle, and its
-//! completion queue.
+//! An agent's I/O queues (`IoQueues`): the submission queues that it fills during a duty cycle, and
+//! its completion queue.
 
 use super::{
     blocking::BlockingOps, completions::CompletionQueue, files::FileOps, net::NetOut,
@@ -13,7 +13,8 @@ use crate::{
     wakers::WakerRegistry,
 };
 
-/// One agent's desk: its outgoing trays and its mail. The backend empties the trays after the agent's turn.
+/// One agent's submission queues and completion queue. The backend drains the submission queues
+/// after each of the agent's duty cycles.
 #[derive(Debug)]
 pub struct IoQueues {
     pub(crate) agent: AgentId,
@@ -29,7 +30,8 @@ pub struct IoQueues {
 }
 
 impl IoQueues {
-    /// A desk with names to open, and random numbers of its own (so that they don't depend on the order of turns).
+    /// Creates an agent's queues. Each agent has its own `rng`, so that its random numbers do not
+    /// depend on the order in which agents run.
     pub(crate) fn of(agent: AgentId, names: RegionMapper, rng: Rng) -> Self {
         Self {
             agent,
@@ -45,7 +47,7 @@ impl IoQueues {
         }
     }
 
-    /// The cycle of one turn at this desk.
+    /// Returns the context for one duty cycle, which borrows these queues.
     pub(crate) fn cycle<'a>(
         &'a mut self,
         now: Now,
@@ -72,45 +74,50 @@ impl IoQueues {
         }
     }
 
-    /// Whether the agent staged anything.
+    /// Returns whether all submission queues are empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.net.is_empty() && self.files.is_empty() && self.chores.is_empty()
     }
 }
 
-/// When an agent wants its next turn at the latest: bounds a park, and lets the simulator jump.
+/// The deadline for an agent's next duty cycle. It limits how long the thread parks, and lets the
+/// simulator skip idle time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wake {
     at_ns: Option<i64>,
 }
 
-/// Between two ticks of [`Wake::tick`]: heartbeats and time-outs of a fifth of a second bear that.
+/// The interval between the ticks of [`Wake::tick`]. It is fine enough for heartbeats and timeouts
+/// of 200 ms.
 pub const TICK_NS: i64 = 25_000_000;
 
 impl Wake {
-    /// Asks for a turn at `mono_ns` or before; the earliest of a turn's requests counts, and each turn asks anew.
+    /// Requests a duty cycle at or before `mono_ns`. The earliest request of a duty cycle counts,
+    /// and the agent must repeat it in each duty cycle.
     ///
-    /// Whoever asks says by that when its clocks have work for it. Where threads wake each other ([`crate::wakers`]), one whose agents all
-    /// ask may wait for that long; one that has others looks for work every millisecond.
+    /// By calling this, an agent declares when its timers next have work. If threads wake each
+    /// other ([`crate::wakers`]), a thread whose agents have all set a deadline can park until
+    /// then. Any other thread starts by polling every millisecond.
     #[inline]
     pub fn at(&mut self, mono_ns: i64) {
         self.at_ns = Some(self.at_ns.map_or(mono_ns, |before| before.min(mono_ns)));
     }
 
-    /// Asks for a turn within [`TICK_NS`], for what may come a little late. All who ask for no more than that are woken together.
+    /// Requests a duty cycle within [`TICK_NS`], for work that may be slightly late. The ticks are
+    /// aligned, so that one wake-up serves all agents that use them.
     #[inline]
     pub fn tick(&mut self, now: Now) {
         self.tick_from(now.mono_ns.saturating_add(1));
     }
 
-    /// The same, not before `mono_ns`.
+    /// Requests a duty cycle at the first tick at or after `mono_ns`.
     #[inline]
     pub fn tick_from(&mut self, mono_ns: i64) {
         let ticks = mono_ns.div_euclid(TICK_NS) + i64::from(mono_ns.rem_euclid(TICK_NS) > 0);
         self.at(ticks.saturating_mul(TICK_NS));
     }
 
-    /// What was asked for in the last turn.
+    /// Returns the deadline that the agent set in its last duty cycle.
     pub(crate) fn requested(&self) -> Option<i64> {
         self.at_ns
     }

@@ -19,60 +19,64 @@ use super::{
 };
 use crate::mem::space::allocate;
 
-/// Durable files by name, for start-up code: the system's ([`OsDisk`]), in memory ([`MemoryDisk`]), or the simulator's.
+/// Synchronous access to durable files by path, for start-up code. It is implemented by the file
+/// system ([`OsDisk`]), in memory ([`MemoryDisk`]) and by the simulator.
 ///
-/// Every call may block. Nothing here is for a duty cycle.
+/// Every method may block, so never call one in a duty cycle.
 pub trait Disk {
-    /// The whole content of a file.
+    /// Reads a whole file.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// Reads what there is from byte `at` on, at most the buffer's length; returns how much.
+    /// Reads from offset `at` until the buffer is full or the file ends. Returns the number of
+    /// bytes read.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn read_at(&self, path: &Path, at: u64, into: &mut [u8]) -> io::Result<usize>;
 
-    /// The files of a directory, in order of name.
+    /// Lists the files of a directory, sorted by name.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>>;
 
-    /// Creates a directory and its parents; one that is there already is no error.
+    /// Creates a directory and its parents. An existing directory is not an error.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn create_directory(&mut self, path: &Path) -> io::Result<()>;
 
-    /// Creates a file of `len` bytes that begins with `bytes` and goes on with zeros. Its blocks are allocated; content and
-    /// name survive a power cut.
+    /// Creates a file of `len` bytes that holds `bytes` followed by zeros. Its blocks are
+    /// allocated, and both the file and its directory are synced.
     ///
     /// # Errors
-    /// As the system reports it; [`io::ErrorKind::AlreadyExists`] for a name that is taken.
+    /// [`io::ErrorKind::AlreadyExists`] if the file exists, or else the underlying I/O error.
     fn create(&mut self, path: &Path, bytes: &[u8], len: u64) -> io::Result<()>;
 
-    /// Writes into a file, making it longer where the bytes reach beyond its end. Survives a power cut after
+    /// Writes `bytes` at offset `at`, extending the file if necessary. The data is durable after
     /// [`Self::sync`].
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn write_at(&mut self, path: &Path, at: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes everything from byte `at` to the end of the file zero. Length and allocated blocks stay. Survives a power cut
-    /// after [`Self::sync`].
+    /// Zeroes a file from offset `at` to its end, keeping its length and its allocated blocks. The
+    /// change is durable after [`Self::sync`].
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn zero_from(&mut self, path: &Path, at: u64) -> io::Result<()>;
 
-    /// The next bytes from byte `at` on, before the file's end, that nothing was ever written to. They read as zeros. What a power
-    /// cut takes of a new file is among them, wherever it lies.
+    /// Returns the first range at or after offset `at`, within the file, that has never been
+    /// written. Such ranges read as zeros, and include any data that a new file lost in a power
+    /// failure.
     ///
     /// # Errors
-    /// [`io::ErrorKind::Unsupported`] where the system does not tell; else as it reports.
+    /// [`io::ErrorKind::Unsupported`] if the file system does not track this, or else the
+    /// underlying I/O error.
     fn next_unwritten(&self, _path: &Path, _at: u64) -> io::Result<Option<Range<u64>>> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -87,28 +91,29 @@ pub trait Disk {
         Ok(false)
     }
 
-    /// Makes what was written to a file survive a power cut.
+    /// Syncs a file, so that its written data survives a power failure.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn sync(&mut self, path: &Path) -> io::Result<()>;
 
-    /// Gives a file another name in its directory, in place of a file of that name. All names of the directory survive a power cut.
+    /// Renames a file within its directory, replacing the target, and syncs the directory.
     ///
     /// # Errors
-    /// [`io::ErrorKind::Unsupported`] for a disk that can't; else as the system reports it.
+    /// [`io::ErrorKind::Unsupported`] if the implementation cannot rename, or else the underlying
+    /// I/O error.
     fn rename(&mut self, _from: &Path, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Removes a name; one that does not exist counts as removed.
+    /// Removes a file. A missing file is not an error.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Returns the underlying I/O error.
     fn remove(&mut self, path: &Path) -> io::Result<()>;
 
-    /// A number that is another one after each start of the machine, and so tells whether what processes wrote without
-    /// syncing can have been lost. `None` where the system does not say.
+    /// Returns an id that changes with each boot of the machine, or `None` if it is unavailable. A
+    /// change shows that unsynced writes may have been lost.
     fn boot_id(&self) -> Option<u128>;
 
     /// Returns a number that stays the same only while unsynced writes to the files of a directory
@@ -123,7 +128,7 @@ pub trait Disk {
     }
 }
 
-/// The file system.
+/// The `Disk` implementation for the real file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsDisk;
 
@@ -161,7 +166,8 @@ impl Disk for OsDisk {
             .and_then(|()| file.sync_all())
             .and_then(|()| sync_directory_of(path))
             .inspect_err(|_| {
-                // A file without its content must not be taken for one; the first error is the one to report.
+                // Remove the file, so that it is not mistaken for a complete one. The first error
+                // is the one to report.
                 let _ = fs::remove_file(path);
             })
     }
@@ -177,8 +183,8 @@ impl Disk for OsDisk {
         if fill_holes(path, at).is_ok() && zero_range(&file, at, len).is_ok() {
             return Ok(());
         }
-        // Not every file system can, and none that is full. Only what is not zero is written: blocks stay allocated, holes stay
-        // holes.
+        // Zeroing a range fails on some file systems and on any full one. Overwrite only the
+        // non-zero pages instead, which leaves allocated blocks and holes as they are.
         for page in pages_with_data(&file, at)? {
             if !is_zero(&file, &page)? {
                 file.write_all_at(
@@ -248,7 +254,7 @@ pub(super) fn fill_holes(path: &Path, end: u64) -> io::Result<()> {
     allocate(&file, len)
 }
 
-/// Makes a range zero without reading or writing it.
+/// Zeroes a range with `fallocate`, without reading or writing its data.
 fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
     let Some(length) = to.checked_sub(from).filter(|length| *length > 0) else {
         return Ok(());
@@ -264,7 +270,7 @@ fn zero_range(file: &impl AsRawFd, from: u64, to: u64) -> io::Result<()> {
     }
 }
 
-/// Whether there is nothing but zeros from byte `at` on. Reads only what was written.
+/// Returns whether a file holds only zeros from offset `at` on. It reads only the written ranges.
 pub(super) fn is_zero_from(path: &Path, at: u64) -> io::Result<bool> {
     let file = OpenOptions::new().read(true).open(path)?;
     for page in pages_with_data(&file, at)? {
@@ -281,15 +287,18 @@ fn is_zero(file: &impl FileExt, page: &Range<u64>) -> io::Result<bool> {
     Ok(*bytes == [0; ZERO_BYTES][..bytes.len()])
 }
 
-/// What may ever have been written from byte `from` on, in pieces of [`ZERO_BYTES`] at most: all else reads as zeros, and may be much.
+/// Returns the ranges from offset `from` on that may hold data, in chunks of at most
+/// [`ZERO_BYTES`]. The rest of the file, which may be large, reads as zeros.
 ///
-/// All are found before any is read, and nothing is read ahead: in allocated blocks the system takes whatever it has in its cache for
-/// data, so who reads and asks in turn is led to the file's end.
+/// All ranges are found before any is read, and read-ahead is disabled. `SEEK_DATA` reports any
+/// cached page of an allocated block as data, so alternating reads and seeks would end up reading
+/// the whole file.
 fn pages_with_data(
     file: &impl AsRawFd,
     mut from: u64,
 ) -> io::Result<impl Iterator<Item = Range<u64>>> {
-    // SAFETY: a system call on an open descriptor, without pointers. Advice that is refused changes no result.
+    // SAFETY: a system call on an open descriptor, without pointers. A failure does not affect the
+    // result.
     unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_RANDOM) };
     let mut ranges = Vec::new();
     while let Some(data) = seek(file, from, libc::SEEK_DATA)?
@@ -305,7 +314,8 @@ fn pages_with_data(
     }))
 }
 
-/// Where the next data, or the next hole, begins. `None` when there is none up to the end.
+/// Returns the offset of the next data or the next hole, or `None` if there is none before the end
+/// of the file.
 fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<u64>> {
     let from = libc::off_t::try_from(from).map_err(|_| io::ErrorKind::FileTooLarge)?;
     // SAFETY: a system call on an open descriptor, without pointers.
@@ -319,15 +329,15 @@ fn seek(file: &impl AsRawFd, from: u64, what: libc::c_int) -> io::Result<Option<
     }
 }
 
-/// Bytes that are made zero in one write.
+/// The number of bytes zeroed per write.
 const ZERO_BYTES: usize = 4096;
 
-/// Files in memory, for tests: nothing is ever lost.
+/// An in-memory `Disk` for tests, which never loses data.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     files: BTreeMap<PathBuf, Vec<u8>>,
     directories: BTreeSet<PathBuf>,
-    /// What [`Disk::boot_id`] says.
+    /// The value that [`Disk::boot_id`] returns.
     pub boot: Option<u128>,
 }
 
@@ -433,7 +443,7 @@ mod tests {
     use super::*;
     use crate::testing::{dir::FreshDir, refuse::refusing, skip::left_out};
 
-    /// The conformance of disks: the same story on each.
+    /// Runs the conformance scenario that every `Disk` must pass.
     fn tells_the_same_story(disk: &mut dyn Disk, root: &Path) {
         let (folder, path) = (root.join("a/b"), root.join("a/b/file"));
         assert!(disk.list(&folder).is_err());
@@ -459,7 +469,7 @@ mod tests {
         assert_eq!(disk.read_at(&path, 8190, &mut part).unwrap(), 6);
         assert_eq!(disk.read_at(&path, 9000, &mut part).unwrap(), 0);
 
-        // Behind a hole.
+        // Write beyond the end of the file, leaving a hole.
         disk.write_at(&path, 3 << 20, &[7; 100]).unwrap();
         disk.zero_from(&path, 8192).unwrap();
         let all = disk.read(&path).unwrap();
@@ -473,7 +483,7 @@ mod tests {
         assert!(disk.write_at(&path, 0, b"x").is_err());
     }
 
-    /// Every election extends the log's recording, and waits for this.
+    /// Every election extends the log's recording and waits for this check, so it must be fast.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn a_look_behind_the_end_does_not_read_what_was_only_allocated() {
@@ -511,7 +521,7 @@ mod tests {
         });
     }
 
-    /// A long tail costs neither reads nor writes.
+    /// Zeroing a long tail needs neither reads nor writes.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn zeros_need_no_look_at_what_was_there() {

@@ -11,7 +11,8 @@ use socket2::SockRef;
 
 use crate::sim::SocketHandle;
 
-/// A bound UDP socket on its way to the half that will own it. Made by a chore, adopted with `NetOut::adopt`.
+/// A bound UDP socket that no agent owns yet. `BlockingOp::Bind` creates it, and `NetOut::adopt`
+/// takes it over.
 pub struct SocketToken {
     pub(crate) source: SocketSource,
     pub(crate) local: SocketAddr,
@@ -26,10 +27,10 @@ pub(crate) enum SocketSource {
 }
 
 impl SocketSource {
-    /// The descriptor, for a backend of the system.
+    /// Returns the descriptor, for a real backend.
     ///
     /// # Panics
-    /// For a simulated socket: worlds are not mixed.
+    /// Panics if the socket is simulated.
     pub(crate) fn into_os(self) -> OwnedFd {
         match self {
             Self::Os(fd) => fd,
@@ -39,13 +40,14 @@ impl SocketSource {
 }
 
 impl SocketToken {
-    /// Once it is adopted, the kernel says when its datagrams arrive (`SO_TIMESTAMPNS`): see [`CompletionQueue::timed_runs`](super::CompletionQueue::timed_runs).
+    /// Enables kernel receive timestamps (`SO_TIMESTAMPNS`) once the socket is adopted. See
+    /// [`CompletionQueue::timed_runs`](super::CompletionQueue::timed_runs).
     pub fn time_arrivals(&mut self) {
         self.times_arrivals = true;
     }
 
-    /// Whether the kernel is to cut and join its datagrams (`UDP_SEGMENT`, `UDP_GRO`), as it does unless told. Without, each is sent and
-    /// received by itself.
+    /// Sets whether the kernel segments and coalesces the socket's datagrams (`UDP_SEGMENT`,
+    /// `UDP_GRO`), which is the default. Otherwise each datagram is sent and received separately.
     #[must_use]
     pub fn offloaded(mut self, is_offloaded: bool) -> Self {
         self.is_offloaded = is_offloaded;
@@ -69,12 +71,12 @@ impl SocketToken {
         Ok(socket.set_tos_v4(class.into())?)
     }
 
-    /// The address it is bound to, with the port the system chose for port 0.
+    /// Returns the bound address, including the port that the system chose for port 0.
     pub fn local_address(&self) -> SocketAddr {
         self.local
     }
 
-    /// The sizes the system granted (see [`SocketOptions`]).
+    /// Returns the socket's [`SocketOptions`], with the buffer sizes that the system granted.
     pub fn granted(&self) -> &SocketOptions {
         &self.options
     }
@@ -86,18 +88,20 @@ impl fmt::Debug for SocketToken {
     }
 }
 
-/// How to make a UDP socket (spec 03 §6.2).
+/// The options for creating a UDP socket (spec 03 §6.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SocketOptions {
-    /// `SO_SNDBUF` in bytes; 0 leaves the system's default. In a token: what the system granted.
+    /// `SO_SNDBUF` in bytes, or 0 for the system default. In a `SocketToken`, it is the granted
+    /// size.
     pub send_buffer_bytes: usize,
-    /// `SO_RCVBUF` in bytes; 0 leaves the system's default. In a token: what the system granted.
+    /// `SO_RCVBUF` in bytes, or 0 for the system default. In a `SocketToken`, it is the granted
+    /// size.
     pub receive_buffer_bytes: usize,
-    /// Set `SO_REUSEADDR`, as multicast receivers do.
+    /// Whether to set `SO_REUSEADDR`, as multicast receivers do.
     pub reuse_address: bool,
-    /// Multicast: the group to join and the interface's address to join and send on.
+    /// The multicast group to join, and the interface to join and send on.
     pub multicast: Option<Multicast>,
-    /// Connect to this peer, so that the system reports its refusals and sends need no address.
+    /// The peer to connect to. Sends then need no address, and ICMP errors are reported.
     pub connect: Option<SocketAddr>,
 }
 
@@ -112,36 +116,37 @@ impl SocketOptions {
     };
 }
 
-/// Membership of a multicast group.
+/// The multicast options of a socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Multicast {
-    /// Group to join; `None` for a socket that only sends.
+    /// The group to join, or `None` for a socket that only sends.
     pub join: Option<IpAddr>,
-    /// Address of the interface.
+    /// The address of the interface.
     pub interface: IpAddr,
-    /// Interface index, for IPv6.
+    /// The index of the interface, used for IPv6.
     pub interface_index: u32,
-    /// Time to live of what is sent; 0 leaves the system's default.
+    /// The time to live of sent datagrams, or 0 for the system default.
     pub ttl: u8,
 }
 
-/// A socket that an agent adopted: valid for that agent alone, until it releases it.
+/// A handle to an adopted socket. It is valid only for the adopting agent, until that agent
+/// releases it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Socket {
     pub(crate) slot: u16,
     pub(crate) generation: u16,
 }
 
-/// What a socket is watched for.
+/// Whether the backend receives on a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
-    /// Datagrams go to the agent's mail.
+    /// Received datagrams go to the agent's completion queue.
     Receive,
-    /// Nothing is received on it.
+    /// The socket only sends.
     SendOnly,
 }
 
-/// A failure as the system reports it, small enough to copy on a data path.
+/// An operating system error, small enough to copy on the data path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", io::Error::from_raw_os_error(*errno))]
 pub struct IoFailure {
@@ -150,7 +155,7 @@ pub struct IoFailure {
 }
 
 impl IoFailure {
-    /// The kind that the standard library gives this error number.
+    /// Returns the standard library's error kind for this error number.
     pub fn kind(self) -> io::ErrorKind {
         io::Error::from_raw_os_error(self.errno).kind()
     }

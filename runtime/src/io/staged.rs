@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use super::net::{NetOp, NetOut, Payload};
 
 impl NetOut {
-    /// Shows each datagram staged in this turn: its first bytes, as many as fit into `head`, its whole length, and where it goes
-    /// (`None` on a connected socket).
+    /// Calls `visit` for each datagram queued in this duty cycle, with as many of its first bytes
+    /// as fit into `head`, its full length, and its destination (`None` on a connected socket).
     pub fn peek_staged(
         &self,
         head: &mut [u8],

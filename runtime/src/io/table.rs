@@ -6,7 +6,7 @@ use super::ticket::Full;
 /// The number of slots that are allocated in advance. A table grows beyond that on demand.
 const RESERVED: u16 = 1024;
 
-/// Slots with generations, so that a handle of something released is recognised as stale.
+/// A table of slots with generation numbers, which reveal a handle to a released slot as stale.
 #[derive(Debug)]
 pub(crate) struct Slots {
     what: &'static str,
@@ -25,7 +25,7 @@ impl Slots {
         }
     }
 
-    /// Takes the lowest free slot; gives slot and generation.
+    /// Allocates the lowest free slot, and returns its index and generation.
     pub(crate) fn take(&mut self) -> Result<(u16, u16), Full> {
         let free = self.used.iter().position(|used| !used);
         let slot = match free {

@@ -1,9 +1,10 @@
 //! Tickets, the ids with which an agent matches a completion to the operation that it queued.
 
-/// Names one staged operation of one agent's life. Unique within the thread's backend for as long as anybody can hold it.
+/// The id of one queued operation. It is unique within the thread's backend for as long as it can
+/// be in use.
 ///
-/// It carries the agent's slot and the generation of the agent in it, so an agent gets only its own completions, and one
-/// that was started anew in the same slot gets none of its predecessor's.
+/// A ticket includes the agent's slot and generation, so an agent receives only its own completions
+/// and never those of an earlier agent in the same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket {
     agent: AgentId,
@@ -11,19 +12,19 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// The agent that staged the operation.
+    /// Returns the agent that queued the operation.
     pub fn agent(self) -> AgentId {
         self.agent
     }
 
-    /// Packs the ticket for a kernel's user data.
+    /// Packs the ticket into 64 bits, for the user data of a kernel request.
     pub fn to_bits(self) -> u64 {
         u64::from(self.agent.slot) << 48
             | u64::from(self.agent.generation) << 32
             | u64::from(self.number)
     }
 
-    /// The ticket that [`Self::to_bits`] packed.
+    /// Unpacks a ticket that [`Self::to_bits`] packed.
     pub fn from_bits(bits: u64) -> Self {
         let [_, _, _, _, g0, g1, s0, s1] = bits.to_le_bytes();
         let agent = AgentId {
@@ -37,16 +38,16 @@ impl Ticket {
     }
 }
 
-/// One life of an agent on a thread: its slot, and how often the slot was filled before.
+/// The id of an agent on a thread, made of its slot and that slot's generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AgentId {
-    /// Position among the thread's agents.
+    /// The agent's position among the thread's agents.
     pub slot: u16,
-    /// Counts the agents that were in this slot, wrapping.
+    /// The number of earlier agents in this slot. It wraps around.
     pub generation: u16,
 }
 
-/// Issues the tickets of one agent's desk; each lane has numbers of its own.
+/// Issues the tickets for one of an agent's submission queues. Each queue has its own numbers.
 #[derive(Debug)]
 pub(crate) struct Tickets {
     agent: AgentId,
@@ -54,7 +55,7 @@ pub(crate) struct Tickets {
     next: u32,
 }
 
-/// The queue of a desk that an operation was staged in.
+/// The submission queue that a ticket belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     Net = 0,
@@ -71,7 +72,8 @@ impl Tickets {
         }
     }
 
-    /// A ticket that no operation under way carries: fewer than 2³⁰ operations are ever under way in one lane.
+    /// Issues a ticket. It differs from all outstanding ones, because a queue never has 2³⁰
+    /// outstanding operations.
     pub(crate) fn issue(&mut self) -> Ticket {
         let number = self.next << 2 | self.lane as u32;
         self.next = self.next.wrapping_add(1);
@@ -82,13 +84,14 @@ impl Tickets {
     }
 }
 
-/// A bounded queue or table had no room. Nothing was staged; try again in a later turn.
+/// The error for a full queue or table. The operation was not queued, so retry it in a later duty
+/// cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no room left: {what} holds at most {limit}")]
 pub struct Full {
-    /// The queue or table.
+    /// A description of the queue or table.
     pub what: &'static str,
-    /// How much it holds.
+    /// The capacity of the queue or table.
     pub limit: usize,
 }
 

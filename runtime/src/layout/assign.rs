@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::{Layout, ThreadSpec};
 use crate::pin::Core;
 
-/// Where everything goes.
+/// The assignment of all agents to threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
     /// The threads that have at least one agent, in the layout's order.
@@ -16,9 +16,9 @@ pub struct Assignment {
 /// One thread with the agents on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// The thread as the layout has it.
+    /// The thread's entry in the layout.
     pub spec: ThreadSpec,
-    /// Indices into the component's roles, in the order of turns.
+    /// The agents, as indices into the component's roles, in execution order.
     pub agents: Vec<usize>,
 }
 
@@ -34,29 +34,29 @@ pub enum LayoutError {
         /// All entries of the layout.
         taken: Vec<String>,
     },
-    /// A role is named twice.
+    /// A role is listed twice.
     #[error(
         "layout: role `{role}` stands on thread `{first}` and on thread `{second}`; one is allowed"
     )]
     RoleTwice {
         /// The role.
         role: String,
-        /// One thread.
+        /// The first thread that lists the role.
         first: String,
-        /// The other.
+        /// The second thread that lists the role.
         second: String,
     },
-    /// A role is named that nobody has.
+    /// The layout lists an unknown role.
     #[error("layout: thread `{thread}` lists role `{role}`, which is not one of {known:?}")]
     UnknownRole {
         /// The thread.
         thread: String,
         /// The role.
         role: String,
-        /// The roles there are.
+        /// The known roles.
         known: Vec<String>,
     },
-    /// A core that the process may not use.
+    /// The layout names a core that the process may not use.
     #[error(
         "layout: thread `{thread}` wants core {core}; this process may run on cores {allowed:?}"
     )]
@@ -65,16 +65,17 @@ pub enum LayoutError {
         thread: String,
         /// The core.
         core: usize,
-        /// The cores it may use.
+        /// The cores that the process may use.
         allowed: Vec<usize>,
     },
 }
 
 impl Layout {
-    /// Holds the layout against the roles of a component and the cores of the machine.
+    /// Assigns a component's roles to this layout's threads, and checks the layout against the
+    /// machine's cores.
     ///
     /// # Errors
-    /// All that doesn't fit, in one go.
+    /// Returns all mismatches together.
     pub fn assign(&self, roles: &[&str], cores: &[Core]) -> Result<Assignment, Vec<LayoutError>> {
         let mut errors = self.check_entries(roles);
         errors.extend(self.check_cores(cores));
@@ -108,7 +109,8 @@ impl Layout {
         })
     }
 
-    /// Thread and position of the entry that takes the role: an exact one, else the longest pattern.
+    /// Returns the thread index and the position of the entry that matches `role`. An exact match
+    /// wins, and otherwise the longest pattern.
     fn home_of(&self, role: &str) -> Option<(usize, usize)> {
         let mut best: Option<(usize, (usize, usize))> = None;
         for (at, spec) in self.threads.iter().enumerate() {
@@ -151,7 +153,8 @@ impl Layout {
         errors
     }
 
-    /// The threads that want a core which is not one of these: can be said before there are agents.
+    /// Returns an error for each thread whose core is not in `cores`. This check does not need the
+    /// agents to exist yet.
     pub fn check_cores(&self, cores: &[Core]) -> Vec<LayoutError> {
         let mut errors = Vec::new();
         for spec in &self.threads {
@@ -177,7 +180,8 @@ impl Layout {
     }
 }
 
-/// Roles that a layout may name although the component at hand has none of them (a driver alone has no archive).
+/// The roles that a layout may list even if the component lacks them. For example, a standalone
+/// driver has no archive.
 const KNOWN_ROLES: [&str; 13] = [
     "conductor",
     "sender",
@@ -199,7 +203,7 @@ fn known_roles(roles: &[&str]) -> Vec<String> {
     all.into_iter().map(str::to_owned).collect()
 }
 
-/// Length of a pattern with `*` at its end that takes the role; at least 1.
+/// Returns the length of `entry`, at least 1, if it is a pattern ending in `*` that matches `role`.
 fn pattern_len(entry: &str, role: &str) -> Option<usize> {
     let beginning = entry.strip_suffix('*')?;
     role.starts_with(beginning).then_some(beginning.len() + 1)
@@ -239,7 +243,8 @@ mod tests {
             .collect()
     }
 
-    /// 01 §13.1: composite order of SHARED is sender, receiver, conductor. What may block has no turns among them.
+    /// 01 §13.1: the order in SHARED mode is sender, receiver, conductor. Blocking operations run
+    /// on another thread.
     #[test]
     fn shared_keeps_aerons_order_of_turns() {
         let layout = Layout::named("SHARED", IdleStrategy::BACKOFF).unwrap();

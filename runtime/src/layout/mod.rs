@@ -14,7 +14,7 @@ pub use assign::{Assignment, LayoutError, Placement};
 
 use crate::{idle::IdleStrategy, pin::Core};
 
-/// Threads and the roles on each.
+/// A list of threads and the roles that each one runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     /// The threads, in the order they are started.
@@ -24,13 +24,13 @@ pub struct Layout {
 /// One thread of a layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ThreadSpec {
-    /// Its name; visible up to 15 bytes.
+    /// The thread's name. Linux shows only the first 15 bytes.
     pub name: String,
-    /// Roles in the order of their turns. A role ending in `*` stands for all roles with that beginning that no other
-    /// entry names.
+    /// The thread's roles, in execution order. An entry that ends in `*` matches all roles with
+    /// that prefix that no other entry names.
     pub roles: Vec<String>,
-    /// The one core it may run on.
+    /// The core to pin the thread to, if any.
     pub core: Option<Core>,
-    /// What it does when there is no work.
+    /// The thread's idle strategy.
     pub idle: IdleStrategy,
 }

@@ -3,16 +3,19 @@
 use super::{Layout, ThreadSpec};
 use crate::idle::IdleStrategy;
 
-/// Waits of the agent that does blocking chores (spec 01 §2.4: `sleep-ns`, 1 ms).
+/// The idle strategy of threads for blocking operations (spec 01 §2.4: `sleep-ns`, 1 ms).
 const BLOCKING_OPS_IDLE: IdleStrategy = IdleStrategy::Sleeping { park_ns: 1_000_000 };
 
 impl Layout {
-    /// The names that [`Self::named`] knows.
+    /// The names that [`Self::named`] accepts.
     pub const NAMES: [&'static str; 4] = ["dedicated", "shared-network", "shared", "one-core"];
 
-    /// A layout by name: Aeron's threading modes for everything a node has, and `one-core`, which puts all of it on one
-    /// thread. `idle` is for every thread but those that do what may block. Logs are made, names looked up, and disks waited for, on threads
-    /// of their own, in Aeron's `shared` too: only with `one-core` does a slow name server or disk hold up everything.
+    /// Returns a predefined layout: one of Aeron's threading modes, extended to all agents of a
+    /// node, or `one-core`, which runs everything on one thread.
+    ///
+    /// `idle` applies to all threads except those for blocking work. Log buffer creation, DNS
+    /// lookups and fsyncs have their own threads even in `shared`, so a slow DNS server or disk
+    /// stalls the whole node only with `one-core`.
     pub fn named(name: &str, idle: IdleStrategy) -> Option<Self> {
         let with_idle = |name: &str, roles: &[&str]| thread(name, roles, idle);
         let chores = || thread("aeron-md-nra", &["chores", "signals*"], BLOCKING_OPS_IDLE);
@@ -62,7 +65,8 @@ impl Layout {
     }
 }
 
-/// Everything on one thread: the driver's agents in Aeron's composite order, then what stands on them.
+/// The roles of `one-core`: the driver's agents in Aeron's composite order, followed by the agents
+/// that depend on the driver.
 const ONE_THREAD: &[&str] = &[
     "sender",
     "receiver",

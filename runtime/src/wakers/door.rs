@@ -5,21 +5,21 @@ use std::{
     sync::OnceLock,
 };
 
-/// A place for the eventfd of each thread. They are made when their thread first asks, and stay until the node is gone: somebody may be
-/// about to ring a thread that has just ended.
+/// The eventfds of a node's threads, by waker slot. Each is created on first use and stays open
+/// until the node is dropped, because a thread may be about to wake another that has just ended.
 #[derive(Debug)]
 pub(super) struct Doors<const COUNT: usize> {
     doors: [OnceLock<Option<OwnedFd>>; COUNT],
 }
 
 impl<const COUNT: usize> Doors<COUNT> {
-    /// The eventfd at a place.
+    /// Returns the eventfd of slot `at`, creating it if necessary.
     pub(super) fn descriptor(&self, at: usize) -> Option<RawFd> {
         let door = self.doors[at].get_or_init(open).as_ref();
         door.map(AsRawFd::as_raw_fd)
     }
 
-    /// Waits until the eventfd at a place is readable, for at most `max_ns`, and reads it.
+    /// Waits for at most `max_ns` until the eventfd of slot `at` is readable, and resets it.
     pub(super) fn wait(&self, at: usize, max_ns: u64) {
         let Some(fd) = self.descriptor(at) else {
             return;
@@ -34,22 +34,23 @@ impl<const COUNT: usize> Doors<COUNT> {
             tv_nsec: (max_ns % 1_000_000_000) as libc::c_long,
         };
         let mut rings = 0_u64;
-        // SAFETY: one entry, the timeout and eight bytes, all of which outlive the calls; there is no signal mask. An error (a signal) ends
-        // the wait early, and where nothing is to be read nothing is.
+        // SAFETY: the poll entry, the timeout and the 8-byte buffer outlive the calls, and there is
+        // no signal mask. An error (a signal) only ends the wait early, and the read does not
+        // block.
         unsafe {
             libc::ppoll(&raw mut poll, 1, &raw const timeout, std::ptr::null());
             libc::read(fd, (&raw mut rings).cast(), size_of::<u64>());
         }
     }
 
-    /// Makes the eventfd at a place readable anew. A thread that has none (a simulated one) waits for no descriptor.
+    /// Signals the eventfd of slot `at`. A simulated thread has no eventfd and needs no signal.
     pub(super) fn wake(&self, at: usize) {
         let Some(Some(door)) = self.doors[at].get() else {
             return;
         };
         let one = 1_u64;
-        // SAFETY: an open descriptor, and eight bytes that outlive the call. It fails only when 2⁶⁴ - 2 rings were not read, and then the
-        // descriptor is readable already.
+        // SAFETY: the descriptor is open, and the eight bytes outlive the call. The write fails
+        // only after 2⁶⁴ - 2 unread wake-ups, and then the descriptor is already readable.
         unsafe { libc::write(door.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
     }
 }
@@ -65,6 +66,6 @@ impl<const COUNT: usize> Default for Doors<COUNT> {
 fn open() -> Option<OwnedFd> {
     // SAFETY: no pointers are passed.
     let fd = unsafe { libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC) };
-    // SAFETY: a descriptor that the system has just given, and that nobody else has.
+    // SAFETY: the descriptor was just created and has no other owner.
     (fd >= 0).then(|| unsafe { OwnedFd::from_raw_fd(fd) })
 }

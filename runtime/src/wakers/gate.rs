@@ -1,4 +1,4 @@
-//! Cross-process wake-ups (`Gate`, `RemoteWaker`), with which clients wake a driver's parked threads.
+//! Cross-process wake-ups (`Gate`, `RemoteWaker`), with which clients wake a parked driver.
 //!
 //! A shared page next to the driver's `CnC` file records which threads are parked and identifies a
 //! pipe. Writing a byte to the pipe wakes them. After a client has produced work, it checks the
@@ -37,7 +37,8 @@ use std::{
 
 use crate::mem::{FileRegions, Pages, Region, RegionMapper, RegionSource, Word64};
 
-/// What lies in a driver's directory for its clients to knock at; whoever removes the driver's files removes them, too.
+/// The files in a driver's directory through which clients wake the driver. Code that removes the
+/// driver's files must remove these too.
 pub const GATE_FILES: [&str; 2] = [WAITING, PIPE];
 
 const WAITING: &str = "taranis-waiting.dat";
@@ -46,10 +47,10 @@ const PAGE: usize = 4_096;
 const READERS_AT: usize = 8;
 const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
 const GUESTS_AT: usize = 64;
-/// Clients that can say that they knock; a further one counts as one that does not.
+/// The number of clients that can register as sending wake-ups. The driver polls for any others.
 const GUESTS_MAX: usize = 128;
 
-/// The driver's side.
+/// The driver's side of cross-process wake-ups: the shared page and the pipe.
 #[derive(Debug)]
 pub(super) struct Gate {
     waiting: Word64,
@@ -58,21 +59,21 @@ pub(super) struct Gate {
     pipe: Pipe,
 }
 
-/// A client's side: says to the driver's threads that there is work for them.
+/// A client's handle for waking the driver's threads when it has produced work for them.
 #[derive(Debug)]
 pub struct RemoteWaker {
     waiting: Word64,
     readers: Word64,
     pipe: Pipe,
-    /// The shared page, in whose slots the driver reads that this client knocks.
+    /// The shared page, in which this client registers as sending wake-ups.
     page: Region,
     client_id: i64,
-    /// The client has its turns on the driver's own threads, which wake each other.
+    /// Whether the client runs on the driver's own threads, which already wake each other.
     is_at_home: AtomicBool,
 }
 
 impl Gate {
-    /// Makes a new one, in place of what a dead driver has left.
+    /// Creates the shared page and the pipe, replacing any that a dead driver left behind.
     pub(super) fn make(directory: &Path, is_named: bool) -> io::Result<Self> {
         let huge_page = FileRegions.huge_page_size(directory);
         let len = huge_page.map_or(PAGE, |size| size as usize);
@@ -94,12 +95,13 @@ impl Gate {
         })
     }
 
-    /// What each knock ends waits by, as an eventfd that nobody reads.
+    /// Returns the pipe's descriptor, which each wake-up signals. Like the eventfds, it is not
+    /// read.
     pub(super) fn descriptor(&self) -> RawFd {
         self.pipe.file.as_raw_fd()
     }
 
-    /// `who` is about to wait. The caller's fence follows.
+    /// Marks the thread with bit `who` as about to park. The caller issues the fence afterwards.
     pub(super) fn announce(&self, who: u64, reads: bool) {
         self.waiting.fetch_or(who.cast_signed());
         if reads {
@@ -116,7 +118,7 @@ impl Gate {
         self.waiting.fetch_and(!who.cast_signed());
     }
 
-    /// Whether a client knocks.
+    /// Returns whether a client has registered as sending wake-ups.
     pub(super) fn knows(&self, client_id: i64) -> bool {
         let mut guests = self.guests.iter();
         guests.any(|guest| guest.load_relaxed() == client_id)
@@ -132,15 +134,15 @@ impl Gate {
         }
     }
 
-    /// Whether a client's knocks come here.
+    /// Returns whether `remote_waker` writes to this gate's pipe.
     pub(super) fn is_where(&self, remote_waker: &RemoteWaker) -> bool {
         self.pipe.id == remote_waker.pipe.id
     }
 }
 
 impl RemoteWaker {
-    /// For a client of the driver in that directory; `None` where nobody can be woken: Aeron's driver, one without bells, a simulated
-    /// one.
+    /// Connects a client to the driver in `directory`. Returns `None` if that driver cannot be
+    /// woken, because it is Aeron's driver, has wakers disabled, or is simulated.
     pub fn find(names: &RegionMapper, directory: &Path, client_id: i64) -> Option<Self> {
         let page = names.open(&directory.join(WAITING)).ok()?;
         let named = Pipe::open(&directory.join(PIPE)).ok();
@@ -176,10 +178,12 @@ impl RemoteWaker {
         (0..GUESTS_MAX).filter_map(|at| self.page.word64(GUESTS_AT + 8 * at).ok())
     }
 
-    /// After the client did something that the driver has work by.
+    /// Wakes the driver's parked threads. Call this after producing work for the driver.
     ///
-    /// There is no fence between that and the look at who waits: what was stored before is out long before a thread that has just
-    /// announced itself comes to look at it, for it asks the system first. If it were not, it would be seen when the wait ends.
+    /// No CPU fence separates the client's stores from its check for parked threads. A thread that
+    /// has just announced its park makes a system call before it checks for work, so the stores are
+    /// visible long before then. If they were not, the thread would see them when its park times
+    /// out.
     #[inline]
     pub fn wake(&self) {
         compiler_fence(Ordering::SeqCst);
@@ -188,7 +192,9 @@ impl RemoteWaker {
         }
     }
 
-    /// The same for what the driver has no work by, but others on its threads who read it: a message within the machine.
+    /// Like `wake`, but only if a thread that runs clients is parked. Use this for an IPC message,
+    /// which creates no work for the driver itself but may have subscribers on the driver's
+    /// threads.
     #[inline]
     pub fn wake_readers(&self) {
         compiler_fence(Ordering::SeqCst);
@@ -197,7 +203,8 @@ impl RemoteWaker {
         }
     }
 
-    /// The word that is zero as long as [`Self::wake`], or [`Self::wake_readers`], would wake nobody.
+    /// Returns the shared word that is zero while [`Self::wake`] has no thread to wake. With
+    /// `only_readers`, it returns the word for [`Self::wake_readers`].
     pub fn sleepers(&self, only_readers: bool) -> Word64 {
         if only_readers {
             self.readers.clone()
@@ -208,7 +215,7 @@ impl RemoteWaker {
 
     #[cold]
     fn wake_sleepers(&self) {
-        // Relaxed: it says nothing of other memory.
+        // Relaxed: the flag publishes no other data.
         if self.is_at_home.load(Ordering::Relaxed) {
             return;
         }
@@ -218,7 +225,7 @@ impl RemoteWaker {
         }
     }
 
-    /// The driver's threads wake each other for what this client does.
+    /// Disables this waker, because the client runs on the driver's threads, which wake each other.
     pub(super) fn stay_at_home(&self) {
         self.is_at_home.store(true, Ordering::Relaxed);
     }
@@ -231,11 +238,11 @@ impl Drop for RemoteWaker {
     }
 }
 
-/// A pipe that nobody reads, so that each byte is told to all who poll it.
+/// A pipe that is not read until it is full, so that each write notifies all threads that poll it.
 #[derive(Debug)]
 struct Pipe {
     file: File,
-    /// Device and inode.
+    /// The pipe's device and inode numbers.
     id: (u64, u64),
 }
 
@@ -246,7 +253,7 @@ impl Pipe {
             _ => {}
         }
         let name = std::ffi::CString::new(path.as_os_str().as_bytes())?;
-        // SAFETY: a string with an end, which outlives the call.
+        // SAFETY: the name is NUL-terminated and outlives the call.
         if unsafe { libc::mkfifo(name.as_ptr(), 0o666) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -263,13 +270,15 @@ impl Pipe {
         ]
     }
 
-    /// The one whose address is in the page.
+    /// Opens the driver's pipe through `/proc`, with the process id and descriptor in the shared
+    /// page.
     fn find(page: &Region) -> Option<Self> {
         let read = |at| Some(page.word64(at).ok()?.load_relaxed().cast_unsigned());
         let [process, descriptor, device, inode] = PIPE_AT.map(read);
         let path = format!("/proc/{}/fd/{}", process?, descriptor?);
         let id = (device?, inode?);
-        // In another container that number is another process, whose files are not even to be opened.
+        // In another container, that process id belongs to an unrelated process, whose files must
+        // not even be opened.
         let about = std::fs::metadata(&path).ok()?;
         if !about.file_type().is_fifo() || (about.dev(), about.ino()) != id {
             return None;
@@ -279,7 +288,8 @@ impl Pipe {
             .filter(|pipe| pipe.id == id)
     }
 
-    /// For reading, too: then there is always a reader, and writing ends no process.
+    /// Opens the pipe for both reading and writing, so that it always has a reader and a write
+    /// cannot raise SIGPIPE.
     fn open(path: &Path) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         options.read(true).write(true);
@@ -298,10 +308,10 @@ impl Pipe {
         let is_full = |error: io::Error| error.kind() == ErrorKind::WouldBlock;
         let mut file = &self.file;
         if file.write(&[1]).is_err_and(is_full) {
-            // Whoever finds it full empties it.
+            // The writer that finds the pipe full drains it.
             let mut bytes = [0; 4_096];
             while file.read(&mut bytes).is_ok_and(|count| count > 0) {}
-            // Fails only where others have filled it since, who have woken everybody.
+            // This fails only if other writers have refilled the pipe, which has woken all threads.
             let _ = file.write(&[1]);
         }
     }

@@ -44,7 +44,7 @@ pub use self::{
     waiting::Waiting,
 };
 
-/// The bells of a node's threads; clones are the same bells.
+/// The set of wakers of a node's threads. Clones share the same set.
 ///
 /// ```
 /// use taranis_runtime::{wakers::{Wakers, Listener}, halt::Halt};
@@ -61,44 +61,44 @@ pub use self::{
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Wakers {
-    /// `None`: nobody wakes anybody.
+    /// The shared state, or `None` if wake-ups are disabled.
     house: Option<Arc<House>>,
 }
 
 /// What a thread is woken for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
-    /// For whatever others do.
+    /// Any work that other threads do.
     Worker,
-    /// For that, and for what is asked of the agents that do what blocks.
+    /// Any work that other threads do, and requests for blocking operations or fsyncs.
     WorkerAndHelper,
-    /// For what is asked alone.
+    /// Only requests for blocking operations or fsyncs.
     Helper,
 }
 
-/// A thread's bell: says that the thread waits, and rings others.
+/// A thread's waker, with which it announces that it is parking and wakes other threads.
 ///
 /// # Threading
-/// Belongs to one thread, like the [`Invoker`](crate::invoker::Invoker) that hung it.
+/// A waker belongs to one thread, like the [`Invoker`](crate::invoker::Invoker) that registered it.
 #[derive(Debug)]
 pub struct Waker {
     house: Arc<House>,
     slot: usize,
-    /// Whether clients of other processes wake it.
+    /// Whether clients in other processes can wake this thread.
     is_at_gate: bool,
     rung: Cell<u64>,
 }
 
-/// Threads that one node may wake; others look for work by themselves.
+/// The maximum number of wakers per node. Further threads poll for work.
 const THREADS_MAX: usize = 64;
 
-/// What all threads of a node share. Sets of threads are words with a bit for each.
+/// The state that all wakers of a node share. A set of threads is a word with one bit per thread.
 #[derive(Debug, Default)]
 struct House {
     waiting: Waiting,
-    /// Rung for requests.
+    /// The threads that are woken for requests for blocking operations or fsyncs.
     helping: AtomicU64,
-    /// Not rung for anything else.
+    /// The threads that are woken only for such requests.
     only_helping: AtomicU64,
     taken: AtomicU64,
     doors: Doors<THREADS_MAX>,
@@ -107,29 +107,30 @@ struct House {
 }
 
 impl Wakers {
-    /// For a node whose threads wake each other.
+    /// Creates the set for a node whose threads wake each other.
     pub fn new() -> Self {
         Self {
             house: Some(Arc::default()),
         }
     }
 
-    /// For threads that look for work by themselves.
+    /// Creates a disabled set, for threads that poll for work.
     pub const fn none() -> Self {
         Self { house: None }
     }
 
-    /// A bell for one more thread; `None` without bells, and for a node's 65th thread.
+    /// Registers a waker for one more thread. Returns `None` if wake-ups are disabled or the node
+    /// already has 64 wakers.
     pub fn register(&self, listener: Listener) -> Option<Waker> {
         let house = self.house.as_ref()?;
         let free = |taken: u64| (taken != u64::MAX).then(|| taken | (taken + 1));
-        // SYNC bell-slot: what its last owner left is gone; pairs with the bell's end.
+        // SYNC bell-slot: sees the cleanup by the slot's previous owner; pairs with `Waker::drop`.
         let taken = house
             .taken
             .fetch_update(Ordering::Acquire, Ordering::Relaxed, free);
         let mut waker = Waker::of(house, taken.ok()?.trailing_ones() as usize);
         waker.is_at_gate = listener != Listener::Helper && house.gate.get().is_some();
-        // Relaxed: nothing is passed along with a bit. Until it is seen, a thread is woken once too often.
+        // Relaxed: the bits publish no other data. A late update only causes a spurious wake-up.
         if listener != Listener::Worker {
             house.helping.fetch_or(waker.bit(), Ordering::Relaxed);
         }
@@ -139,19 +140,21 @@ impl Wakers {
         Some(waker)
     }
 
-    /// After a thread without a bell did something: wakes those who wait for that. Clients of a driver [knock](Knocker) by themselves.
+    /// Wakes the parked threads after a thread without a waker has produced work. A driver's
+    /// clients do this themselves, with a `RemoteWaker`.
     pub fn wake(&self) {
         if let Some(house) = &self.house {
-            // Relaxed: a thread says what it listens for before it waits for the first time.
+            // Relaxed: a thread registers its `Listener` before it parks for the first time.
             house.ring(!house.only_helping.load(Ordering::Relaxed));
         }
     }
 
-    /// Lets clients in other processes wake the threads that get a bell from now on: for a node with a driver, whose directory this is.
-    /// The files in it are the driver's ([`GATE_FILES`]).
+    /// Lets clients in other processes wake the threads that register a waker after this call.
+    /// `directory` is the Aeron directory of the node's driver, which owns the files that are
+    /// created there ([`GATE_FILES`]).
     ///
     /// # Errors
-    /// As the system reports it. Without a gate threads look for such clients' work by themselves.
+    /// Returns the operating system's error. The threads then poll for those clients' work.
     pub fn open_gate(&self, directory: &Path) -> io::Result<()> {
         self.open_gate_with(directory, false)
     }
@@ -163,13 +166,13 @@ impl Wakers {
     /// As [`Self::open_gate`].
     pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
         if let Some(house) = &self.house {
-            // A second one would be nobody's: a node has one driver.
+            // A node has only one driver, so a second gate is discarded.
             let _ = house.gate.set(Gate::make(directory, named_pipe)?);
         }
         Ok(())
     }
 
-    /// Who of a driver's clients rings.
+    /// Returns the registry of the driver's clients that send wake-ups.
     pub fn waker_registry(&self) -> WakerRegistry {
         WakerRegistry {
             house: self.house.clone(),
@@ -177,7 +180,7 @@ impl Wakers {
         }
     }
 
-    /// The same for agents on the thread of that bell.
+    /// Returns the client registry for the agents on the thread that owns `waker`.
     pub(crate) fn waker_registry_of(&self, waker: &Waker) -> WakerRegistry {
         WakerRegistry {
             thread: waker.bit(),
@@ -190,7 +193,7 @@ impl Wakers {
         house.is_none_or(|house| house.clients.may_have_strangers())
     }
 
-    /// Wakes everybody who waits: the node is to end.
+    /// Wakes all parked threads, for example because the node is stopping.
     pub fn wake_all(&self) {
         if let Some(house) = &self.house {
             house.ring(u64::MAX);
@@ -199,7 +202,8 @@ impl Wakers {
 }
 
 impl Waker {
-    /// A bell that nobody rings, where threads don't wake each other: its waits end by themselves.
+    /// Creates a waker that no other thread can wake, so that its waits always time out. It is for
+    /// threads that do not wake each other.
     pub fn detached() -> Self {
         let house = Arc::<House>::default();
         house.taken.store(1, Ordering::Relaxed);
@@ -215,7 +219,7 @@ impl Waker {
         }
     }
 
-    /// The thread is about to wait, and looks once more now.
+    /// Announces that the thread is about to park. The thread must then check for work once more.
     pub fn announce(&self) {
         if let Some(gate) = self.gate() {
             // Relaxed: the thread has set its own bit.
@@ -225,20 +229,22 @@ impl Waker {
         self.house.waiting.announce(self.bit());
     }
 
-    /// Whether somebody rang since it announced: then it must not wait, because nobody rings twice.
+    /// Returns whether the thread has been woken since its announcement. If so, it must not park,
+    /// because each announcement is woken only once.
     pub fn is_woken(&self) -> bool {
         let bit = self.bit();
         let gate = self.gate();
         !self.house.waiting.is_announced(bit) || gate.is_some_and(|gate| !gate.is_announced(bit))
     }
 
-    /// Waits until somebody rings, for at most `max_ns`: on a thread without a backend, between the look that found nothing and
-    /// [`Self::withdraw`], unless [`Self::is_woken`].
+    /// Parks a thread that has no backend until it is woken, for at most `max_ns`. Call this after
+    /// the final check found no work and [`Self::is_woken`] returned `false`, and call
+    /// [`Self::withdraw`] afterwards.
     pub fn wait(&self, max_ns: u64) {
         self.house.doors.wait(self.slot, max_ns);
     }
 
-    /// The thread has work, or has waited.
+    /// Withdraws the announcement, because the thread has found work or has finished parking.
     pub fn withdraw(&self) {
         if let Some(gate) = self.gate() {
             gate.withdraw(self.bit());
@@ -246,32 +252,34 @@ impl Waker {
         self.house.waiting.withdraw(self.bit());
     }
 
-    /// After this thread did something: wakes the others who wait for that.
+    /// Wakes the other parked threads after this thread has produced work. Threads that only serve
+    /// requests are not woken.
     pub fn wake_others(&self) {
-        // Relaxed: a thread says what it listens for before it waits for the first time.
+        // Relaxed: a thread registers its `Listener` before it parks for the first time.
         let helpers = self.house.only_helping.load(Ordering::Relaxed);
         self.ring(!helpers);
     }
 
-    /// After this thread asked for something that may block: wakes those who do such things.
+    /// Wakes the threads that perform blocking operations and fsyncs, after this thread has
+    /// requested one.
     pub fn wake_helpers(&self) {
-        // Relaxed: as above.
+        // Relaxed: a thread registers its `Listener` before it parks for the first time.
         let helping = self.house.helping.load(Ordering::Relaxed);
         self.ring(helping);
     }
 
-    /// How many threads it has woken, each with a system call.
+    /// Returns the number of wake-ups that this waker has sent. Each costs one system call.
     pub fn wakes_sent(&self) -> u64 {
         self.rung.get()
     }
 
-    /// What a ring makes readable, for ring or epoll to wait on: an eventfd that nobody reads, so wait for edges. `None` when the
-    /// system gives none.
+    /// Returns the eventfd that a wake-up signals, for `io_uring` or epoll to wait on. It is never
+    /// read, so the wait must be edge-triggered. Returns `None` if it could not be created.
     pub(crate) fn descriptor(&self) -> Option<RawFd> {
         self.house.doors.descriptor(self.slot)
     }
 
-    /// The same for what clients of other processes write to.
+    /// Returns the pipe that clients in other processes write to in order to wake this thread.
     pub(crate) fn gate_descriptor(&self) -> Option<RawFd> {
         self.gate().map(Gate::descriptor)
     }
@@ -298,7 +306,7 @@ impl Drop for Waker {
         self.house.only_helping.fetch_and(!bit, Ordering::Relaxed);
         let readers = &self.house.clients.threads;
         readers.fetch_and(!bit, Ordering::Relaxed);
-        // SYNC bell-slot: pairs with `Wakers::hang`.
+        // SYNC bell-slot: pairs with `Wakers::register`.
         self.house.taken.fetch_and(!bit, Ordering::Release);
     }
 }

@@ -1,5 +1,5 @@
-//! The registry (`WakerRegistry`) of the clients that wake a driver's threads when they have work for
-//! it.
+//! The registry (`WakerRegistry`) of the clients that wake a driver's threads when they have work
+//! for it.
 //!
 //! If every client does so, the threads need not poll shared memory as often and can park for
 //! longer.
@@ -11,43 +11,46 @@ use std::sync::{
 
 use super::{House, RemoteWaker};
 
-/// Which clients of a driver have their turns on threads of its own node, which ring, or knock.
+/// The registry of a driver's clients that send wake-ups, either because they run on the node's own
+/// threads or through a `RemoteWaker`.
 ///
-/// As long as all do, nobody else writes into the memory that the node's threads look at, and they may wait for longer. A driver says
-/// whether it has others; before it does, and without one, there may be some.
+/// While all clients do so, every write to the node's shared memory comes with a wake-up, and its
+/// threads can park for longer. The driver reports whether it has other clients ("strangers").
+/// Until it does, or if there is no driver, such clients are assumed to exist.
 #[derive(Clone, Debug, Default)]
 pub struct WakerRegistry {
     pub(super) house: Option<Arc<House>>,
-    /// The bit of the thread.
+    /// The bit of the thread that this handle belongs to, or 0.
     pub(super) thread: u64,
 }
 
-/// Clients that one household knows; a further one counts as a stranger.
+/// The maximum number of registered in-process clients. Further ones count as sending no wake-ups.
 const CLIENTS_MAX: usize = 32;
 
-/// The ids of clients, and whether there are others.
+/// The clients that run on the node's threads, and whether any client sends no wake-ups.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
-    /// 0 where there is none: no client has that id.
+    /// The client ids. A free slot holds 0, which is never a client id.
     known: [AtomicI64; CLIENTS_MAX],
-    /// Those that have their turns, a bit each.
+    /// The threads that run clients, one bit each.
     pub(super) threads: AtomicU64,
     strangers: AtomicU64,
 }
 
-/// What [`Clients::strangers`] says besides 0, which is: nobody knows.
+/// The values of [`Clients::strangers`]. The initial value 0 means unknown.
 const NONE: u64 = 1;
 const SOME: u64 = 2;
 
 impl WakerRegistry {
-    /// This client has its turns on a thread of the node.
+    /// Registers a client that runs on one of the node's threads.
     pub fn welcome(&self, client_id: i64) {
         let Some(clients) = self.clients() else {
             return;
         };
         clients.threads.fetch_or(self.thread, Ordering::Relaxed);
         for place in &clients.known {
-            // Relaxed, here and below: nothing but the value is passed along, and who sees it late waits for less long than it might.
+            // Relaxed, here and below: the values publish no other data, and a late update only
+            // makes a park shorter than necessary.
             let before = place.compare_exchange(0, client_id, Ordering::Relaxed, Ordering::Relaxed);
             if before.is_ok() || before == Err(client_id) {
                 return;
@@ -55,7 +58,8 @@ impl WakerRegistry {
         }
     }
 
-    /// The client has its turns on a thread of the node, and so need not knock if its driver is the node's, too.
+    /// Disables the `RemoteWaker` of a client that runs on one of the node's threads, if its driver
+    /// belongs to this node too.
     pub fn take_in(&self, remote_waker: &RemoteWaker) {
         let gate = self.house.as_ref().and_then(|house| house.gate.get());
         if gate.is_some_and(|gate| gate.is_where(remote_waker)) {
@@ -63,7 +67,7 @@ impl WakerRegistry {
         }
     }
 
-    /// Whether a client is one of those, or knocks.
+    /// Returns whether a client runs on the node's threads or has a registered `RemoteWaker`.
     pub fn knows(&self, client_id: i64) -> bool {
         self.house.as_ref().is_some_and(|house| {
             let mut known = house.clients.known.iter();
@@ -80,7 +84,7 @@ impl WakerRegistry {
         }
     }
 
-    /// A driver has clients that the household does not know, or has none.
+    /// Records whether the driver has clients that send no wake-ups.
     pub fn expect_strangers(&self, are_there: bool) {
         if let Some(clients) = self.clients() {
             let said = if are_there { SOME } else { NONE };
@@ -88,7 +92,7 @@ impl WakerRegistry {
         }
     }
 
-    /// Whether somebody may write who does not ring.
+    /// Returns whether a client may write to shared memory without sending a wake-up.
     pub fn has_strangers(&self) -> bool {
         self.clients().is_none_or(Clients::may_have_strangers)
     }

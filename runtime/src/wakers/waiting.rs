@@ -5,48 +5,51 @@ use loom::sync::atomic::{AtomicU64, Ordering, fence};
 #[cfg(not(loom))]
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
-/// The threads of a node that wait or are about to, a bit for each.
+/// The set of a node's threads that are parked or about to park, with one bit per thread.
 ///
-/// Who waits announces it, looks for work, and waits only if there is none and its bit is still set. Who worked takes the bits, and wakes
-/// those whose bit it took. Either the one who looks sees the work, or the one who worked sees the bit.
+/// An idle thread sets its bit, checks for work, and parks only if there is none and its bit is
+/// still set. A thread that has produced work clears the bits and wakes the threads whose bits it
+/// cleared. Either the idle thread sees the work, or the producer sees the bit.
 #[derive(Debug)]
 pub struct Waiting {
     threads: AtomicU64,
 }
 
 impl Waiting {
-    /// Nobody waits.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self {
             threads: AtomicU64::new(0),
         }
     }
 
-    /// `who` is about to wait. What others stored before they ask [`Self::take`] in vain is seen by what `who` loads from now on.
+    /// Marks the thread with bit `who` as about to park. If another thread's [`Self::take`] misses
+    /// this bit, that thread's earlier stores are visible to the caller's subsequent loads.
     pub fn announce(&self, who: u64) {
-        // Relaxed: the fence orders it.
+        // Relaxed: the fence below provides the ordering.
         self.threads.fetch_or(who, Ordering::Relaxed);
-        // SYNC bell: before the last look; pairs with `Self::take`.
+        // SYNC bell: precedes the final check for work; pairs with `Self::take`.
         fence(Ordering::SeqCst);
     }
 
-    /// Whether nobody took the bit of `who`.
+    /// Returns whether the bit `who` is still set, which means that the thread has not been woken.
     pub fn is_announced(&self, who: u64) -> bool {
-        // Relaxed: whoever takes the bit later wakes `who` by other means.
+        // Relaxed: a thread that clears the bit later also signals the eventfd.
         self.threads.load(Ordering::Relaxed) & who != 0
     }
 
-    /// `who` does not wait any more.
+    /// Marks the thread with bit `who` as no longer parked.
     pub fn withdraw(&self, who: u64) {
-        // Relaxed: nothing hangs on it. A waker that comes too late wakes in vain.
+        // Relaxed: a late update only causes a spurious wake-up.
         self.threads.fetch_and(!who, Ordering::Relaxed);
     }
 
-    /// After work: those of `whom` that wait and that nobody else wakes.
+    /// Clears and returns the bits of the parked threads in `whom`, which the caller must then
+    /// wake. Call this after producing work.
     pub fn take(&self, whom: u64) -> u64 {
-        // SYNC bell: behind the work's stores; pairs with `Self::announce`.
+        // SYNC bell: follows the stores that produced the work; pairs with `Self::announce`.
         fence(Ordering::SeqCst);
-        // Relaxed: the fence orders it.
+        // Relaxed: the fence above provides the ordering.
         let waiting = self.threads.load(Ordering::Relaxed) & whom;
         if waiting == 0 {
             return 0;

@@ -1,5 +1,5 @@
-//! A wake target (`WakeTarget`) that records which thread runs a worker agent, so that a request for the
-//! worker wakes only that thread.
+//! A wake target (`WakeTarget`) that records which thread runs a worker agent, so that a request
+//! for the worker wakes only that thread.
 
 use std::sync::{
     Arc,
@@ -8,18 +8,19 @@ use std::sync::{
 
 use super::{Waker, WakerRegistry};
 
-/// The bit of a helper's thread; 0 before its first turn. Clones are the same seat.
+/// The bit of the thread that runs a worker agent, or 0 before the worker starts. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WakeTarget(Arc<AtomicU64>);
 
 impl WakeTarget {
-    /// In a turn of the helper, which stays on that thread.
+    /// Records the worker's thread. The worker calls this on that thread, and never moves to
+    /// another.
     pub(crate) fn take(&self, waker_registry: &WakerRegistry) {
-        // Relaxed, here and below: who sees it late wakes more threads than it must.
+        // Relaxed, here and below: a late update only wakes more threads than necessary.
         self.0.store(waker_registry.thread, Ordering::Relaxed);
     }
 
-    /// Wakes the helper.
+    /// Wakes the worker's thread, or all worker threads if it is not known yet.
     pub(crate) fn ring(&self, waker: &Waker) {
         match self.0.load(Ordering::Relaxed) {
             0 => waker.wake_helpers(),

@@ -1,4 +1,4 @@
-//! The agents that all backends are tried with. They know no backend.
+//! Backend-independent agents with which all backends are tested.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -16,7 +16,7 @@ use taranis_runtime::{
     mem::Region,
 };
 
-/// What an agent saw, told to the test.
+/// An event that an agent reports to the test.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     Bound(SocketAddr),
@@ -105,7 +105,8 @@ impl Agent for Datagrams {
         if self.sockets.len() < 2 {
             return Ok(WorkStatus::Worked(0));
         }
-        // At most eight in flight, so that no socket buffer can overflow; half are named, half are copied.
+        // Keep at most eight in flight, so that no socket buffer overflows. Half are sent from a
+        // span, and half are copied.
         let mut work = 0;
         while self.staged < self.count && self.staged - (self.arrived.len() as u32) < 8 {
             let (socket, to) = (self.sockets[0].0, Some(self.sockets[1].1));

@@ -1,4 +1,5 @@
-//! Choosing a backend: io_uring where the kernel gives it, plain calls with one warning where it is refused.
+//! Tests of backend selection: `io_uring` if the kernel allows it, and otherwise plain system calls
+//! with one warning.
 
 use std::thread;
 
@@ -28,7 +29,7 @@ fn a_thread_gets_what_was_chosen() {
         let backends = Backends::choose(choice).unwrap();
         assert_eq!((backends.kind(), backends.refusal()), (kind, None));
         let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
-        // A ring is bound to the thread that makes the backend of it, not to the one that chose.
+        // A ring is bound to the thread that creates the backend, not to the one that selected it.
         let made = thread::scope(|scope| scope.spawn(|| maker().kind()).join().unwrap());
         assert_eq!(made, kind);
     }
@@ -101,7 +102,7 @@ fn a_filter_that_lets_only_the_setup_pass_is_noticed_at_once() {
     }
 }
 
-/// Hands on the texts of warnings.
+/// A tracing subscriber that forwards the text of each warning.
 struct Warnings {
     tell: Sender<String>,
 }

@@ -1,7 +1,8 @@
-//! What must hold for every backend, and what only one of them does.
+//! Tests of the I/O backends.
 //!
-//! What must hold for any backend stands in [`conformance`]; the files beside it run that for one backend each. [`agents`] are
-//! whole agents, [`seat`] lets a test say turn by turn what an agent does.
+//! [`conformance`] holds the tests that every backend must pass, and `plain`, `ring` and `sim` run
+//! them for one backend each. [`agents`] has complete test agents, and [`seat`] lets a test script
+//! an agent one duty cycle at a time.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -29,14 +29,14 @@ fn sized(sizes: RingSizes, chores: Option<BlockingOpCounter>) -> BackendMaker {
     Box::new(|| Box::new(RingBackend::new(ring, RegionMapper::of_files(), chores).unwrap()))
 }
 
-/// Whether the kernel gives rings. If not, it has been said why.
+/// Returns whether `io_uring` is available, and reports the reason if it is not.
 fn is_here() -> bool {
     skip::ring(RingSizes::default()).is_some()
 }
 
 conforms!(super::make, super::SYSTEM, super::is_here);
 
-/// A ring that is too small for everything: queues are full, completions overflow, and nothing is lost.
+/// With an undersized ring, queues fill up and completions overflow, but nothing may be lost.
 mod small {
     use super::*;
 
@@ -64,11 +64,12 @@ fn the_ring_carries_datagrams_in_a_bounded_number_of_calls() {
     assert_eq!(work.ring_sends, 1_000);
     assert_eq!(work.ring_receives, work.receives);
     assert_eq!(work.copied_bytes, 500 * 4);
-    // At most eight are in flight, so a loop moves some eight of them in two calls; half of that is allowed for.
+    // At most eight datagrams are in flight, so an iteration moves about eight in two calls. The
+    // limit allows for half that rate.
     assert!(work.system_calls < 700, "{work:?}");
 }
 
-/// Each turn sends more datagrams than an agent can receive in a turn, so the sockets stay busy.
+/// Each duty cycle sends more datagrams than an agent can receive in one, so the sockets stay busy.
 #[test]
 fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
     const SOCKETS: usize = 200;
@@ -93,7 +94,8 @@ fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
     assert_eq!(served.len(), SOCKETS);
 }
 
-/// The kernel cancels what is linked behind a send that fails: each failure must not bring back all that is left.
+/// The kernel cancels the sends that are linked after a failed one. Each failure must not cause all
+/// remaining sends to be resubmitted.
 #[test]
 fn sends_that_fail_cost_no_more_than_themselves() {
     if !is_here() {
@@ -128,7 +130,8 @@ fn the_ring_carries_direct_writes_and_no_buffered_ones() {
     fs::remove_file(directory.path.join("pages")).unwrap();
     let work = conformance::writes_and_reads_back(make(None), &directory.path, FileAccess::Direct);
     assert_eq!(work.ring_direct_writes, 16);
-    // Bounds for: one call for 16 writes, a sync, a read, registering, and parks meanwhile.
+    // The limit covers one call for the 16 writes, a sync, a read and registration. Parks are
+    // excluded.
     assert!(work.system_calls - work.parks < 16, "{work:?}");
 }
 
@@ -205,7 +208,7 @@ fn no_kernel_worker_starts_whatever_is_done() {
     assert_eq!(workers(), Vec::<String>::new());
 }
 
-/// The kernel's workers among this process's threads.
+/// Returns the names of the `io_uring` kernel workers among this process's threads.
 fn workers() -> Vec<String> {
     let mut names = Vec::new();
     for task in fs::read_dir("/proc/self/task").unwrap() {

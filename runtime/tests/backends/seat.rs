@@ -1,4 +1,4 @@
-//! Agents that do what a test tells them, turn by turn, so that a test reads from top to bottom.
+//! Agents that a test scripts one duty cycle at a time, so that the test reads from top to bottom.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,10 +14,11 @@ use taranis_runtime::{
     },
 };
 
-/// Cycles after which something awaited counts as lost; each idle one parks for up to a millisecond.
+/// The number of cycles after which an awaited event counts as lost. Each idle one parks for up to
+/// a millisecond.
 const CYCLES: usize = 5_000;
 
-/// Some agents on one backend, on this thread.
+/// Scripted agents that share one backend on the test's thread.
 pub(crate) struct Seats {
     invoker: Invoker,
     seats: Vec<Seat>,
@@ -30,7 +31,7 @@ struct Seat {
     datagrams: Vec<Arrived>,
 }
 
-/// A datagram, copied out of the mail.
+/// A received datagram, copied out of the completion queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Arrived {
     pub(crate) socket: Socket,
@@ -67,7 +68,7 @@ impl Seats {
         Self { invoker, seats }
     }
 
-    /// One cycle, in which the agent at `seat` does the job.
+    /// Runs one cycle, in which the agent at index `seat` executes `job`.
     pub(crate) fn turn<T: Send + 'static>(
         &mut self,
         seat: usize,
@@ -83,7 +84,7 @@ impl Seats {
         result.try_recv().unwrap()
     }
 
-    /// One cycle, after which the agent at `seat` is gone.
+    /// Runs one cycle, in which the agent at index `seat` finishes.
     pub(crate) fn finish(&mut self, seat: usize) {
         let job: Job = Box::new(|_| WorkStatus::Finished);
         self.seats[seat].jobs.send(job).unwrap();
@@ -107,7 +108,7 @@ impl Seats {
         self.invoker.park(1_000_000).unwrap();
     }
 
-    /// Cycles until the ticket comes back.
+    /// Runs cycles until the operation completes, and returns its outcome.
     pub(crate) fn outcome(&mut self, seat: usize, ticket: Ticket) -> Outcome {
         for _ in 0..CYCLES {
             let completions = &mut self.seats[seat].completions;
@@ -121,7 +122,7 @@ impl Seats {
         panic!("{ticket:?} did not come back");
     }
 
-    /// As [`Self::outcome`], for bytes moved.
+    /// Like [`Self::outcome`], for an operation that returns a byte count.
     pub(crate) fn moved(&mut self, seat: usize, ticket: Ticket) -> Result<usize, IoFailure> {
         match self.outcome(seat, ticket) {
             Outcome::Moved(bytes) => Ok(bytes),
@@ -130,13 +131,13 @@ impl Seats {
         }
     }
 
-    /// What came back and was not asked for yet, in order.
+    /// Returns the tickets of the completions that have not been taken yet, in order.
     pub(crate) fn ended(&self, seat: usize) -> Vec<Ticket> {
         let completions = self.seats[seat].completions.iter();
         completions.map(|(ticket, _)| *ticket).collect()
     }
 
-    /// Whether `first` came before `second`, which was taken already or is still there.
+    /// Returns whether `first` completed before `second`, which may have been taken already.
     pub(crate) fn arrived_before(&self, seat: usize, first: Ticket, second: Ticket) -> bool {
         let completions = &self.seats[seat].completions;
         let place = |ticket| completions.iter().position(|(done, _)| *done == ticket);
@@ -147,7 +148,7 @@ impl Seats {
         }
     }
 
-    /// Cycles until `count` datagrams have come, and gives them.
+    /// Runs cycles until at least `count` datagrams have arrived, and returns them.
     pub(crate) fn datagrams(&mut self, seat: usize, count: usize) -> Vec<Arrived> {
         for _ in 0..CYCLES {
             if self.seats[seat].datagrams.len() >= count {

@@ -1,4 +1,4 @@
-//! The simulated backend: the same agents, in a world on the test's thread.
+//! The conformance tests for the simulated backend, which runs on the test's thread.
 
 use std::{cell::RefCell, path::Path};
 
@@ -11,11 +11,11 @@ use taranis_runtime::{
 use crate::conformance::{self, Ground, conforms};
 
 thread_local! {
-    /// The world of the test that runs on this thread.
+    /// The simulation of the test that runs on this thread.
     static WORLD: RefCell<(Simulation, HostId)> = RefCell::new(world());
 }
 
-/// What fits on the disk, in bytes.
+/// The capacity of the simulated disk, in bytes.
 const ROOM: usize = 1 << 20;
 
 fn world() -> (Simulation, HostId) {
@@ -30,12 +30,13 @@ fn with_world<R>(use_it: impl FnOnce(&mut Simulation, HostId) -> R) -> R {
     WORLD.with_borrow_mut(|(simulation, host)| use_it(simulation, *host))
 }
 
-/// Chores are the world's, so a counter has no use here.
+/// Creates a simulated backend. The simulator performs blocking operations itself, so it needs no
+/// worker.
 fn make(_blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
     with_world(|simulation, host| simulation.place("agents", host).backend())
 }
 
-/// The files of the world.
+/// The simulated file system.
 const WORLDS: Ground = Ground {
     prepare: |path| with_world(|world, host| world.create_directory(host, path)).unwrap(),
     write: |path, bytes| with_world(|world, host| world.write_file(host, path, bytes)).unwrap(),

@@ -1,4 +1,4 @@
-//! The same agents on a pinned thread, and the rules of an invoker.
+//! Tests of agents on pinned threads, and of the `Invoker`'s rules.
 
 use std::{
     fs,
@@ -54,7 +54,7 @@ fn plan(name: &str) -> ThreadPlan {
     }
 }
 
-/// Tells which cores its thread may run on.
+/// An agent that reports which cores its thread may run on.
 struct Whereabouts {
     tell: Sender<Vec<Core>>,
 }
@@ -70,7 +70,7 @@ impl Agent for Whereabouts {
     }
 }
 
-/// Where a thread runs that is started without a core.
+/// Returns the affinity of a thread that is started without a core.
 fn cores_of_a_thread_without_one() -> Vec<Core> {
     let (tell, cores) = bounded(1);
     let halt = Halt::new();
@@ -85,10 +85,11 @@ fn cores_of_a_thread_without_one() -> Vec<Core> {
     cores.recv().unwrap()
 }
 
-/// Whoever pins its own thread, to spin there, has not meant those that it starts.
+/// A caller that pins its own thread, for example to busy-spin, does not mean to pin the threads
+/// that it starts.
 #[test]
 fn a_thread_without_a_core_is_not_bound_to_that_of_its_starter() {
-    // On a thread of its own, whose mask goes with it.
+    // Use a temporary thread, so that the test thread's affinity does not change.
     let starter = thread::Builder::new().spawn(|| {
         let before = present_cores();
         for core in allowed_cores().iter().take(2) {
@@ -100,7 +101,8 @@ fn a_thread_without_a_core_is_not_bound_to_that_of_its_starter() {
     starter.unwrap().join().unwrap();
 }
 
-/// The agents that otherwise run on a caller's thread, on one core and then on another.
+/// Runs the datagram and file agents on a runner thread that is pinned to one core, and then to
+/// another.
 pub(crate) fn datagrams_and_files_work_on_a_pinned_thread(make: Make) {
     let directory = directory("pinned");
     for core in allowed_cores().iter().take(2) {
@@ -151,7 +153,7 @@ fn an_invoker_is_bound_to_the_thread_of_its_first_cycle() {
     assert_ne!(refused.owner, refused.caller);
 }
 
-/// Wants another turn at once, and is at its end.
+/// An agent that requests an immediate duty cycle and then finishes.
 struct Hurried;
 
 impl Agent for Hurried {
@@ -176,7 +178,7 @@ fn an_agent_that_is_gone_keeps_no_thread_awake() {
     assert_eq!(invoker.next_wake_ns(), None);
 }
 
-/// Logs its turns; can fail or panic in its third.
+/// An agent that logs its shutdown, and can fail or panic in its third duty cycle.
 struct Probe {
     name: &'static str,
     turns: usize,
@@ -290,7 +292,7 @@ fn a_counted_fault_stops_nothing() {
     assert!(lines.is_empty());
 }
 
-/// Is in a call that ends when the other side says so.
+/// An agent that blocks in its duty cycle until the test answers.
 struct Asks {
     tell: Sender<()>,
     answer: Receiver<()>,
@@ -303,7 +305,7 @@ impl Agent for Asks {
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         self.tell.send(()).unwrap();
-        // The other side is gone when the test is over.
+        // The test drops the sender when it is over.
         let _ = self.answer.recv();
         Ok(WorkStatus::Worked(0))
     }
@@ -313,7 +315,7 @@ impl Agent for Asks {
     }
 }
 
-/// As a name server that does not answer holds up whoever looks up a name.
+/// This simulates a lookup that blocks on an unresponsive DNS server.
 #[test]
 fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
     let (tell, asked) = bounded(1);
@@ -359,7 +361,7 @@ fn a_panic_stops_the_node_and_closes_nothing_on_its_thread() {
     assert!(lines.is_empty());
 }
 
-/// Other threads may need their chores to close in an orderly way.
+/// Other threads may need their blocking operations for an orderly shutdown.
 #[test]
 fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
     let (queues, counter) = BlockingWorker::new();
@@ -376,7 +378,7 @@ fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
     assert!(matches!(outcome, Outcome::Addresses(_)), "{outcome:?}");
 }
 
-/// Holds a socket and a file, tells the socket's address, and panics.
+/// An agent that opens a socket and a file, reports the socket's address, and then panics.
 struct Clumsy {
     tell: Sender<SocketAddr>,
     file: PathBuf,
@@ -422,7 +424,7 @@ impl Agent for Clumsy {
     }
 }
 
-/// An idle client looks for work as often as it was told to, not a thousand times a second.
+/// An idle client polls at its configured interval, not a thousand times per second.
 pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
     const PARK_NS: i64 = 20_000_000;
     let (log, _lines) = unbounded();
@@ -433,7 +435,8 @@ pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
     assert!(Now::read().mono_ns - before >= PARK_NS);
 }
 
-/// Whoever embeds a driver goes on after its panic, and may start another on the same port.
+/// An application that embeds a driver survives the driver's panic, and may start another on the
+/// same port.
 pub(crate) fn a_panic_frees_ports_and_files(make: Make) {
     let directory = directory("panic");
     let clumsy = |name: &str| {
@@ -476,7 +479,7 @@ fn is_open(file: &Path) -> bool {
     open.any(|entry| fs::read_link(entry.unwrap().path()).is_ok_and(|path| path == file))
 }
 
-/// Says when it has its turn.
+/// An agent that reports its name in each duty cycle.
 struct Named(&'static str, Sender<&'static str>);
 
 impl Agent for Named {
@@ -512,7 +515,7 @@ fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
         let agents = ["client", "sender", "receiver", third]
             .map(|name| Box::new(Named(name, tell.clone())) as _);
         let mut invoker = invoker(agents.into(), &Halt::new());
-        // The first cycle starts them.
+        // The first cycle only starts the agents.
         for _ in 0..2 {
             invoker.cycle().unwrap();
         }
@@ -520,7 +523,8 @@ fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
     }
 }
 
-/// Asks in each turn for something that is done at once, and tells how many ends each turn has found.
+/// An agent that requests an immediately completing operation in each duty cycle, and reports how
+/// many completions it received.
 struct Eager {
     is_whole_node: bool,
     tell: Sender<usize>,
@@ -560,7 +564,7 @@ fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_
             })],
             &Halt::new(),
         );
-        // The first is that of its start.
+        // The first cycle only starts the agent.
         invoker.cycle().unwrap();
         invoker.cycle().unwrap();
         assert_eq!(told.try_iter().collect::<Vec<_>>(), expected);

@@ -1,4 +1,4 @@
-//! Threads that wake each other.
+//! Tests of threads that wake each other.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -19,12 +19,13 @@ use taranis_runtime::{
 
 use crate::conformance::Make;
 
-/// Times that the ball crosses the net.
+/// The number of times that the two players hand over the shared counter.
 const CROSSINGS: i32 = 2_000;
-/// As long as a thread may wait that has nothing else to look for.
+/// The longest park of a thread that has nothing to poll.
 const LONG_NS: u64 = 100_000_000;
 
-/// Plays a ball back whenever it is on its side: even numbers are one side's, odd ones the other's.
+/// A ping-pong agent that increments a shared counter whenever the counter's parity matches its
+/// side.
 struct Player {
     side: i32,
     ball: Word32,
@@ -36,7 +37,7 @@ impl Agent for Player {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        // No clock brings it work.
+        // The agent has no timers.
         cycle.wake.at(i64::MAX);
         let crossed = self.ball.load_acquire();
         if crossed >= CROSSINGS {
@@ -56,14 +57,14 @@ fn invoker(make: Make, agent: Box<dyn Agent>, halt: &Halt) -> Invoker {
     Invoker::new(agents, make(None), rng, halt.clone(), on_fault)
 }
 
-/// What a player's thread asked of the system, and how many of its waits nobody ended.
+/// The I/O counters of a player's thread, and the number of its parks that timed out.
 #[derive(Debug)]
 struct Played {
     work: IoWork,
     in_vain: usize,
 }
 
-/// The loop of a caller that owns its thread.
+/// Runs an invoker in a caller-owned loop until its agent has finished.
 fn play(mut invoker: Invoker) -> Played {
     let mut played = Played {
         work: IoWork::default(),
@@ -81,7 +82,8 @@ fn play(mut invoker: Invoker) -> Played {
     played
 }
 
-/// Two threads, of which one always waits for the other: no ring is missed, and none costs more than it must.
+/// Two threads take turns waiting for each other. No wake-up may be lost or cost more system calls
+/// than necessary.
 pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
     let (ball, halt) = (Word32::alone(0), Halt::with_wakers(&Wakers::new()));
     let players = [0, 1].map(|side| {
@@ -94,15 +96,16 @@ pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
         thread.spawn(move || play(invoker)).unwrap()
     });
     for played in players.map(|player| player.join().unwrap()) {
-        // On a machine that is late by as much, a wait may seem to have had its full length.
+        // On an overloaded machine, a park that was woken can look as if it had timed out.
         assert!(played.in_vain <= 20, "{played:?}");
-        // For a crossing and back: a wait, a ring, and what it costs to learn that it was one.
+        // Each round trip costs a park, a wake-up, and the calls that detect the wake-up.
         let most = 4 * CROSSINGS.unsigned_abs() / 2;
         assert!(played.work.system_calls <= most.into(), "{played:?}");
     }
 }
 
-/// A client of another process has no thread of the node's, and wakes those that wait all the same.
+/// A client in another process wakes the node's parked threads, although it does not run on one of
+/// them.
 pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
     let (ball, wakers, directory) = (Word32::alone(0), Wakers::new(), FreshDir::in_shm("gate"));
     wakers.open_gate(directory.path()).unwrap();
@@ -129,16 +132,16 @@ pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
     assert!(played.in_vain <= 20, "{played:?}");
 }
 
-/// Sends a datagram back whenever one comes, until enough have.
+/// An agent that answers each datagram until it has received `DATAGRAMS` of them.
 struct Echo {
     socket: Option<Socket>,
-    /// Where the first goes.
+    /// The destination of the first datagram, if this side starts the exchange.
     serves: Option<SocketAddr>,
     came: usize,
     tell: Sender<SocketAddr>,
 }
 
-/// Datagrams that each side takes.
+/// The number of datagrams that each side receives.
 const DATAGRAMS: usize = 1_000;
 
 impl Agent for Echo {
@@ -178,11 +181,11 @@ impl Agent for Echo {
     }
 }
 
-/// A wait, a receive, a send, and a look for more: that is what a datagram costs that comes alone.
+/// A single datagram costs a park, a receive, a send and a check for more.
 pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
     let (tell, bound) = unbounded();
     let player = |serves| {
-        // Two nodes: neither is rung by the other.
+        // Use two separate nodes, so that neither thread wakes the other.
         let halt = Halt::with_wakers(&Wakers::new());
         let echo = Box::new(Echo {
             socket: None,
@@ -203,7 +206,8 @@ pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
     }
 }
 
-/// Has nothing to do, in a node without strangers. Tells how many turns it has had when its time is over.
+/// An idle agent in a node whose clients all send wake-ups. It reports its number of duty cycles
+/// when its time is up.
 struct Idler {
     for_ns: i64,
     until_ns: Option<i64>,
@@ -251,7 +255,8 @@ fn start_idlers(make: Make, for_ns: i64) -> (Runners, Receiver<usize>) {
     (runners, turns)
 }
 
-/// A hundred wake-ups a second. (A machine that is slow makes them fewer.)
+/// An idle thread runs at most about a hundred duty cycles per second. A slow machine only lowers
+/// that number.
 pub(crate) fn an_idle_thread_hardly_wakes(make: Make) {
     let (runners, turns) = start_idlers(make, 500_000_000);
     assert_eq!(runners.join(), None);
@@ -260,7 +265,7 @@ pub(crate) fn an_idle_thread_hardly_wakes(make: Make) {
     }
 }
 
-/// A halt wakes threads that have nothing to do for an hour.
+/// A stop request wakes threads whose next deadline is an hour away.
 pub(crate) fn a_halt_wakes_everybody(make: Make) {
     let (runners, _turns) = start_idlers(make, 3_600_000_000_000);
     assert_eq!(runners.stop("test", "enough").unwrap().by, "test");

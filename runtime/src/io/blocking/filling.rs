@@ -6,10 +6,10 @@ use std::{io, path::PathBuf};
 use super::{BlockingOp, unlink};
 use crate::mem::{FileRegions, Pages, Region, RegionSource};
 
-/// Bytes that get their pages at once: about a millisecond's work.
+/// The number of bytes populated in one step, which takes about a millisecond.
 pub(super) const PIECE: usize = 1 << 20;
 
-/// An object that has its name and length, and some of its pages.
+/// A shared-memory file that has been created at its full length and is partly populated.
 #[derive(Debug)]
 pub(super) struct Filling {
     path: PathBuf,
@@ -18,8 +18,9 @@ pub(super) struct Filling {
 }
 
 impl Filling {
-    /// Begins a chore, if it is such a one. What can't be begun (Linux before 5.14 fills no pieces) is left to be done, or to fail, at
-    /// one stroke.
+    /// Starts the operation if it creates a large, populated file, and returns `None` otherwise. It
+    /// also returns `None` on an error, for example because Linux before 5.14 cannot populate a
+    /// range. The caller then performs the operation in one step.
     pub(super) fn begin(blocking_op: &BlockingOp) -> Option<Self> {
         let BlockingOp::CreateShared { path, len, pages } = blocking_op else {
             return None;
@@ -39,7 +40,7 @@ impl Filling {
         self.region.len() - self.filled
     }
 
-    /// One piece more; the region, once it is whole.
+    /// Populates one more chunk, and returns the region once it is complete.
     pub(super) fn go_on(&mut self) -> io::Result<Option<Region>> {
         let len = self.left().min(PIECE);
         self.region.populate(self.filled, len).inspect_err(|_| {

@@ -15,33 +15,35 @@ use crate::{
     wakers::Waker,
 };
 
-/// Look-ups go one way and all other chores another, also where one desk does both: neither waits for the other's outcome.
+/// A backend's links to the blocking workers. DNS lookups use a separate link from all other
+/// operations, even if one worker does both, so that neither link waits for the other's results.
 #[derive(Debug)]
 pub(crate) struct BlockingOpLink {
     chores: WorkerLink,
     lookups: WorkerLink,
 }
 
-/// The way to one desk.
+/// The link to one worker.
 #[derive(Debug)]
 struct WorkerLink {
     address: Address,
-    /// The desk behind it, if its chores are done on this thread.
+    /// The worker itself, if the operations are performed inline on this thread.
     own: Option<BlockingWorker>,
-    /// To be handed over.
+    /// The requests that have not been sent to the worker yet.
     waiting: VecDeque<Request>,
-    /// Handed over, and not heard of since.
+    /// The number of sent requests that have no reply yet.
     under_way: usize,
-    /// Came back as they were.
+    /// The requests that a stopping worker returned without performing them.
     undone: Vec<Request>,
     reply: Sender<Reply>,
     replies: Receiver<Reply>,
-    /// For the desk to notice at once.
+    /// This thread's waker, used to wake the worker after sending a request.
     waker: Option<Rc<Waker>>,
 }
 
 impl BlockingOpLink {
-    /// Without a counter, chores are done inline, on the calling thread.
+    /// Creates the links. Without a worker handle (`counter`), operations are performed inline on
+    /// the calling thread.
     pub(crate) fn new(counter: Option<BlockingOpCounter>) -> Self {
         let (chores, lookups) = counter
             .map(|counter| (counter.chores, counter.lookups))
@@ -52,7 +54,7 @@ impl BlockingOpLink {
         }
     }
 
-    /// Has the desks woken by this bell.
+    /// Sets the waker with which the workers are woken.
     pub(crate) fn ring_with(&mut self, waker: &Rc<Waker>) {
         self.chores.waker = Some(Rc::clone(waker));
         self.lookups.waker = Some(Rc::clone(waker));
@@ -68,7 +70,7 @@ impl BlockingOpLink {
         }
     }
 
-    /// Moves requests on, and gives each outcome that is there to `deliver`.
+    /// Sends the queued requests, and passes each available result to `deliver`.
     pub(crate) fn turn(&mut self, mut deliver: impl FnMut(Ticket, Outcome)) {
         self.chores.turn(&mut deliver);
         self.lookups.turn(&mut deliver);
@@ -134,7 +136,8 @@ impl WorkerLink {
                 }
                 continue;
             };
-            // The desk is gone. What it had comes back and goes first, so that the order stays.
+            // The worker has stopped. Its pending requests come back and must run first to keep the
+            // order.
             self.waiting.push_front(refused.into_inner());
             if self.under_way > 0 {
                 return;

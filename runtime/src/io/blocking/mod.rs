@@ -1,11 +1,11 @@
-//! Blocking operations ("chores"), such as mapping, opening and allocating files, binding sockets
-//! and resolving hostnames.
+//! Blocking operations, such as mapping, opening and allocating files, binding sockets and
+//! resolving hostnames.
 //!
-//! An agent requests an operation with [`BlockingOps::ask`] and receives the result in its completion
-//! queue. A [`BlockingWorker`] worker agent, which corresponds to Aeron's native resource agent (spec
-//! 01 §13.5), performs it on the thread that the layout assigns. Hostname resolution can have a
-//! worker of its own. If the layout has no worker, or the worker has stopped, the backend performs
-//! the operation inline.
+//! An agent requests an operation with [`BlockingOps::ask`] and receives the result in its
+//! completion queue. A [`BlockingWorker`] agent, which corresponds to Aeron's native resource agent
+//! (spec 01 §13.5), performs it on the thread that the layout assigns. Hostname resolution can have
+//! a worker of its own. If the layout has no worker, or the worker has stopped, the backend
+//! performs the operation inline.
 
 mod filling;
 mod link;
@@ -26,96 +26,100 @@ use super::{
 };
 use crate::mem::{Pages, Region};
 
-/// Chores of one agent that may be under way.
+/// The maximum number of outstanding blocking operations per agent.
 pub const BLOCKING_OPS_PER_AGENT: usize = 256;
 
-/// Something that may block.
+/// An operation that may block. Each variant names the `Outcome` that it has on success.
 #[derive(Clone, Debug)]
 pub enum BlockingOp {
-    /// Create a shared-memory object in place of one of that name. → `Region`
+    /// Creates a shared-memory file, replacing any existing one. Completes with `Region`.
     CreateShared {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// Length in bytes.
+        /// The file's length in bytes.
         len: usize,
-        /// Whether its pages are there from the start.
+        /// Whether the file's pages are allocated in advance.
         pages: Pages,
     },
-    /// Map an existing shared-memory object. → `Region`
+    /// Maps an existing shared-memory file. Completes with `Region`.
     OpenShared {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
     },
-    /// Touch every page of a region, so that nobody meets a page fault there later; nothing changes. → `Done`
+    /// Touches every page of a region without changing it, to avoid page faults later. Completes
+    /// with `Done`.
     Touch {
-        /// Whose pages.
+        /// The region to touch.
         region: Region,
     },
-    /// Open a durable file. → `File`
+    /// Opens a durable file. Completes with `File`.
     OpenFile {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// How its bytes travel.
+        /// Whether to use buffered or direct I/O.
         access: FileAccess,
-        /// Existing, or new.
+        /// Whether to open an existing file or create a new one.
         opening: Opening,
     },
-    /// Rename a file, replacing the target, and sync the directory. → `Done`
+    /// Renames a file, replacing the target, and syncs the directory. Completes with `Done`.
     Rename {
-        /// Present name.
+        /// The current path.
         from: PathBuf,
-        /// New name, in the same directory.
+        /// The new path, in the same directory.
         to: PathBuf,
     },
-    /// Remove a name. Something that does not exist counts as removed. → `Done`
+    /// Removes a file. A missing file is not an error. Completes with `Done`.
     Unlink {
-        /// The name.
+        /// The file's path.
         path: PathBuf,
     },
-    /// Create a directory and its parents. → `Done`
+    /// Creates a directory and its parents. Completes with `Done`.
     CreateDirectory {
-        /// Its name.
+        /// The directory's path.
         path: PathBuf,
     },
-    /// Make everything of a durable file from byte `at` on zero; its length and blocks stay. → `Done`
+    /// Zeroes a durable file from offset `at` to its end, keeping its length and its allocated
+    /// blocks. Completes with `Done`.
     ZeroFrom {
-        /// Its name.
+        /// The file's path.
         path: PathBuf,
-        /// The first byte.
+        /// The offset of the first byte to zero.
         at: u64,
-        /// When it is done.
+        /// Whether the zeros must be on disk before the operation completes.
         durability: Durability,
     },
-    /// List a directory. → `Entries`
+    /// Lists a directory. Completes with `Entries`.
     ReadDirectory {
-        /// Its name.
+        /// The directory's path.
         path: PathBuf,
     },
-    /// Drop a region here: unmapping interrupts every core the process runs on. → `Done`
+    /// Drops a region on the worker's thread, because unmapping interrupts every core that the
+    /// process runs on. Completes with `Done`.
     Free {
-        /// What to drop.
+        /// The region to drop.
         region: Region,
     },
-    /// Bind a UDP socket. An address in use is waited for a moment. → `Socket`
+    /// Binds a UDP socket, retrying briefly if the address is in use. Completes with `Socket`.
     Bind {
-        /// Local address; port 0 lets the system choose.
+        /// The local address. Port 0 lets the system choose a port.
         local: SocketAddr,
-        /// How.
+        /// The socket's options.
         options: SocketOptions,
     },
-    /// Resolve a host name. → `Addresses`
+    /// Resolves a hostname. Completes with `Addresses`.
     Resolve {
-        /// Name, or an address in text form.
+        /// The hostname, or an IP address in text form.
         host: String,
     },
-    /// List the addresses of the interfaces that are up. → `Interfaces`
+    /// Lists the addresses of the interfaces that are up. Completes with `Interfaces`.
     ListInterfaces,
 }
 
 impl BlockingOp {
-    /// Makes sure that a file is there after a power cut: syncs its directory. → `Done`
+    /// Returns an operation that syncs a file's directory, so that the file still exists after a
+    /// power failure. Completes with `Done`.
     pub fn sync_name(path: PathBuf) -> Self {
-        // A file that is given its own name stays as it is.
+        // Renaming a file to itself changes nothing, but still syncs the directory.
         Self::Rename {
             from: path.clone(),
             to: path,
@@ -123,36 +127,37 @@ impl BlockingOp {
     }
 }
 
-/// Which file [`BlockingOp::OpenFile`] opens.
+/// Whether [`BlockingOp::OpenFile`] opens an existing file or creates one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// One that is there.
+    /// Opens an existing file.
     Existing,
-    /// A new one with all blocks of `len` bytes allocated (zeros), where the file system can; it is an error if the name exists. The
-    /// directory is synced.
+    /// Creates a zero-filled file of `len` bytes and syncs its directory. All blocks are allocated
+    /// if the file system supports that. Fails if the file exists.
     New {
-        /// Length in bytes; 0 for an empty file.
+        /// The file's length in bytes, which may be 0.
         len: u64,
     },
-    /// The same without syncing the directory: after a power cut the file may not be there.
+    /// Like `New`, but does not sync the directory, so the file may be missing after a power
+    /// failure.
     NewUnsynced {
-        /// Length in bytes; 0 for an empty file.
+        /// The file's length in bytes, which may be 0.
         len: u64,
     },
-    /// One that is there, or a new, empty one.
+    /// Opens the file if it exists, and creates an empty one otherwise.
     OrEmpty,
 }
 
 /// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// Its name, without the directory; entries with names that are not UTF-8 are left out.
+    /// The file name, without the directory. Entries whose names are not UTF-8 are omitted.
     pub name: String,
-    /// Length in bytes.
+    /// The file's length in bytes.
     pub len: u64,
 }
 
-/// The agent's way to ask for chores.
+/// An agent's submission queue for blocking operations.
 #[derive(Debug)]
 pub struct BlockingOps {
     tickets: Tickets,
@@ -169,10 +174,11 @@ impl BlockingOps {
         }
     }
 
-    /// Asks for a chore; its outcome comes by mail, under the ticket.
+    /// Queues a blocking operation. Its outcome arrives in the agent's completion queue, with the
+    /// returned ticket.
     ///
     /// # Errors
-    /// [`Full`] when [`BLOCKING_OPS_PER_AGENT`] are under way.
+    /// [`Full`] if [`BLOCKING_OPS_PER_AGENT`] operations are already outstanding.
     pub fn ask(&mut self, blocking_op: BlockingOp) -> Result<Ticket, Full> {
         if self.under_way == BLOCKING_OPS_PER_AGENT {
             return Err(Full {
@@ -186,7 +192,7 @@ impl BlockingOps {
         Ok(ticket)
     }
 
-    /// Called when the outcome of a chore is put into the agent's mail.
+    /// Records that `count` outcomes have been delivered to the agent's completion queue.
     pub(crate) fn ended(&mut self, count: usize) {
         self.under_way -= count;
     }

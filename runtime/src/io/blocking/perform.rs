@@ -24,7 +24,7 @@ use crate::{
     mem::{FileRegions, RegionSource, space::allocate},
 };
 
-/// Does a chore now, on this thread.
+/// Performs a blocking operation on the calling thread.
 pub(crate) fn perform(blocking_op: BlockingOp) -> Outcome {
     let outcome = match blocking_op {
         BlockingOp::CreateShared { path, len, pages } => {
@@ -76,7 +76,7 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
         }
     }
     let file = options.open(path).inspect_err(|error| {
-        // A file system that knows no direct access says so when it has made the file.
+        // A file system without direct I/O reports that only after it has created the file.
         let is_new = matches!(opening, Opening::New { .. } | Opening::NewUnsynced { .. });
         if is_new && error.raw_os_error() == Some(libc::EINVAL) {
             let _ = fs::remove_file(path);
@@ -90,7 +90,8 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
         allocate(&file, len)
             .and_then(|()| named())
             .inspect_err(|_| {
-                // A file without its blocks must not be taken for one; the first error is the one to report.
+                // Remove the file, so that it is not mistaken for a fully allocated one. The first
+                // error is the one to report.
                 let _ = fs::remove_file(path);
             })?;
     }
@@ -106,7 +107,8 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
     })
 }
 
-/// Direct writes that meet a hole, or pages in the cache, would have to wait: there are none from here on.
+/// Prepares a file for direct writes by allocating its holes and evicting its cached pages. Either
+/// would make a direct write block.
 #[expect(
     clippy::disallowed_types,
     reason = "a chore is where the system's files are"
@@ -114,7 +116,8 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
 fn clear_way(file: &fs::File, len: u64) -> io::Result<()> {
     allocate(file, len)?;
     file.sync_data()?;
-    // SAFETY: a system call on an open descriptor, without pointers. Pages that stay in the cache cost a wait, and nothing else.
+    // SAFETY: a system call on an open descriptor, without pointers. If it fails, the cached pages
+    // only slow down a write.
     unsafe { libc::posix_fadvise(file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
     Ok(())
 }
@@ -127,7 +130,8 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 fn zero_from(path: &Path, at: u64, durability: Durability) -> io::Result<()> {
     // The file is about to be appended to. On a full disk it stays sparse, and the append fails.
     let _ = fill_holes(path, at);
-    // Most often there is nothing behind: a sync would wait for what is before.
+    // Usually the tail is already zero. Skip the sync then, because it would wait for the earlier
+    // data.
     if is_zero_from(path, at).unwrap_or(false) {
         return Ok(());
     }
@@ -187,7 +191,7 @@ mod tests {
     use super::*;
     use crate::testing::{dir::FreshDir, skip::left_out};
 
-    /// These are the chores with which a recording is extended in direct mode.
+    /// These are the operations that extend a recording in direct I/O mode.
     #[test]
     #[cfg_attr(miri, ignore = "creates files")]
     fn appending_to_a_sparse_file_leaves_no_unwritten_extent_before_its_end() {

@@ -1,4 +1,5 @@
-//! The worker agent (`BlockingWorker`) that performs blocking operations for agents on other threads.
+//! The worker agent (`BlockingWorker`) that performs blocking operations for agents on other
+//! threads.
 
 use std::sync::{Arc, Weak};
 
@@ -14,19 +15,27 @@ use crate::{
     wakers::WakeTarget,
 };
 
-/// How long an address in use is waited for, and how often it is looked at meanwhile: the kernel takes down a ring of a process
-/// that was killed after that process is gone, and only then its sockets, within some 40 ms on a busy machine. Whoever starts the
-/// process again at once meets its own past. It is far less than any time-out of those that such a bind may hold up.
+/// How long a bind to an address in use is retried, and the interval between retries.
+///
+/// The kernel tears down a killed process's ring only after the process is gone, and closes its
+/// sockets after that, within about 40 ms on a busy machine. A process that is restarted
+/// immediately would otherwise find its own port taken. The limit is far below any timeout that a
+/// delayed bind could affect.
 pub(crate) const ADDRESS_IN_USE_NS: i64 = 200_000_000;
 pub(crate) const LOOK_AGAIN_NS: i64 = 2_000_000;
 
-/// Does chores, one per turn, in the order they were asked: Aeron's native resource agent (spec 01 §13.5).
+/// An agent that performs blocking operations, one per duty cycle and in request order. It
+/// corresponds to Aeron's native resource agent (spec 01 §13.5).
 ///
-/// A bind to an address in use delays nothing, nor does large shared memory, which gets its pages between other chores.
-/// A name look-up may take many seconds, and delays the chores behind it: give look-ups
-/// a desk of their own ([`BlockingOpCounter::with_resolver`]) wherever there is a thread for it. When a desk ends, what it has not done
-/// goes back to the threads that asked, and they do their chores themselves from then on: without them, theirs would be no orderly
-/// end. A desk for look-ups refuses what it has instead: an orderly end needs no name, and must not wait for a name server.
+/// Retrying a bind to an address in use does not delay other operations. Nor does creating a large
+/// shared-memory file, which is populated in chunks between them. A DNS lookup can take many
+/// seconds and does delay them, so give lookups their own worker
+/// ([`BlockingOpCounter::with_resolver`]) if a thread is available.
+///
+/// When a worker stops, its pending operations go back to the requesting threads, which perform
+/// them inline from then on, because those threads need them for an orderly shutdown. A DNS worker
+/// fails its pending lookups instead, because shutdown needs no addresses and must not wait for a
+/// DNS server.
 #[derive(Debug)]
 pub struct BlockingWorker {
     name: &'static str,
@@ -38,30 +47,32 @@ pub struct BlockingWorker {
     fillings: Vec<(Request, Filling)>,
 }
 
-/// What a thread's backend needs to reach a [`BlockingWorker`], or two.
+/// The handle with which a thread's backend sends requests to a [`BlockingWorker`], and to the
+/// optional DNS and fsync workers.
 #[derive(Clone, Debug)]
 pub struct BlockingOpCounter {
     pub(super) chores: Address,
-    /// For names to be resolved.
+    /// The worker for DNS lookups.
     pub(super) lookups: Address,
-    /// Where those lie, if they have a desk of their own. Weak: who asks must learn when the last desk is gone.
+    /// The DNS worker's request queue, if lookups have their own worker. The reference is weak, so
+    /// that senders notice when the last worker has stopped.
     resolver: Weak<Receiver<Request>>,
-    /// Where what waits for a disk is done, if anywhere.
+    /// The fsync worker's request queue and wake target, if there is such a worker.
     pub(in crate::io) flushes: Option<(Sender<FlushRequest>, WakeTarget)>,
 }
 
-/// Where a desk takes requests, and where it is woken.
+/// A worker's request queue and wake target.
 #[derive(Clone, Debug)]
 pub(super) struct Address {
     pub(super) requests: Sender<Request>,
     pub(super) wake_target: WakeTarget,
 }
 
-/// A chore on its way. Dropped undone, it goes back.
+/// A pending blocking operation. If it is dropped unperformed, it is returned to the requester.
 #[derive(Debug)]
 pub(super) struct Request {
     ticket: Ticket,
-    /// `None` when it is done.
+    /// The operation, or `None` once it has been performed.
     blocking_op: Option<BlockingOp>,
     reply: Sender<Reply>,
 }
@@ -72,7 +83,7 @@ pub(super) enum Reply {
     Undone(Ticket, BlockingOp),
 }
 
-/// A bind to an address that was in use.
+/// A bind that is being retried because its address was in use.
 #[derive(Debug)]
 struct PendingBind {
     request: Request,
@@ -81,7 +92,7 @@ struct PendingBind {
 }
 
 impl BlockingWorker {
-    /// The agent, and the counter at which backends leave their requests.
+    /// Creates the worker, and the handle with which backends send it requests.
     pub fn new() -> (Self, BlockingOpCounter) {
         let (queues, chores) = Self::named("aeron-md-nra");
         let lookups = chores.clone();
@@ -95,7 +106,7 @@ impl BlockingWorker {
     }
 
     pub(super) fn named(name: &'static str) -> (Self, Address) {
-        // Bounded by what each agent may have under way, as the replies are.
+        // Requests and replies are bounded by each agent's limit of outstanding operations.
         let (sender, requests) = unbounded();
         let queues = Self {
             name,
@@ -113,7 +124,8 @@ impl BlockingWorker {
         (queues, address)
     }
 
-    /// Does the next chore, and looks at addresses that were in use; returns how much was done.
+    /// Retries the due binds, performs the next request and populates one chunk of shared memory.
+    /// Returns the work count.
     pub(super) fn turn(&mut self, now_ns: i64) -> usize {
         let mut work = 0;
         self.binds.retain_mut(|bind| {
@@ -140,7 +152,7 @@ impl BlockingWorker {
         work + self.fill()
     }
 
-    /// One piece of the shared memory that lacks least.
+    /// Populates one chunk of the shared-memory file that is closest to completion.
     fn fill(&mut self) -> usize {
         let all = self.fillings.iter_mut().map(|(_, one)| one).enumerate();
         let Some((at, filling)) = all.min_by_key(|(_, one)| one.left()) else {
@@ -157,7 +169,8 @@ impl BlockingWorker {
 }
 
 impl BlockingOpCounter {
-    /// Lets another desk look up names: while it waits for an answer, files and sockets are made all the same.
+    /// Adds a separate worker for DNS lookups, so that a slow lookup does not delay operations on
+    /// files and sockets.
     #[must_use]
     pub fn with_resolver(self) -> (BlockingWorker, Self) {
         let (mut queues, lookups) = BlockingWorker::named("name-resolver");
@@ -173,8 +186,9 @@ impl BlockingOpCounter {
         )
     }
 
-    /// One more desk for names, which takes those that lie waiting while the first waits for an answer; `None` without a first. It is for
-    /// a thread of its own that sleeps between its turns: nobody spends a system call on waking it.
+    /// Creates another DNS worker, which takes queued lookups while the first one waits for an
+    /// answer. Returns `None` if there is no first one. It is never woken, which saves a system
+    /// call, so run it on its own thread with a sleeping idle strategy.
     pub fn spare_resolver(&self) -> Option<BlockingWorker> {
         Some(BlockingWorker {
             is_resolver: true,
@@ -208,7 +222,8 @@ impl Agent for BlockingWorker {
             self.requests.try_iter().for_each(Request::refuse);
             return Ok(WorkStatus::Finished);
         }
-        // Those of a thread that has ended can't go back.
+        // Perform the remaining requests, because those of an ended thread cannot be returned to
+        // it.
         Ok(match self.turn(cycle.now.mono_ns) {
             0 => WorkStatus::Finished,
             work => WorkStatus::Worked(work),
@@ -216,7 +231,8 @@ impl Agent for BlockingWorker {
     }
 
     fn on_close(&mut self, _cycle: &mut Cycle<'_>) {
-        // The agents before it on its thread may live on, and it with them.
+        // Disconnect the queue now, because this value lives as long as the other agents on its
+        // thread.
         self.requests = Arc::new(never());
         self.binds.clear();
         self.fillings.clear();
@@ -240,7 +256,8 @@ impl Request {
         }
     }
 
-    /// Does it and says so. Returns whether it is done: a bind to an address in use is only when it is the last try.
+    /// Performs the operation and sends the reply. Returns `false` if a bind found its address in
+    /// use and should be retried, which never happens with `is_last`.
     fn perform(&mut self, is_last: bool) -> bool {
         let Some(blocking_op) = self.blocking_op.take() else {
             return true;
@@ -255,7 +272,7 @@ impl Request {
         true
     }
 
-    /// Says that it is not done, and will not be.
+    /// Fails the request with `ECANCELED`.
     fn refuse(self) {
         let errno = libc::ECANCELED;
         self.end(Outcome::Failed(IoFailure { errno }));
@@ -268,7 +285,7 @@ impl Request {
     }
 
     fn tell(&self, reply: Reply) {
-        // If the asking thread is gone, what it asked for goes with it.
+        // If the requesting thread has ended, the reply is dropped.
         let _ = self.reply.send(reply);
     }
 }
@@ -312,7 +329,7 @@ mod tests {
         generation: 0,
     };
 
-    /// Leaves chores at a desk; where its replies come.
+    /// Sends operations to a worker, and returns the receiver for its replies.
     fn ask<const N: usize>(queues: &Address, chores: [BlockingOp; N]) -> Receiver<Reply> {
         let (reply, replies) = unbounded();
         let mut tickets = Tickets::of(AGENT, Lane::BlockingOps);
@@ -330,7 +347,7 @@ mod tests {
         BlockingOp::Resolve { host }
     }
 
-    /// A desk with a bind to an address that another socket has.
+    /// Returns a worker with a pending bind to an address that another socket holds.
     fn with_address_in_use() -> (BlockingWorker, SocketToken, Receiver<Reply>) {
         let options = SocketOptions::UNICAST;
         let held = bind((Ipv4Addr::LOCALHOST, 0).into(), &options).unwrap();
@@ -347,7 +364,8 @@ mod tests {
         (queues, held, replies)
     }
 
-    /// Whoever ends needs no name, and a name server that does not answer takes many seconds for each.
+    /// Shutdown needs no addresses, and an unresponsive DNS server would take many seconds per
+    /// lookup.
     #[test]
     fn a_resolver_that_closes_asks_no_name_server() {
         let (mut resolver, counter) = BlockingWorker::new().1.with_resolver();
@@ -372,7 +390,7 @@ mod tests {
         }
     }
 
-    /// A socket that goes while it is waited for is what a ring of a killed process leaves behind.
+    /// The ring of a killed process leaves such a socket behind, which closes a moment later.
     #[test]
     fn a_bind_waits_for_an_address_in_use_and_holds_nothing_up() {
         let (mut queues, held, replies) = with_address_in_use();

@@ -13,7 +13,7 @@ use crate::io::{
     socket::{Multicast, SocketOptions, SocketSource, SocketToken},
 };
 
-/// Binds a socket as the options say.
+/// Creates a UDP socket with the given options and binds it to `local`.
 pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<SocketToken> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     open_files::make_room_after(socket.as_raw_fd());
@@ -31,7 +31,8 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
         .as_ref()
         .is_some_and(|one| one.join.is_some())
     {
-        // Of groups that share a port, each socket hears its own. Kernels before 4.20 can't do that for IPv6, and it hears more.
+        // Receive only this socket's own group if several groups share a port. Kernels before 4.20
+        // lack this option for IPv6, so the socket then receives the other groups too.
         let _ = match local {
             SocketAddr::V4(_) => socket.set_multicast_all_v4(false),
             SocketAddr::V6(_) => socket.set_multicast_all_v6(false),
@@ -62,7 +63,8 @@ pub(crate) fn bind(local: SocketAddr, options: &SocketOptions) -> io::Result<Soc
     })
 }
 
-/// Of a size that was set, Linux reports twice what it grants, for its own bookkeeping; its default it reports as it is.
+/// Returns the granted buffer size. Linux reports twice an explicitly set size, to allow for its
+/// bookkeeping, but reports the default size unchanged.
 fn granted(asked: usize, reported: usize) -> usize {
     match asked {
         0 => reported,
@@ -101,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// Linux doubles what is set, and nothing else.
+    /// Linux doubles only the buffer sizes that were set explicitly.
     #[test]
     #[cfg_attr(miri, ignore = "binds sockets")]
     fn a_size_that_was_not_set_is_granted_as_the_system_says() {

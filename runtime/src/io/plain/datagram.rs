@@ -10,16 +10,17 @@ use std::{
 
 use socket2::SockAddrStorage;
 
-/// Sends never wait, whatever the socket's state, and never raise a signal.
+/// The flags that keep a send from blocking or raising a signal, whatever the socket's state.
 pub(crate) const SEND_FLAGS: libc::c_int = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-/// Receives never wait.
+/// The flags that keep a receive from blocking.
 pub(crate) const RECEIVE_FLAGS: libc::c_int = libc::MSG_DONTWAIT;
 
-/// A message header with all it points at but the bytes: for one operation at a time, to be used again for the next.
+/// A reusable `msghdr` together with everything that it points to, except the payload. It serves
+/// one operation at a time.
 ///
 /// # Soundness
-/// The header points into this very value, so what [`Self::outgoing`] and [`Self::incoming`] return is valid until the value
-/// is moved, dropped or prepared again.
+/// The header points into this value, so the pointers that [`Self::outgoing`] and
+/// [`Self::incoming`] return are valid only until the value is moved, dropped or prepared again.
 pub(crate) struct Message {
     header: libc::msghdr,
     part: libc::iovec,
@@ -27,7 +28,7 @@ pub(crate) struct Message {
     name: SockAddrStorage,
 }
 
-/// Control-message space for a segment length and a time, aligned as the kernel wants it.
+/// An aligned buffer for two control messages: a segment length and a timestamp.
 #[repr(C, align(8))]
 struct Control([u8; 56]);
 
@@ -45,8 +46,9 @@ impl Message {
         }
     }
 
-    /// Prepares a send of `len` bytes at `bytes`; with `segment`, as datagrams of that length (`UDP_SEGMENT`). Only the
-    /// kernel reads the bytes, and whoever hands it the header says why they are valid.
+    /// Prepares a send of `len` bytes at `bytes`, split into datagrams of length `segment` if that
+    /// is set (`UDP_SEGMENT`). Only the kernel reads the bytes, so the code that submits the header
+    /// must ensure that they are valid.
     pub(crate) fn outgoing(
         &mut self,
         bytes: *const u8,
@@ -92,7 +94,8 @@ impl Message {
         &raw mut self.header
     }
 
-    /// After a receive: the sender, and the length of the joined datagrams if there are several (`UDP_GRO`).
+    /// After a receive, returns the sender's address, and the segment length if the kernel
+    /// coalesced several datagrams (`UDP_GRO`).
     pub(crate) fn arrived(&mut self) -> io::Result<(SocketAddr, Option<u16>)> {
         let from = get_address(&mut self.name, self.header.msg_namelen)
             .ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))?;
@@ -103,7 +106,8 @@ impl Message {
         self.header.msg_control = (&raw mut self.control).cast();
         // SAFETY: pure arithmetic on a constant length.
         self.header.msg_controllen = unsafe { libc::CMSG_SPACE(2) } as _;
-        // SAFETY: the control buffer has room for one message of two bytes, so there is a first header with data behind it.
+        // SAFETY: the control buffer has room for one message with two bytes of data, so the first
+        // header and its data exist.
         unsafe {
             let first = libc::CMSG_FIRSTHDR(&raw const self.header);
             (*first).cmsg_level = libc::SOL_UDP;
@@ -121,7 +125,8 @@ impl Message {
         segment.filter(|segment| *segment > 0)
     }
 
-    /// After a receive: when the kernel got it, in ns since the epoch, if it was asked to say.
+    /// After a receive, returns the kernel's timestamp in nanoseconds since the epoch, if
+    /// timestamps are enabled.
     pub(crate) fn arrived_ns(&self) -> Option<i64> {
         let time = self.control_data(libc::SOL_SOCKET, libc::SCM_TIMESTAMPNS)?;
         let (seconds, nanos) = time.split_first_chunk()?;
@@ -131,14 +136,14 @@ impl Message {
         )
     }
 
-    /// What the kernel's control message of that kind says.
+    /// Returns the data of the received control message with the given level and type.
     fn control_data(&self, level: libc::c_int, kind: libc::c_int) -> Option<&[u8]> {
         const HEADER: usize = size_of::<libc::cmsghdr>();
-        // The lengths are narrower with musl.
+        // These length fields have narrower types in musl.
         let filled: usize = self.header.msg_controllen as _;
         let mut rest = self.control.0.get(..filled)?;
         while rest.len() >= HEADER {
-            // SAFETY: there are as many bytes as a header has, and any bytes are a valid one.
+            // SAFETY: `rest` is at least as long as a header, and any bytes are a valid header.
             let header = unsafe { rest.as_ptr().cast::<libc::cmsghdr>().read_unaligned() };
             let length: usize = header.cmsg_len as _;
             let data = rest.get(HEADER..length)?;
@@ -151,10 +156,10 @@ impl Message {
     }
 }
 
-/// Sends with a plain call what [`Message::outgoing`] describes, without ever blocking.
+/// Makes a non-blocking `sendmsg` call. The arguments are those of [`Message::outgoing`].
 ///
 /// # Safety
-/// `bytes` is valid for reading `len` bytes during the call. Other threads may change them.
+/// `bytes` must be valid for reading `len` bytes during the call. Other threads may change them.
 pub(crate) unsafe fn send(
     fd: RawFd,
     message: &mut Message,
@@ -163,27 +168,29 @@ pub(crate) unsafe fn send(
     to: Option<SocketAddr>,
 ) -> io::Result<usize> {
     let header = message.outgoing(bytes, len, segment, to);
-    // SAFETY: the header's pointers lead into `message`, which stays where it is during the call, and to the caller's bytes.
+    // SAFETY: the header points into `message`, which does not move during the call, and to the
+    // caller's bytes.
     let sent = unsafe { libc::sendmsg(fd, header, SEND_FLAGS) };
     usize::try_from(sent).map_err(|_| io::Error::last_os_error())
 }
 
-/// Receives into `buffer` without ever blocking: length, sender, and the length of the joined datagrams if there are several.
+/// Receives into `buffer` without blocking. Returns the length, the sender's address, and the
+/// segment length if the kernel coalesced several datagrams.
 pub(crate) fn receive(
     fd: RawFd,
     message: &mut Message,
     buffer: &mut [u8],
 ) -> io::Result<(usize, SocketAddr, Option<u16>)> {
     let header = message.incoming(buffer);
-    // SAFETY: the header's pointers lead into `message` and to the buffer, both of which outlive the call.
+    // SAFETY: the header points into `message` and `buffer`, which both outlive the call.
     let received = unsafe { libc::recvmsg(fd, header, RECEIVE_FLAGS) };
     let len = usize::try_from(received).map_err(|_| io::Error::last_os_error())?;
     let (from, segment) = message.arrived()?;
     Ok((len, from, segment))
 }
 
-/// With `are_joined` asks the kernel to hand over runs of equal datagrams in one receive (`UDP_GRO`). A kernel that can't goes on as before.
-/// With `are_timed` it says when they arrived, too.
+/// Enables coalesced receives (`UDP_GRO`) if `are_joined` is set, and receive timestamps if
+/// `are_timed` is set. An option that the kernel lacks is ignored.
 pub(crate) fn prepare_arrivals(fd: RawFd, are_joined: bool, are_timed: bool) {
     if are_joined {
         switch_on(fd, libc::SOL_UDP, libc::UDP_GRO);
@@ -195,7 +202,8 @@ pub(crate) fn prepare_arrivals(fd: RawFd, are_joined: bool, are_timed: bool) {
 
 fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) {
     let on: libc::c_int = 1;
-    // SAFETY: an open descriptor, and an int that outlives the call. A refusal changes nothing, so the result is not read.
+    // SAFETY: the descriptor is open, and the integer outlives the call. A failure changes nothing,
+    // so it is ignored.
     unsafe {
         libc::setsockopt(
             fd,
@@ -207,8 +215,8 @@ fn switch_on(fd: RawFd, level: libc::c_int, option: libc::c_int) {
     };
 }
 
-/// The errors of a segmented send that mean: not with this device or route (a transmit checksum is missing, a segment is
-/// above the route's MTU).
+/// Returns whether an error of a segmented send means that the device or route does not support it,
+/// for example because it lacks checksum offload or a segment exceeds the MTU.
 pub(crate) fn refuses_segments(errno: i32) -> bool {
     matches!(
         errno,
@@ -241,7 +249,7 @@ fn put_address(name: &mut SockAddrStorage, to: SocketAddr) -> libc::socklen_t {
 }
 
 fn get_address(name: &mut SockAddrStorage, len: libc::socklen_t) -> Option<SocketAddr> {
-    // SAFETY: every kind of address begins with its family, and a storage is valid for any bytes.
+    // SAFETY: every kind of address begins with its family, and the storage is valid for any bytes.
     let family = unsafe { name.view_as::<libc::sockaddr>() }.sa_family;
     match i32::from(family) {
         libc::AF_INET if len as usize >= size_of::<libc::sockaddr_in>() => {

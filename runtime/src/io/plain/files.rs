@@ -16,7 +16,7 @@ pub(super) struct AgentFiles {
 }
 
 impl AgentFiles {
-    /// Takes everything staged, in order.
+    /// Performs all queued file operations in order, or passes them to the fsync worker.
     pub(super) fn perform(
         &mut self,
         files: &mut FileOps,

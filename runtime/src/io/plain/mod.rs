@@ -30,10 +30,12 @@ use crate::{
     wakers::Waker,
 };
 
-/// Receive buffers of a thread: what may lie in its agents' mail at one time.
+/// The number of receive buffers per thread, which bounds the receives in all of its agents'
+/// completion queues.
 pub(crate) const RECEIVE_BUFFERS: usize = 256;
 
-/// System calls, made at the end of each agent's turn (sends, file operations) and at the start of a loop (receives).
+/// The backend that uses plain system calls. It performs sends and file operations after each
+/// agent's duty cycle, and receives at the start of each loop iteration.
 pub struct PlainBackend {
     names: RegionMapper,
     chores: BlockingOpLink,
@@ -43,14 +45,15 @@ pub struct PlainBackend {
     pool: Vec<ReceiveBuffer>,
     watch: Watch,
     work: IoWork,
-    /// Counts turns: the next round of receives starts elsewhere, so that no socket starves the others.
+    /// The loop iteration count. It rotates the start of each round of receives, so that no socket
+    /// starves the others.
     first: usize,
-    /// Whether a bell ends its parks.
+    /// Whether a waker is attached and can end a park.
     hears: bool,
     clocks: Clocks,
 }
 
-/// What the backend holds for one agent.
+/// The backend's state for one agent.
 pub(crate) struct AgentIo {
     agent: AgentId,
     inbox: CompletionQueue,
@@ -60,7 +63,8 @@ pub(crate) struct AgentIo {
 }
 
 impl PlainBackend {
-    /// A backend for the calling thread. Without a counter, chores are done inline.
+    /// Creates a backend for the calling thread. If `chores` is `None`, blocking operations are
+    /// performed inline.
     pub fn new(names: RegionMapper, chores: Option<BlockingOpCounter>) -> Self {
         let pool = (0..RECEIVE_BUFFERS)
             .map(|_| vec![0; RECEIVE_BUFFER_BYTES].into_boxed_slice())
@@ -80,7 +84,7 @@ impl PlainBackend {
         }
     }
 
-    /// How it learns which sockets have something.
+    /// Sets how the backend finds out which sockets have datagrams.
     #[must_use]
     pub fn asking(mut self, asking: Asking) -> Self {
         self.watch.asking = asking;
@@ -125,7 +129,7 @@ impl PlainBackend {
         });
     }
 
-    /// Receives what is there on all sockets.
+    /// Tries to receive on every socket.
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
         for at in (0..count).map(|step| (first + step) % count) {
@@ -135,7 +139,7 @@ impl PlainBackend {
         }
     }
 
-    /// Receives on a socket that the last look found.
+    /// Receives on the socket at index `found` of the last epoll result.
     fn receive_on(&mut self, found: usize) {
         let Some((agent, slot)) = self.watch.found(found).map(slots) else {
             return;
@@ -177,7 +181,7 @@ impl Backend for PlainBackend {
         if !queues.chores.is_empty() {
             self.blocking_ops_under_way += queues.chores.staged.len();
             self.chores.take(&mut queues.chores.staged);
-            // At once: it may be the thread's last turn.
+            // Send the requests now, because this may be the thread's last duty cycle.
             self.blocking_ops_turn();
         }
     }
@@ -198,7 +202,7 @@ impl Backend for PlainBackend {
         }
         self.blocking_ops_turn();
         self.flushes_turn();
-        // What the last park found, if this is the first turn since.
+        // Receive on the sockets that the last park found ready, unless that has been done.
         (0..self.watch.take_fresh()).for_each(|at| self.receive_on(at));
         self.first = self.first.wrapping_add(1);
     }
@@ -240,7 +244,7 @@ impl Backend for PlainBackend {
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {
         self.hears = waker.descriptor().is_some_and(|fd| self.watch.hear(fd));
-        // A gate that can't be watched costs a wait's length: clients are seen after it.
+        // If the clients' pipe cannot be registered, their work is seen when the park times out.
         waker.gate_descriptor().map(|fd| self.watch.hear(fd));
         if self.hears {
             self.chores.ring_with(waker);
@@ -254,7 +258,7 @@ impl Backend for PlainBackend {
     }
 }
 
-/// Puts an outcome into its agent's inbox; an agent that is gone gets none.
+/// Adds an outcome to its agent's pending completions, or drops it if the agent has finished.
 fn post(agents: &mut [AgentIo], ticket: Ticket, outcome: Outcome) -> Option<&mut AgentIo> {
     let io = agents.iter_mut().find(|io| io.agent == ticket.agent())?;
     io.inbox.push_completion(ticket, outcome);

@@ -17,7 +17,7 @@ use crate::io::{
     socket::{Interest, IoFailure, Socket, SocketToken},
 };
 
-/// Receives that may lie in an agent's mail.
+/// The maximum number of receives in an agent's completion queue.
 pub(crate) const RECEIVES_PER_AGENT: usize = 64;
 
 pub(super) struct AgentSockets {
@@ -31,10 +31,10 @@ struct OpenSocket {
     fd: OwnedFd,
     interest: Interest,
     burst: Burst,
-    /// Whether the kernel takes `UDP_SEGMENT` for this socket's route.
+    /// Whether the kernel accepts `UDP_SEGMENT` for this socket's route.
     segments: bool,
-    /// The socket was full in this turn: what is staged behind the refused send is refused too, or a gap that opens
-    /// meanwhile would let it overtake.
+    /// Whether the send buffer was full in this duty cycle. Later sends then fail too, because they
+    /// could otherwise overtake the failed one if space became free.
     full: bool,
 }
 
@@ -49,7 +49,7 @@ impl Default for AgentSockets {
 }
 
 impl AgentSockets {
-    /// Does everything staged by the agent in a slot.
+    /// Performs all network operations that the agent in slot `agent` has queued.
     pub(super) fn perform(
         &mut self,
         (agent, net): (u16, &mut NetOut),
@@ -91,7 +91,7 @@ impl AgentSockets {
         net.taken();
     }
 
-    /// Receives what is there on any socket, within the bounds of a turn.
+    /// Tries to receive on each of the agent's sockets, within the limits for one duty cycle.
     pub(super) fn receive(
         &mut self,
         turn: usize,
@@ -106,7 +106,7 @@ impl AgentSockets {
         self.first = first.wrapping_add(1);
     }
 
-    /// Receives what is there on the socket in a slot, within the same bounds.
+    /// Receives on the socket in `slot`, within the limits for one duty cycle.
     pub(super) fn receive_on(
         &mut self,
         (slot, turn): (usize, usize),
@@ -121,7 +121,7 @@ impl AgentSockets {
         }
     }
 
-    /// Closes all sockets of an agent that is gone.
+    /// Closes all sockets of an agent that has finished.
     pub(super) fn close_all(&mut self, watch: &mut Watch) {
         for slot in 0..self.open.len() {
             self.close(slot, watch);
@@ -182,12 +182,12 @@ impl AgentSockets {
     }
 }
 
-/// What the watch calls a socket.
+/// Returns the epoll key for an agent's socket.
 fn key(agent: u16, slot: u16) -> u32 {
     u32::from(agent) << 16 | u32::from(slot)
 }
 
-/// Slots of agent and socket.
+/// Splits an epoll key into the agent's slot and the socket's slot.
 pub(super) fn slots(key: u32) -> (u16, usize) {
     ((key >> 16) as u16, (key & 0xffff) as usize)
 }
@@ -203,14 +203,15 @@ impl OpenSocket {
         let fd = self.fd.as_raw_fd();
         let Some(segment) = send.segment else {
             work.system_calls += 1;
-            // SAFETY: the span's region, or the desk's small bytes, are held by the staged operation during the call.
+            // SAFETY: the payload, which is a span or part of the queue's copy buffer, stays alive
+            // during the call.
             let sent = unsafe { datagram::send(fd, message, bytes, None, send.to) }?;
             work.datagrams_sent += 1;
             return Ok(sent);
         };
         if self.segments {
             work.system_calls += 1;
-            // SAFETY: as above.
+            // SAFETY: the payload stays alive during the call.
             match unsafe { datagram::send(fd, message, bytes, Some(segment), send.to) } {
                 Err(error) if error.raw_os_error().is_some_and(datagram::refuses_segments) => {
                     self.segments = false;
@@ -225,7 +226,7 @@ impl OpenSocket {
         self.send_one_by_one(message, bytes, (segment, send), work)
     }
 
-    /// Sends each segment by itself; stops at the first that is refused, so that nothing is reordered.
+    /// Sends each segment separately. It stops at the first failure, so that nothing is reordered.
     fn send_one_by_one(
         &mut self,
         message: &mut Message,
@@ -239,7 +240,7 @@ impl OpenSocket {
         while sent < len {
             let next = (bytes.wrapping_add(sent), step.min(len - sent));
             work.system_calls += 1;
-            // SAFETY: the caller's bytes are valid for `len`, and this part ends at `len` or before.
+            // SAFETY: the caller's bytes are valid for `len`, and this segment lies within them.
             match unsafe { datagram::send(fd, message, next, None, send.to) } {
                 Ok(_) => work.datagrams_sent += 1,
                 Err(error) if sent == 0 => return Err(error),
@@ -280,7 +281,8 @@ impl OpenSocket {
                     });
                 }
                 Err(_) => {
-                    // Empty, or an earlier send was refused by the peer's host: neither is this socket's end.
+                    // Either the socket is empty, or the peer's host rejected an earlier send. The
+                    // socket stays usable.
                     pool.push(buffer);
                     return;
                 }

@@ -8,32 +8,33 @@ use std::{
 
 use crate::io::backend::{Asking, IoWork};
 
-/// The sockets that a thread receives on, and its bell, registered once with epoll.
+/// An epoll instance for a thread's receiving sockets and its waker.
 pub(super) struct Watch {
     epoll: Option<OwnedFd>,
     events: Box<[libc::epoll_event]>,
-    /// How many of the events are the last look's.
+    /// The number of entries in `events` that the last poll filled.
     found: usize,
-    /// The last look was the end of a park, and nobody has used it.
+    /// Whether `events` holds the result of a park that has not been consumed yet.
     is_fresh: bool,
     sockets: usize,
-    /// Something is not registered, so that every socket is to be tried.
+    /// Whether a socket could not be registered with epoll, so that every socket must be tried.
     is_blind: bool,
     pub(super) asking: Asking,
 }
 
-/// Whom to receive from.
+/// The sockets to receive from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// Anybody may have something.
+    /// Any socket may have datagrams.
     Anybody,
-    /// Those that [`Watch::found`] names, that many.
+    /// This many sockets are ready, and [`Watch::found`] returns their keys.
     These(usize),
 }
 
-/// Sockets that one look finds; the kernel has others first next time.
+/// The maximum number of events per poll. The kernel reports the other ready sockets first next
+/// time.
 const FOUND_MAX: usize = 64;
-/// What the bell is registered as.
+/// The epoll key of the waker.
 const WAKER: u64 = u64::MAX;
 
 impl Watch {
@@ -41,7 +42,7 @@ impl Watch {
         // SAFETY: no pointers are passed.
         let epoll = unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) };
         Self {
-            // SAFETY: a descriptor that the system has just given, and that nobody else has.
+            // SAFETY: the descriptor was just created and has no other owner.
             epoll: (epoll >= 0).then(|| unsafe { OwnedFd::from_raw_fd(epoll) }),
             events: vec![libc::epoll_event { events: 0, u64: 0 }; FOUND_MAX].into_boxed_slice(),
             found: 0,
@@ -52,7 +53,7 @@ impl Watch {
         }
     }
 
-    /// Watches a socket from now on; `key` is what [`Self::found`] will say.
+    /// Registers a socket under `key`, which [`Self::found`] returns when the socket is ready.
     pub(super) fn add(&mut self, socket: RawFd, key: u32) {
         let is_watched = self.register(socket, libc::EPOLLIN as u32, key.into());
         self.sockets += 1;
@@ -60,11 +61,12 @@ impl Watch {
         self.is_fresh = false;
     }
 
-    /// Forgets a socket, which is about to be closed.
+    /// Unregisters a socket that is about to be closed.
     pub(super) fn remove(&mut self, socket: RawFd) {
         self.sockets -= 1;
         if let Some(epoll) = &self.epoll {
-            // SAFETY: open descriptors; nothing is read through the pointer. One that was not registered is none now either.
+            // SAFETY: the descriptors are open, and the event pointer is not read. A failure means
+            // that the socket was not registered.
             unsafe {
                 libc::epoll_ctl(
                     epoll.as_raw_fd(),
@@ -76,12 +78,13 @@ impl Watch {
         }
     }
 
-    /// Has an eventfd that nobody reads end each wait that it is written in, or was written before.
+    /// Registers a waker's descriptor as edge-triggered, so that each write to it ends the current
+    /// or the next wait without being read.
     pub(super) fn hear(&mut self, waker: RawFd) -> bool {
         self.register(waker, (libc::EPOLLIN | libc::EPOLLET) as u32, WAKER)
     }
 
-    /// Whether all sockets end a wait.
+    /// Returns whether all sockets are registered, so that any datagram ends a wait.
     pub(super) fn sees_all(&self) -> bool {
         !self.is_blind
     }
@@ -90,7 +93,8 @@ impl Watch {
         self.sockets == 0
     }
 
-    /// Who has something. A park that just ended has said it; a single socket is best asked by receiving.
+    /// Returns the sockets to receive from. It reuses the result of a park that has just ended, and
+    /// skips epoll for a single socket, where a receive is cheaper.
     pub(super) fn look(&mut self, work: &mut IoWork) -> Found {
         if std::mem::take(&mut self.is_fresh) {
             return Found::These(self.found);
@@ -103,8 +107,9 @@ impl Watch {
         Found::These(self.found)
     }
 
-    /// How many the park found that has just ended, if nobody has asked since. Without a look of its own: a park that follows finds the
-    /// rest.
+    /// Consumes the result of the park that has just ended and returns its number of events, or 0
+    /// if it was already consumed. It does not poll, because the next park finds any other ready
+    /// sockets.
     pub(super) fn take_fresh(&mut self) -> usize {
         match std::mem::take(&mut self.is_fresh) {
             true => self.found,
@@ -112,12 +117,12 @@ impl Watch {
         }
     }
 
-    /// The key of a socket that the last look found; `None` for the bell.
+    /// Returns the key of the ready socket at index `at`, or `None` if that event is the waker's.
     pub(super) fn found(&self, at: usize) -> Option<u32> {
         u32::try_from(self.events[at].u64).ok()
     }
 
-    /// Waits for at most `max_ns`, which is less than a second.
+    /// Waits for an event for at most `max_ns`, which must be less than a second.
     pub(super) fn wait(&mut self, max_ns: u64, work: &mut IoWork) {
         work.system_calls += 1;
         self.ask(max_ns);
@@ -146,7 +151,8 @@ impl Watch {
         if max_ns > 0 {
             let timeout = timespec(max_ns);
             let no_mask = ptr::null::<libc::sigset_t>();
-            // SAFETY: the array has `room` entries and outlives the call, as the timeout does; there is no signal mask.
+            // SAFETY: the array has `room` entries, it and the timeout outlive the call, and there
+            // is no signal mask.
             found = unsafe {
                 libc::syscall(
                     libc::SYS_epoll_pwait2,
@@ -159,7 +165,7 @@ impl Watch {
                 )
             };
             if found < 0 && !is_interrupted() {
-                // Linux before 5.11, or a filter from that time.
+                // `epoll_pwait2` is missing before Linux 5.11, and older seccomp filters block it.
                 let events = libc::POLLIN;
                 sleep_on(
                     &mut [libc::pollfd {
@@ -174,17 +180,18 @@ impl Watch {
             }
         }
         if found < 0 {
-            // SAFETY: as above.
+            // SAFETY: the array has `room` entries and outlives the call.
             found = unsafe { libc::epoll_wait(epoll, events, room, 0) }.into();
         }
         self.found = usize::try_from(found).unwrap_or(0);
     }
 }
 
-/// Waits for descriptors that may be none.
+/// Waits for at most `max_ns` until one of `fds` is ready. With no descriptors, it just sleeps.
 fn sleep_on(fds: &mut [libc::pollfd], max_ns: u64) {
     let timeout = timespec(max_ns);
-    // SAFETY: array and timeout outlive the call, and there is no signal mask. An error (a signal) only ends the wait early.
+    // SAFETY: the array and the timeout outlive the call, and there is no signal mask. An error (a
+    // signal) only ends the wait early.
     unsafe {
         libc::ppoll(
             fds.as_mut_ptr(),

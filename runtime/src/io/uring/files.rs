@@ -31,35 +31,36 @@ use crate::{
     wakers::Waker,
 };
 
-/// The files of a thread's agents, and the transfers that are under way.
+/// The open files of a thread's agents, and their in-flight reads and writes ("transfers").
 ///
 /// # Soundness
-/// The kernel writes into or reads from a transfer's span until the ring gave the transfer's index back; the span stands in
-/// `under_way` until then, and keeps its region alive. Dropping this while transfers are under way is for the backend to
-/// prevent, by draining or leaking.
+/// The kernel accesses a transfer's span until the ring returns the transfer's index. Until then,
+/// `under_way` holds the span, which keeps its region alive. The backend must not drop this value
+/// while transfers are in flight, and either drains or leaks them.
 pub(super) struct Files {
     open: Vec<Option<Adopted>>,
     under_way: Vec<Option<Transfer>>,
     free: Vec<u32>,
-    /// Transfers for which there is no room on the ring yet.
+    /// The transfers that are waiting for room on the ring.
     waiting: VecDeque<Transfer>,
     flushes: FlushLink,
 }
 
-/// The files that one agent holds: the place in [`Files`] by the handle's slot.
+/// One agent's open files. It maps each handle's slot to an index in [`Files`].
 #[derive(Default)]
 pub(super) struct Held(Vec<Option<usize>>);
 
-/// Takes the end of an operation.
+/// A callback that receives an operation's completion.
 pub(super) type Post<'a> = dyn FnMut(Ticket, Outcome) + 'a;
 
 struct Adopted {
     handle: File,
     file: Arc<OpenFile>,
     target: Target,
-    /// Whether buffered reads wait for their pages without a worker.
+    /// Whether buffered reads can wait for uncached pages without a kernel worker.
     reads_wait: bool,
-    /// The file system does nothing without waiting: all is done with plain calls.
+    /// Whether the file system lacks non-blocking I/O, so that all operations use plain system
+    /// calls.
     inline: bool,
     transfers: usize,
     closing: Option<Closing>,
@@ -68,7 +69,7 @@ struct Adopted {
 #[derive(Clone, Copy)]
 enum Closing {
     Asked(Ticket),
-    /// Its agent is gone.
+    /// The file's agent has finished, so no completion is needed.
     Orphaned,
 }
 
@@ -86,7 +87,7 @@ enum Kind {
     Write(Durability),
 }
 
-/// The most that Linux moves in one call.
+/// The maximum number of bytes that Linux transfers in one call.
 const LONGEST_TRANSFER_BYTES: usize = 0x7fff_f000;
 
 impl Files {
@@ -100,7 +101,8 @@ impl Files {
         }
     }
 
-    /// Takes everything an agent staged: onto the ring, or done at once.
+    /// Executes all file operations that an agent has queued, on the ring or with plain system
+    /// calls.
     pub(super) fn perform(
         &mut self,
         files: &mut FileOps,
@@ -170,7 +172,7 @@ impl Files {
         files.taken();
     }
 
-    /// Ends the transfers that the ring gave back, and starts waiting ones in their place.
+    /// Completes the transfers that the ring has finished, and starts waiting ones in their place.
     pub(super) fn settle(&mut self, ring: &mut Ring, work: &mut IoWork, post: &mut Post<'_>) {
         while let Some((index, result)) = ring.take_transfer() {
             let ended = self.under_way[index as usize].take();
@@ -186,8 +188,8 @@ impl Files {
         self.flushes.turn(post);
     }
 
-    /// Closes what an agent that is gone still held: its reads are cancelled, its writes take place, and each file is closed when
-    /// nothing of it is in flight any more.
+    /// Closes the files of an agent that has finished. Its reads are cancelled and its writes still
+    /// happen. Each file is closed once none of its transfers is in flight.
     pub(super) fn orphan(&mut self, held: Held, ring: &mut Ring, work: &mut IoWork) {
         for at in held.0.into_iter().flatten() {
             let before = self.waiting.len();
@@ -204,12 +206,13 @@ impl Files {
         }
     }
 
-    /// Has whoever makes calls that wait woken by this bell.
+    /// Sets the waker with which the fsync worker is woken.
     pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
         self.flushes.ring_with(waker);
     }
 
-    /// Whether no call of another thread's is to be heard of; transfers on the ring end a park.
+    /// Returns whether no call is outstanding at the fsync worker. Transfers on the ring do not
+    /// count, because their completions end a park.
     pub(super) fn is_quiet(&self) -> bool {
         self.flushes.is_idle()
     }
@@ -220,7 +223,8 @@ impl Files {
         self.open.iter().all(Option::is_none)
     }
 
-    /// Closes all files though transfers may be in flight, and leaks what the kernel may still touch: their spans.
+    /// Closes all files even though transfers may be in flight. It leaks their spans, which the
+    /// kernel may still access.
     pub(super) fn abandon(self) {
         mem::forget(self.under_way);
     }
@@ -262,7 +266,7 @@ impl Files {
             post(transfer.ticket, Outcome::Failed(IoFailure::from(error)));
             return;
         }
-        // What is buffered keeps the order it was staged in.
+        // Buffered operations must keep the order in which they were queued.
         let keeps_order = file.access == FileAccess::Buffered
             && (!transfer.is_read() || self.flushes.is_busy(file.fd.as_raw_fd()));
         if *inline || keeps_order {
@@ -270,7 +274,7 @@ impl Files {
             return;
         }
         self.at_mut(transfer.file).transfers += 1;
-        // Those that wait go first.
+        // Transfers that are already waiting go first.
         if self.free.is_empty() || !self.waiting.is_empty() {
             self.waiting.push_back(transfer);
         } else {
@@ -282,8 +286,8 @@ impl Files {
         let index = self.free.pop().expect("the caller saw a free place");
         let entry = entry_for(&transfer, self.at(transfer.file));
         self.under_way[index as usize] = Some(transfer);
-        // SAFETY: the entry points at the span's bytes alone, and the span stands in `under_way` until the ring gives the
-        // index back (or for ever, when the backend leaks).
+        // SAFETY: the entry points only to the span's bytes, and `under_way` holds the span until
+        // the ring returns the index, or forever if the backend leaks it.
         unsafe { ring.push_transfer(entry, index) };
     }
 
@@ -298,7 +302,7 @@ impl Files {
         let orphaned = matches!(self.at(transfer.file).closing, Some(Closing::Orphaned));
         let (ticket, at) = (transfer.ticket, transfer.file);
         match result {
-            // Nobody waits for it.
+            // The read's agent has finished, so its failure is ignored.
             ..0 if orphaned && transfer.is_read() => {}
             refusal if refusal == -libc::EAGAIN || refusal == -libc::EOPNOTSUPP => {
                 self.at_mut(at).inline |= refusal == -libc::EOPNOTSUPP;
@@ -314,8 +318,9 @@ impl Files {
         }
     }
 
-    /// Without waiting, less may have been moved than there is: then the rest is read, or all is written again, with a plain call.
-    /// If the rest waits for the disk, all is read again where that is done.
+    /// Handles a successful transfer. A non-blocking transfer can be short, in which case a plain
+    /// call reads the rest or repeats the whole write. If reading the rest would wait for the disk,
+    /// the fsync worker repeats the whole read.
     fn moved(&mut self, transfer: Transfer, moved: usize, work: &mut IoWork, post: &mut Post<'_>) {
         let Transfer { ticket, span, .. } = &transfer;
         let (ticket, is_whole) = (*ticket, moved == 0 || moved == span.len());
@@ -353,7 +358,7 @@ impl Files {
         post(ticket, outcome);
     }
 
-    /// Closes a file now, or when its last transfer ended.
+    /// Closes a file now, or when its last transfer completes.
     fn close(
         &mut self,
         at: usize,
@@ -370,13 +375,13 @@ impl Files {
         ring.unregister(open.target);
         let file = self.open[at].take().map(|open| open.file);
         if let (Closing::Asked(ticket), Some(file)) = (closing, file) {
-            // Behind the calls that are still to be made.
+            // The close is ordered after the file's outstanding plain calls.
             let act = Act::Close;
             self.call(ticket, FileCall { file, act }, work, post);
         }
     }
 
-    /// Makes a plain call, here or where the layout says.
+    /// Makes a plain system call, either inline or on the fsync worker.
     fn call(&mut self, ticket: Ticket, call: FileCall, work: &mut IoWork, post: &mut Post<'_>) {
         if let Some(outcome) = self.flushes.perform(ticket, call, work) {
             post(ticket, outcome);
@@ -439,8 +444,8 @@ fn entry_for(transfer: &Transfer, file: &Adopted) -> Entry {
     }
 }
 
-/// Whether the file lies on a file system whose buffered reads call back when their pages are there (`FOP_BUFFER_RASYNC`);
-/// on others, only what the page cache holds is read on the ring.
+/// Returns whether the file's file system supports asynchronous buffered reads
+/// (`FOP_BUFFER_RASYNC`). On other file systems, the ring reads only cached data.
 fn reads_wait(fd: RawFd) -> bool {
     // SAFETY: all zeros are a valid statfs.
     let mut system: libc::statfs = unsafe { mem::zeroed() };
@@ -465,7 +470,7 @@ mod tests {
         testing::{refuse::refusing, skip},
     };
 
-    /// A read of 300 bytes from a file that has 200, which the ring has given back.
+    /// A 300-byte read of a 200-byte file, which the ring has just completed.
     struct Reading {
         ring: Ring,
         files: Files,
@@ -474,7 +479,7 @@ mod tests {
     }
 
     impl Reading {
-        /// `None` where there are no rings.
+        /// Returns `None` if `io_uring` is unavailable.
         fn new(flushes: FlushLink) -> Option<Self> {
             let mut ring = Ring::start(skip::ring(RingSizes::default())?).unwrap();
             let thread = std::thread::current().id();
@@ -512,7 +517,8 @@ mod tests {
             })
         }
 
-        /// Ends it as if the ring had said so; gives what its agent hears of it.
+        /// Completes the read as if the ring had returned `result`, and returns the outcome that
+        /// the agent receives.
         fn end(&mut self, result: i32) -> Option<Outcome> {
             let transfer = self.files.under_way[0].take().unwrap();
             let (mut work, mut heard) = (IoWork::default(), None);
@@ -532,7 +538,8 @@ mod tests {
         }
     }
 
-    /// What is moved in part is moved in full by a plain call, or a reader would take the part for the end of the file.
+    /// A plain call must finish a short transfer, or a reader would mistake it for the end of the
+    /// file.
     #[test]
     fn a_transfer_that_fell_short_is_finished() {
         let Some(mut reading) = Reading::new(FlushLink::new(None)) else {
@@ -557,7 +564,7 @@ mod tests {
                 };
                 let heard = reading.end(result);
                 assert!(heard.is_none(), "{heard:?} before the desk had a turn");
-                // It does what it has.
+                // Dropping the worker performs its pending calls.
                 drop(queues);
                 let mut heard = None;
                 reading

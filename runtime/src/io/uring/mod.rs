@@ -51,15 +51,18 @@ use crate::{
     wakers::Waker,
 };
 
-/// One ring for all agents of a thread.
+/// The `io_uring` backend, with one ring for all agents of a thread.
 ///
 /// # Soundness
-/// The kernel touches our memory between the submission of an operation and its completion. What it touches is owned by the
-/// backend for just that time, never borrowed: message headers, addresses, copied frames and the spans of sends by `Sends`,
-/// receive buffers by `Receives`, the spans of file transfers by `Files`; spans keep their regions alive. Dropping the backend
-/// on its own thread retires its agents and waits until nothing is in flight, and then frees them. Dropped on another thread, or
-/// while a panic unwinds, it closes the ring, sockets and files, and leaks what was in flight: a ring that is closed may still
-/// write. It is not `Send`:
+/// The kernel accesses our memory between an operation's submission and its completion. The backend
+/// owns that memory for the whole time and never borrows it. `Sends` owns the message headers,
+/// addresses, copied frames and spans of sends, `Receives` owns the receive buffers, and `Files`
+/// owns the spans of file transfers. A span keeps its region alive.
+///
+/// When the backend is dropped on its own thread, it retires its agents, waits until nothing is in
+/// flight, and then frees the memory. When it is dropped on another thread or during a panic, it
+/// closes the ring, sockets and files and leaks the in-flight memory, because a closed ring may
+/// still write to it. The backend is not `Send`:
 ///
 /// ```compile_fail,E0277
 /// fn moves<T: Send>() {}
@@ -72,20 +75,21 @@ pub struct RingBackend {
     agents: Vec<AgentIo>,
     shared: ManuallyDrop<SharedWithKernel>,
     work: IoWork,
-    /// Where the next round of receives starts, so that no agent and no socket starves the others.
+    /// The start of the next round of receives. It rotates, so that no agent or socket starves the
+    /// others.
     first: usize,
-    /// Whether a bell ends its parks.
+    /// Whether a waker is attached and can end a park.
     hears: bool,
     clocks: Clocks,
-    /// Turns since the last park.
+    /// The number of loop iterations since the last park.
     turns_awake: usize,
-    /// Sockets that were received from are polled, and left alone until the poll says that there is something. Of a single socket a
-    /// thread that never parks learns that sooner by receiving.
+    /// Whether a socket is polled after its receives, and then skipped until the poll fires. A
+    /// thread that has a single socket and never parks sees a datagram sooner by just receiving.
     asks_first: bool,
     asking: Asking,
 }
 
-/// Turns after which a thread that has not parked counts as one that does not.
+/// The number of loop iterations without a park after which a thread counts as never parking.
 const TURNS_AWAKE: usize = 64;
 
 /// The ring, and all memory that the kernel may touch.
@@ -96,22 +100,23 @@ struct SharedWithKernel {
     files: Files,
 }
 
-/// What the backend holds for one agent.
+/// The backend's state for one agent.
 struct AgentIo {
     agent: AgentId,
     inbox: CompletionQueue,
     blocking_ops_ended: usize,
     sockets: AgentSockets,
     files: Held,
-    /// Receives asked for in the round that is being staged.
+    /// The number of this agent's receives in the round that is being prepared.
     asked: usize,
 }
 
 impl RingBackend {
-    /// Binds a ring to the calling thread. Without a counter, chores are done inline.
+    /// Creates the backend and binds `ring` to the calling thread. If `chores` is `None`, blocking
+    /// operations are performed inline.
     ///
     /// # Errors
-    /// What the kernel says to enabling the ring.
+    /// Fails if the kernel refuses to enable the ring.
     pub fn new(
         ring: DormantRing,
         names: RegionMapper,
@@ -141,7 +146,7 @@ impl RingBackend {
         })
     }
 
-    /// How it learns which sockets have something.
+    /// Sets how the backend finds out which sockets have datagrams.
     #[must_use]
     pub fn asking(mut self, asking: Asking) -> Self {
         self.asking = asking;
@@ -179,7 +184,7 @@ impl RingBackend {
         });
     }
 
-    /// Takes what is in the completion queue, and posts the transfers among it.
+    /// Reaps the ring's completions, and passes those of file transfers to their agents.
     fn settle(&mut self) {
         let Self {
             agents,
@@ -194,7 +199,7 @@ impl RingBackend {
         });
     }
 
-    /// Closes what an agent held. What it staged last takes place.
+    /// Closes an agent's sockets and files. Its last queued writes still happen.
     fn close_agent(&mut self, at: usize) {
         let mut gone = self.agents.remove(at);
         let SharedWithKernel {
@@ -221,7 +226,8 @@ impl RingBackend {
         self.shared.ring.drain();
     }
 
-    /// One round of receives, more only if it does not hold them all.
+    /// Receives on all sockets, in one round of ring operations if they fit and in several
+    /// otherwise.
     fn receive(&mut self) {
         let (first, count) = (self.first, self.agents.len());
         self.turns_awake = self.turns_awake.saturating_add(1);
@@ -241,8 +247,8 @@ impl RingBackend {
         self.first = first.wrapping_add(1);
     }
 
-    /// Asks for datagrams on one socket, as far as the bounds of a turn allow. Returns false if
-    /// the agent has reached those bounds.
+    /// Queues receives on one socket, within the limits for one duty cycle. Returns `false` if the
+    /// agent has reached those limits.
     fn ask(&mut self, at: usize, slot: usize) -> bool {
         let ring = &self.shared.ring;
         let sockets = &mut self.agents[at].sockets;
@@ -288,7 +294,8 @@ impl RingBackend {
             return;
         }
         receives.finish(ring, |asked, result, message| {
-            // An error is: empty, or an earlier send was refused by the peer's host. Neither is this socket's end.
+            // An error means that the socket is empty, or that the peer's host rejected an earlier
+            // send. The socket stays usable.
             let (Ok(len), Ok((from, segment))) = (usize::try_from(result), message.arrived())
             else {
                 return Some(asked.buffer);
@@ -357,14 +364,14 @@ impl Backend for RingBackend {
         if !queues.chores.is_empty() {
             self.blocking_ops_under_way += queues.chores.staged.len();
             self.chores.take(&mut queues.chores.staged);
-            // At once: it may be the thread's last turn.
+            // Send the requests now, because this may be the thread's last duty cycle.
             self.blocking_ops_turn();
         }
     }
 
     fn collect(&mut self) {
         self.blocking_ops_turn();
-        // The kernel may have put off to say which polls fired.
+        // The kernel may have deferred the completions of polls that fired.
         self.shared.ring.flush();
         self.settle();
         self.receive();
@@ -444,7 +451,7 @@ impl Drop for RingBackend {
     fn drop(&mut self) {
         let ring = &self.shared.ring;
         let may_finish = ring.is_here() && !ring.is_in_round() && !thread::panicking();
-        // A ring that the kernel no longer takes panics once more.
+        // `finish` panics if the kernel no longer accepts the ring.
         let is_finished = may_finish && catch_unwind(AssertUnwindSafe(|| self.finish())).is_ok();
         // SAFETY: taken once, here, and not used afterwards.
         let shared = unsafe { ManuallyDrop::take(&mut self.shared) };
@@ -465,7 +472,7 @@ impl Drop for RingBackend {
     }
 }
 
-/// Puts an outcome into its agent's inbox; an agent that is gone gets none.
+/// Adds an outcome to its agent's pending completions, or drops it if the agent has finished.
 fn post(agents: &mut [AgentIo], ticket: Ticket, outcome: Outcome) -> Option<&mut AgentIo> {
     let io = agents.iter_mut().find(|io| io.agent == ticket.agent())?;
     io.inbox.push_completion(ticket, outcome);

@@ -20,36 +20,38 @@ use crate::io::{
 pub(super) struct AgentSockets {
     open: Vec<Option<OpenSocket>>,
     /// How far this agent's rounds of receives start ahead of the backend's rotation. It grows when
-    /// a round ends early, so that no socket starves while more are busy than a turn can serve.
+    /// a round ends early, so that no socket starves while more are busy than one duty cycle can
+    /// serve.
     pub(super) lead: usize,
 }
 
 pub(super) struct OpenSocket {
     pub(super) handle: Socket,
     pub(super) target: Target,
-    /// Whether the kernel takes `UDP_SEGMENT` for this socket's route.
+    /// Whether the kernel accepts `UDP_SEGMENT` for this socket's route.
     pub(super) segments: bool,
     pub(super) way: Way,
     interest: Interest,
-    /// `None` for a socket that only sends, or when the ring has no more.
+    /// The socket's poll slot, or `None` if the socket only sends or all slots are taken.
     poll: Option<PollSlot>,
     burst: Burst,
-    /// Closed last, when neither the ring's table nor a poll holds the socket any more.
+    /// The descriptor. It is closed last, once neither the ring's file table nor a poll holds the
+    /// socket.
     pub(super) fd: OwnedFd,
 }
 
-/// How the rest of what a turn sends on a socket goes out.
+/// How a socket's remaining sends of this duty cycle are performed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
     Linked,
-    /// A send failed: with plain calls.
+    /// A send failed, so the remaining ones use plain system calls.
     OneByOne,
-    /// The socket was full: what is staged behind the refused send is refused too.
+    /// The send buffer was full, so the remaining sends fail too.
     Refused,
 }
 
 impl AgentSockets {
-    /// Takes everything staged; what is sent is done when this returns.
+    /// Performs all queued network operations. The sends have completed when this returns.
     pub(super) fn perform(
         &mut self,
         net: &mut NetOut,
@@ -74,7 +76,7 @@ impl AgentSockets {
                     sends.add(send);
                 }
                 NetOp::Release { ticket, socket } => {
-                    // What was staged before it goes out before it.
+                    // Sends that were queued before the release go out first.
                     sends.perform(self, ring, inbox, work);
                     self.close(usize::from(socket.slot), ring);
                     inbox.push_completion(ticket, Outcome::Done);
@@ -86,19 +88,20 @@ impl AgentSockets {
         net.taken();
     }
 
-    /// Closes all sockets of an agent that is gone.
+    /// Closes all sockets of an agent that has finished.
     pub(super) fn close_all(&mut self, ring: &mut Ring) {
         for slot in 0..self.open.len() {
             self.close(slot, ring);
         }
     }
 
-    /// Slots in use, open or not.
+    /// Returns the number of slots, including those of closed sockets.
     pub(super) fn slots(&self) -> usize {
         self.open.len()
     }
 
-    /// How many receives to ask for in a turn on the socket in a slot, and by what name. A socket whose poll has not fired is empty.
+    /// Returns the number of receives to queue for the socket in `slot`, and its ring target.
+    /// Returns `None` if the socket only sends, or is empty because its poll has not fired.
     pub(super) fn receives(
         &mut self,
         slot: usize,
@@ -111,21 +114,23 @@ impl AgentSockets {
         receives.then(|| (socket.burst.next(turn), socket.target))
     }
 
-    /// A receive of this loop brought something; gives the socket's handle for the mail.
+    /// Records that a receive on the socket in `slot` returned data, and returns the socket's
+    /// handle.
     pub(super) fn filled(&mut self, slot: usize) -> Option<Socket> {
         let socket = self.open[slot].as_mut()?;
         socket.burst.came();
         Some(socket.handle)
     }
 
-    /// How many of them are read.
+    /// Returns the number of sockets that receive.
     pub(super) fn receiving(&self) -> usize {
         let open = self.open.iter().flatten();
         open.filter(|socket| socket.interest == Interest::Receive)
             .count()
     }
 
-    /// Arms the poll of the socket in a slot: behind the receives of this turn, so that it tells whether there is more.
+    /// Arms the poll of the socket in `slot`. It follows this iteration's receives, so it shows
+    /// whether more datagrams remain.
     pub(super) fn arm_one(&self, slot: usize, ring: &mut Ring) {
         if let Some(socket) = &self.open[slot]
             && let Some(poll) = &socket.poll
@@ -134,7 +139,7 @@ impl AgentSockets {
         }
     }
 
-    /// Arms the polls of all sockets that receive; returns whether each has one.
+    /// Arms the polls of all receiving sockets, and returns whether each of them has one.
     pub(super) fn arm(&self, ring: &mut Ring) -> bool {
         let mut all = true;
         for socket in self.open.iter().flatten() {
@@ -177,7 +182,8 @@ impl AgentSockets {
         });
     }
 
-    /// Closes a socket: when this returns, nothing of it is in flight and its port is free.
+    /// Closes a socket. When this returns, none of its operations is in flight and its port is
+    /// free.
     fn close(&mut self, slot: usize, ring: &mut Ring) {
         let Some(mut socket) = self.open[slot].take() else {
             return;

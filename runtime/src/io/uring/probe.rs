@@ -4,23 +4,24 @@ use std::{fs, io};
 
 use io_uring::IoUring;
 
-/// How large a ring is. What does not fit waits in the backend; nothing is lost.
+/// The capacities of a ring. Operations that do not fit wait in the backend and are not lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RingSizes {
-    /// Entries staged for one `io_uring_enter`: rounded up to a power of two.
+    /// The size of the submission queue, which is rounded up to a power of two.
     pub entries: u32,
-    /// Completions that lie in the ring until they are taken: at least `entries`, else as many.
+    /// The size of the completion queue. A value below `entries` is raised to `entries`.
     pub completions: u32,
-    /// Reads and writes of files that are under way at one time; more wait their turn.
+    /// The maximum number of file reads and writes in flight. Further ones are queued.
     pub transfers: usize,
-    /// Sockets that a parked thread is woken by; further ones are looked at when the park ends, a millisecond later at most.
+    /// The maximum number of sockets that can wake a parked thread. Further ones are checked when
+    /// the park ends, at most a millisecond later.
     pub polls: usize,
-    /// Registered files and sockets; further ones go by their descriptors.
+    /// The maximum number of registered files and sockets. Further ones use plain descriptors.
     pub files: u32,
 }
 
 impl Default for RingSizes {
-    /// 256 entries, 4,096 completions, 256 transfers, 32,768 polls, 1,024 files.
+    /// Returns 256 entries, 4,096 completions, 256 transfers, 32,768 polls and 1,024 files.
     fn default() -> Self {
         Self {
             entries: 256,
@@ -32,19 +33,20 @@ impl Default for RingSizes {
     }
 }
 
-/// A ring that was granted and is not bound to a thread yet: it may be moved to the thread that will own it.
+/// A ring that has been created but not bound to a thread yet, so it can be moved to the thread
+/// that will own it.
 pub struct DormantRing {
     pub(super) uring: IoUring,
     pub(super) sizes: RingSizes,
-    /// Registered files that the kernel granted.
+    /// The number of registered file slots that the kernel granted.
     pub(super) files: u32,
 }
 
 impl DormantRing {
-    /// Asks the kernel for a ring.
+    /// Creates a ring.
     ///
     /// # Errors
-    /// [`RingRefused`], with the cause and the cure as far as they can be told.
+    /// [`RingRefused`], with the likely cause and remedy.
     pub fn create(sizes: RingSizes) -> Result<Self, RingRefused> {
         let entries = sizes.entries.max(1).next_power_of_two();
         let sizes = RingSizes { entries, ..sizes };
@@ -68,7 +70,7 @@ impl DormantRing {
     }
 }
 
-/// The kernel gives no ring.
+/// The error for a kernel that refuses to create an `io_uring` instance.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{call}: {error}; {why}")]
 pub struct RingRefused {
@@ -89,15 +91,16 @@ impl RingRefused {
         }
     }
 
-    /// The system's error number.
+    /// Returns the operating system's error number.
     pub fn errno(&self) -> i32 {
         self.errno
     }
 }
 
-/// A filter may let `io_uring_setup` pass and refuse `io_uring_enter`: a ring that is not enabled yet answers `EBADFD`.
+/// Checks that `io_uring_enter` is allowed, because a seccomp filter may block it but not
+/// `io_uring_setup`. If it is allowed, a ring that is not enabled yet returns `EBADFD`.
 fn check_enter(uring: &IoUring) -> Result<(), RingRefused> {
-    // SAFETY: nothing is staged and there is no argument, so the kernel reads no memory of ours.
+    // SAFETY: nothing is queued and there is no argument, so the kernel reads none of our memory.
     let entered = unsafe { uring.submitter().enter::<()>(0, 0, 0, None) };
     match entered {
         Err(error) if error.raw_os_error() != Some(libc::EBADFD) => {
@@ -107,7 +110,8 @@ fn check_enter(uring: &IoUring) -> Result<(), RingRefused> {
     }
 }
 
-/// Registers as many as the process's limit of open files allows.
+/// Registers up to `wanted` file slots, as far as the limit of open files allows, and returns their
+/// number.
 fn register_files(uring: &IoUring, wanted: u32) -> Result<u32, RingRefused> {
     let mut count = wanted;
     while count > 0 {
@@ -135,13 +139,13 @@ fn name_of(errno: i32) -> Option<&'static str> {
     })
 }
 
-/// The value of `kernel.io_uring_disabled`; `None` before Linux 6.6.
+/// Returns the value of `kernel.io_uring_disabled`, or `None` before Linux 6.6.
 fn disabled() -> Option<u8> {
     let text = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok()?;
     text.trim().parse().ok()
 }
 
-/// Cause and cure.
+/// Describes the likely cause of a refusal and its remedy.
 fn why(errno: i32, disabled: Option<u8>) -> String {
     match (errno, disabled) {
         (libc::EPERM | libc::EACCES, Some(value @ 1..)) => format!(

@@ -11,22 +11,22 @@ use crate::io::{
     },
 };
 
-/// The thread's receive buffers, and the receives that are asked for.
+/// A thread's receive buffers and pending receives.
 ///
 /// # Soundness
-/// During a round the kernel writes into the headers and buffers of the receives asked for. Both are owned by this value, and
-/// a buffer leaves it (for an agent's mail) only when the ring said that the round is done.
+/// During a round, the kernel writes to the headers and buffers of the pending receives. This value
+/// owns both, and moves a buffer to an agent's completion queue only after the round has finished.
 pub(super) struct Receives {
     pool: Vec<ReceiveBuffer>,
     messages: Box<[Message]>,
     asked: Vec<Asked>,
 }
 
-/// A receive that was asked for.
+/// A receive that has been queued on the ring.
 pub(super) struct Asked {
-    /// Position among the backend's agents.
+    /// The agent's index in the backend.
     pub(super) agent: usize,
-    /// Slot of the socket.
+    /// The socket's slot.
     pub(super) slot: usize,
     pub(super) buffer: ReceiveBuffer,
 }
@@ -43,12 +43,12 @@ impl Receives {
         }
     }
 
-    /// Where used mail goes back to.
+    /// Returns the pool to which used receive buffers are returned.
     pub(super) fn pool(&mut self) -> &mut Vec<ReceiveBuffer> {
         &mut self.pool
     }
 
-    /// Whether one more receive may be asked for in this round.
+    /// Returns whether another receive fits into this round.
     pub(super) fn has_room(&self) -> bool {
         self.asked.len() < self.messages.len() && !self.pool.is_empty()
     }
@@ -57,10 +57,10 @@ impl Receives {
         self.asked.is_empty()
     }
 
-    /// Asks for one datagram (or a run of joined ones).
+    /// Queues a receive for one datagram or one coalesced batch.
     ///
     /// # Panics
-    /// Without [`Self::has_room`].
+    /// Panics unless [`Self::has_room`] returns `true`.
     pub(super) fn ask(&mut self, agent: usize, slot: usize, target: Target, ring: &mut Ring) {
         if self.asked.is_empty() {
             ring.begin_round(0);
@@ -74,13 +74,14 @@ impl Receives {
         });
         let header = self.messages[at].incoming(&mut self.asked[at].buffer);
         let entry = entry!(target, fd => opcode::RecvMsg::new(fd, header).flags(RECEIVE_FLAGS as u32).build());
-        // SAFETY: MSG_DONTWAIT makes the kernel do it inline. Header and buffer are owned by `self` and not touched until
-        // `finish`, which waits for the round; if that unwinds, the backend leaks `self`.
+        // SAFETY: `MSG_DONTWAIT` makes the kernel receive inline. `self` owns the header and the
+        // buffer and does not touch them until `finish`, which waits for the round. If that
+        // unwinds, the backend leaks `self`.
         unsafe { ring.push_in_round(entry) };
     }
 
-    /// Waits for the round, and gives each receive with its result and its message to `take`, which gives the buffer back if
-    /// it has no use for it.
+    /// Waits for the round, and calls `take` with each receive, its result and its message header.
+    /// `take` returns the buffer if it does not keep it.
     pub(super) fn finish(
         &mut self,
         ring: &mut Ring,

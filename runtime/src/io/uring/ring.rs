@@ -18,22 +18,25 @@ use io_uring::{
 use super::probe::{DormantRing, RingSizes};
 use crate::pin::present_mask;
 
-/// Tries after which a kernel without memory for requests counts as broken.
+/// The number of `io_uring_enter` attempts after which a kernel without memory for requests counts
+/// as broken.
 const TRIES: usize = 10_000;
 
-/// One thread's ring.
+/// One thread's `io_uring` instance.
 ///
-/// Four kinds of operation are on it, told apart by the user data of their completions:
-/// - a *round* of operations that the kernel does inline (`MSG_DONTWAIT`, cancels): [`Self::finish_round`] returns when all of
-///   them are done, so what they point at is the kernel's only during that call;
-/// - *polls*, which point at nothing;
-/// - the polls of the thread's *bells*, which stay;
-/// - *transfers* of files, which end whenever they do; their memory is kept by a table of the caller's.
+/// It carries four kinds of operation, which the user data of their completions tells apart:
+///
+/// - A *round* is a batch of operations that the kernel performs inline (`MSG_DONTWAIT`,
+///   cancellations). [`Self::finish_round`] returns when all have completed, so the kernel uses
+///   their memory only until then.
+/// - *Polls* of sockets, which point to no memory.
+/// - Multishot polls of the thread's *wakers*, which stay armed.
+/// - File *transfers*, which complete asynchronously. The caller keeps their memory alive.
 ///
 /// # Soundness
-/// Pushing is `unsafe`: what an entry points at stays valid until its completion was taken. The ring is bound to one thread
-/// (`SINGLE_ISSUER`), so the type is not `Send`; whoever drops it while something is in flight must leak that memory, because
-/// closing a ring does not wait.
+/// Pushing an entry is `unsafe`, because its memory must stay valid until its completion has been
+/// reaped. The ring is bound to one thread (`SINGLE_ISSUER`), so this type is not `Send`. Closing a
+/// ring does not wait, so code that drops it with operations in flight must leak their memory.
 pub(super) struct Ring {
     uring: IoUring,
     sizes: RingSizes,
@@ -42,20 +45,20 @@ pub(super) struct Ring {
     round: Round,
     polls: Polls,
     wakers: Vec<WakerPoll>,
-    /// Transfers whose completion was not seen.
+    /// The number of file transfers whose completions have not been reaped.
     transfers: usize,
-    /// Completions of transfers, to be taken with [`Self::take_transfer`].
+    /// The reaped completions of file transfers, for [`Self::take_transfer`].
     ended: VecDeque<(u32, i32)>,
     calls: u64,
     entries: u64,
-    /// A ring is entered by its owner alone.
+    /// Only the owning thread may enter the ring.
     not_send: PhantomData<*mut ()>,
 }
 
-/// A descriptor as entries name it.
+/// How a submission entry refers to a file or socket.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
-    /// A slot of the ring's table.
+    /// A slot in the ring's table of registered files.
     Registered(u32),
     Descriptor(RawFd),
 }
@@ -77,19 +80,20 @@ macro_rules! entry {
 }
 pub(super) use entry;
 
-/// Sets the link that makes the next entry wait for this one's success.
+/// Links an entry to the next one, which then starts only if this one succeeds.
 pub(super) fn linked(entry: Entry) -> Entry {
     entry.flags(Flags::IO_LINK)
 }
 
-/// A poll's place in the ring's table.
+/// The index of a socket's poll in the ring's poll table.
 #[derive(Debug)]
 pub(super) struct PollSlot(u32);
 
 struct Registered {
     free: Vec<u32>,
-    /// Since the kernel lets go of a registered socket at once when its slot is emptied. Before Linux 6.4 that took up to a
-    /// second, in which the port stayed bound.
+    /// Whether sockets may be registered, which requires that the kernel releases a socket as soon
+    /// as its slot is cleared. Before Linux 6.4, that took up to a second, during which the port
+    /// stayed bound.
     sockets: bool,
 }
 
@@ -99,20 +103,22 @@ struct Round {
     left: usize,
 }
 
-/// The table grows with the sockets that are adopted, up to [`RingSizes::polls`].
+/// The state of the socket polls. The table grows as sockets are adopted, up to
+/// [`RingSizes::polls`].
 struct Polls {
     armed: Vec<bool>,
     armed_count: usize,
     free: Vec<u32>,
 }
 
-/// The poll of an eventfd or a pipe that nobody reads: it tells of each ring, again and again.
+/// A multishot poll of an eventfd or pipe that is not read. It completes on every wake-up.
 struct WakerPoll {
     fd: RawFd,
     armed: bool,
 }
 
-/// The kind of an entry, in the upper half of its user data; the lower half is an index of that kind.
+/// The kinds of entry, stored in the upper 32 bits of the user data. The lower 32 bits hold an
+/// index.
 const IN_ROUND: u64 = 1 << 32;
 const POLL: u64 = 2 << 32;
 const TRANSFER: u64 = 3 << 32;
@@ -131,7 +137,7 @@ impl Ring {
         cap_workers(&uring);
         let registered = Registered {
             free: (0..files).rev().collect(),
-            // Linux 6.10 says so of itself; 6.4 doesn't.
+            // This feature flag implies Linux 6.10. No flag identifies Linux 6.4.
             sockets: uring.params().is_feature_recvsend_bundle(),
         };
         let polls = Polls {
@@ -162,7 +168,7 @@ impl Ring {
         Target::Descriptor(fd)
     }
 
-    /// Puts a descriptor into the ring's table if there is room.
+    /// Registers a descriptor with the ring, if a slot is free.
     pub(super) fn register(&mut self, fd: RawFd) -> Target {
         let Some(slot) = self.registered.free.pop() else {
             return Target::Descriptor(fd);
@@ -177,7 +183,7 @@ impl Ring {
         }
     }
 
-    /// Empties the slot. Nothing may be in flight on the target.
+    /// Clears the target's registered slot. No operation on the target may be in flight.
     pub(super) fn unregister(&mut self, target: Target) {
         let Target::Registered(slot) = target else {
             return;
@@ -189,13 +195,13 @@ impl Ring {
         }
     }
 
-    /// How many operations fit into one round.
+    /// Returns the maximum number of operations in one round.
     pub(super) fn round_capacity(&self) -> usize {
         self.sizes.entries as usize
     }
 
-    /// Begins a round of at most [`Self::round_capacity`] operations, which go to the kernel together: a chain of linked
-    /// entries may not be cut.
+    /// Begins a round of at most [`Self::round_capacity`] operations. It makes room for `count`
+    /// entries, so that they are submitted together and no chain of linked entries is split.
     pub(super) fn begin_round(&mut self, count: usize) {
         assert_eq!(self.round.left, 0, "the last round is done");
         debug_assert!(count <= self.round_capacity(), "a round fits the ring");
@@ -208,20 +214,22 @@ impl Ring {
         self.round.results.clear();
     }
 
-    /// Adds an operation to the round; its result will be at the index of its turn.
+    /// Adds an operation to the round. Results are indexed in the order of these calls.
     ///
     /// # Safety
-    /// The kernel does the operation inline, and what the entry points at is valid until [`Self::finish_round`] returned, or
-    /// for ever if that unwinds.
+    /// The kernel must perform the operation inline. The entry's memory must stay valid until
+    /// [`Self::finish_round`] returns, or forever if that call unwinds.
     pub(super) unsafe fn push_in_round(&mut self, entry: Entry) {
         let index = self.round.results.len() as u64;
         self.round.results.push(-libc::EIO);
         self.round.left += 1;
-        // SAFETY: the caller's promise covers the time to the completion, which `finish_round` waits for.
+        // SAFETY: the caller keeps the memory valid until the completion, which `finish_round`
+        // waits for.
         unsafe { self.push(entry.user_data(IN_ROUND | index)) };
     }
 
-    /// Submits what is staged, and returns when the round is done. Never waits for anything but the kernel's own work.
+    /// Submits the queued entries and waits until the round has completed. This waits only for the
+    /// kernel's inline work.
     pub(super) fn finish_round(&mut self) {
         while self.round.left > 0 {
             self.enter(self.round.left);
@@ -229,32 +237,35 @@ impl Ring {
         }
     }
 
-    /// The result of the round's operation at `index`: as a system call's, an error negated.
+    /// Returns the result of the round's operation at `index`. A negative value is a negated error
+    /// number.
     pub(super) fn result(&self, index: usize) -> i32 {
         self.round.results[index]
     }
 
-    /// Stages a transfer; its result comes from [`Self::take_transfer`] with this index.
+    /// Queues a file transfer. [`Self::take_transfer`] later returns its result with this `index`.
     ///
     /// # Safety
-    /// What the entry points at is valid until [`Self::take_transfer`] gave `index` back, or for ever if that never happens.
+    /// The entry's memory must stay valid until [`Self::take_transfer`] returns `index`, or forever
+    /// if that never happens.
     pub(super) unsafe fn push_transfer(&mut self, entry: Entry, index: u32) {
         self.transfers += 1;
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller keeps the entry's memory valid until its completion is taken.
         unsafe { self.push(entry.user_data(TRANSFER | u64::from(index))) };
     }
 
-    /// Tells the kernel to end a transfer early, if it can. The transfer's own result tells how it ended.
+    /// Asks the kernel to cancel a transfer. The transfer's own result shows whether that
+    /// succeeded.
     pub(super) fn cancel_transfer(&mut self, index: u32) {
         self.cancel(CancelBuilder::user_data(TRANSFER | u64::from(index)));
     }
 
-    /// The index and result of a transfer that ended, in order.
+    /// Returns the index and result of the next completed transfer.
     pub(super) fn take_transfer(&mut self) -> Option<(u32, i32)> {
         self.ended.pop_front()
     }
 
-    /// A place for a socket's poll; `None` when all are taken.
+    /// Allocates a slot for a socket's poll, or returns `None` if all are in use.
     pub(super) fn take_poll(&mut self) -> Option<PollSlot> {
         let Polls { armed, free, .. } = &mut self.polls;
         if free.is_empty() && armed.len() < self.sizes.polls {
@@ -264,7 +275,7 @@ impl Ring {
         free.pop().map(PollSlot)
     }
 
-    /// Gives a poll's place back; the poll is cancelled before, and does not hold its socket any more.
+    /// Cancels a poll, waits until it has released its socket, and frees its slot.
     pub(super) fn give_back_poll(&mut self, poll: PollSlot) {
         let PollSlot(slot) = poll;
         if self.polls.armed[slot as usize] {
@@ -277,12 +288,12 @@ impl Ring {
         self.polls.free.push(slot);
     }
 
-    /// Whether a poll has not fired since it was armed.
+    /// Returns whether a poll is armed and has not fired yet.
     pub(super) fn is_armed(&self, poll: &PollSlot) -> bool {
         self.polls.armed[poll.0 as usize]
     }
 
-    /// Stages a poll for datagrams, unless the last one did not fire yet.
+    /// Queues a poll for datagrams, unless the previous one is still armed.
     pub(super) fn arm(&mut self, poll: &PollSlot, target: Target) {
         let slot = poll.0 as usize;
         if self.polls.armed[slot] {
@@ -292,16 +303,17 @@ impl Ring {
         self.polls.armed_count += 1;
         let events = libc::POLLIN as u32;
         let entry = entry!(target, fd => opcode::PollAdd::new(fd, events).build());
-        // SAFETY: a poll points at nothing.
+        // SAFETY: a poll points to no memory.
         unsafe { self.push(entry.user_data(POLL | u64::from(poll.0))) };
     }
 
-    /// Has what is written into there end waits from now on.
+    /// Adds a waker's descriptor, so that a write to it ends a wait.
     pub(super) fn hear(&mut self, fd: RawFd) {
         self.wakers.push(WakerPoll { fd, armed: false });
     }
 
-    /// Stages the polls of bells that the kernel has ended or never had.
+    /// Queues a poll for each waker whose poll was never armed or has been terminated by the
+    /// kernel.
     pub(super) fn arm_wakers(&mut self) {
         for at in 0..self.wakers.len() {
             let waker = &mut self.wakers[at];
@@ -309,12 +321,12 @@ impl Ring {
                 continue;
             }
             let poll = opcode::PollAdd::new(types::Fd(waker.fd), libc::POLLIN as u32).multi(true);
-            // SAFETY: a poll points at nothing.
+            // SAFETY: a poll points to no memory.
             unsafe { self.push(poll.build().user_data(WAKER | at as u64)) };
         }
     }
 
-    /// Submits what is staged, and lets the kernel run what it put off, if there is either.
+    /// Enters the kernel if there are queued entries, deferred task work or overflowed completions.
     pub(super) fn flush(&mut self) {
         let queue = self.uring.submission();
         let due = !queue.is_empty() || queue.taskrun() || queue.cq_overflow();
@@ -324,7 +336,8 @@ impl Ring {
         }
     }
 
-    /// Submits what is staged, and waits for one completion for at most `max_ns`, which is less than a second.
+    /// Submits the queued entries, and waits for a completion for at most `max_ns`, which must be
+    /// less than a second.
     pub(super) fn wait(&mut self, max_ns: u64) {
         let timeout = types::Timespec::new().nsec(max_ns as u32);
         let args = SubmitArgs::new().timespec(&timeout);
@@ -337,8 +350,8 @@ impl Ring {
         }
     }
 
-    /// Takes the completions that are there: sorts results of the round, polls and transfers apart. What did not fit into the
-    /// queue is kept by the kernel, and put there by the next enter that waits or flushes.
+    /// Reaps the available completions and records each according to its kind. The kernel keeps any
+    /// that overflowed the queue, and posts them during the next wait or flush.
     pub(super) fn reap(&mut self) {
         for completion in self.uring.completion() {
             let index = (completion.user_data() & INDEX) as u32;
@@ -363,7 +376,7 @@ impl Ring {
         }
     }
 
-    /// Whether a transfer is staged or in flight.
+    /// Returns whether a file transfer is queued or in flight.
     pub(super) fn has_transfers(&self) -> bool {
         self.transfers > 0
     }
@@ -383,47 +396,47 @@ impl Ring {
         thread::current().id() == self.owner
     }
 
-    /// Whether a round was begun and not finished: a panic came between.
+    /// Returns whether a round is unfinished, which means that a panic interrupted it.
     pub(super) fn is_in_round(&self) -> bool {
         self.round.left > 0
     }
 
-    /// Polls that did not fire yet.
+    /// Returns the number of armed socket polls.
     #[cfg(test)]
     pub(super) fn armed(&self) -> usize {
         self.polls.armed_count
     }
 
-    /// Calls of `io_uring_enter` and `io_uring_register`.
+    /// Returns the number of `io_uring_enter` and `io_uring_register` calls.
     pub(super) fn calls(&self) -> u64 {
         self.calls
     }
 
-    /// Entries put on the ring.
+    /// Returns the number of entries pushed to the ring.
     pub(super) fn entries(&self) -> u64 {
         self.entries
     }
 
     fn cancel(&mut self, which: CancelBuilder) {
         self.begin_round(1);
-        // SAFETY: a cancel is done inline and points at nothing.
+        // SAFETY: a cancellation is performed inline and points to no memory.
         unsafe { self.push_in_round(opcode::AsyncCancel2::new(which).build()) };
         self.finish_round();
     }
 
     /// # Safety
-    /// What the entry points at is valid until its completion was reaped.
+    /// The entry's memory must stay valid until its completion has been reaped.
     unsafe fn push(&mut self, entry: Entry) {
         if self.uring.submission().is_full() {
             self.enter(0);
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller keeps the entry's memory valid until its completion is reaped.
         let pushed = unsafe { self.uring.submission().push(&entry) };
         pushed.expect("an enter empties the submission queue");
         self.entries += 1;
     }
 
-    /// Submits all that is staged, and returns when at least `want` completions lie in the ring.
+    /// Submits all queued entries, and waits until at least `want` completions are available.
     fn enter(&mut self, want: usize) {
         for _ in 0..TRIES {
             self.calls += 1;
@@ -432,7 +445,7 @@ impl Ring {
                 Ok(_) => {}
                 Err(error) => match error.raw_os_error() {
                     Some(libc::EINTR) => {}
-                    // No memory for requests at the moment.
+                    // The kernel is temporarily out of memory for requests.
                     Some(libc::EAGAIN | libc::EBUSY) => thread::yield_now(),
                     _ => broken(&error),
                 },
@@ -442,8 +455,8 @@ impl Ring {
     }
 }
 
-/// Nothing on the ring is meant to start a kernel worker. Should one start all the same, there is only one, and it takes
-/// its time from this thread's cores.
+/// Limits the ring's kernel workers to one of each kind, on this thread's cores. No operation
+/// should start a worker, so this is only a safeguard.
 fn cap_workers(uring: &IoUring) {
     let submitter = uring.submitter();
     let capped = submitter.register_iowq_max_workers(&mut [1, 1]);
@@ -453,8 +466,8 @@ fn cap_workers(uring: &IoUring) {
     }
 }
 
-/// The kernel no longer takes a ring that it granted: there is no way on for this thread, and what is in flight is leaked as
-/// the panic unwinds.
+/// Panics because the kernel no longer accepts the ring, so this thread cannot continue. In-flight
+/// memory is leaked during unwinding.
 fn broken(error: &io::Error) -> ! {
     panic!("io_uring_enter: {error}; the ring of this thread is lost");
 }

@@ -26,19 +26,19 @@ use crate::io::{
     socket::IoFailure,
 };
 
-/// What a turn sends, and the message headers that it is sent with. Used again for each turn.
+/// The sends of one duty cycle and their message headers. The value is reused for each duty cycle.
 ///
 /// # Soundness
-/// During a round the kernel reads the headers, the small bytes and the spans of the staged sends. All of them are owned by
-/// this value, and none is touched until the ring says that the round is done.
+/// During a round, the kernel reads the headers, copied frames and spans of the queued sends. This
+/// value owns all of them, and touches none until the round has finished.
 pub(super) struct Sends {
     messages: Box<[Message]>,
-    /// The desk's copied frames, for the time of the turn's sends.
+    /// The agent's copied frames, held here while its sends are performed.
     small: Vec<u8>,
     staged: Vec<Staged>,
-    /// What is to be sent, in order per socket.
+    /// The messages to send, in order per socket.
     pieces: Vec<Piece>,
-    /// What a round leaves for the next one.
+    /// The messages that remain for the next round.
     left: Vec<Piece>,
 }
 
@@ -48,7 +48,8 @@ struct Staged {
     failure: Option<i32>,
 }
 
-/// A message: a whole send, or one segment of it where the kernel takes no segmented sends. Ordered by socket, then as staged.
+/// One `sendmsg`: a whole send, or one of its segments if the kernel rejects segmented sends.
+/// Pieces sort by socket, and then in queue order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Piece {
     socket: u16,
@@ -69,12 +70,12 @@ impl Sends {
         }
     }
 
-    /// Takes the desk's copied frames, in exchange for an empty buffer.
+    /// Takes the agent's buffer of copied frames, in exchange for an empty one.
     pub(super) fn begin(&mut self, small: &mut Vec<u8>) {
         mem::swap(&mut self.small, small);
     }
 
-    /// Gives the desk its buffer back.
+    /// Returns the buffer of copied frames to the agent's queue.
     pub(super) fn end(&mut self, small: &mut Vec<u8>) {
         mem::swap(&mut self.small, small);
     }
@@ -87,7 +88,7 @@ impl Sends {
         });
     }
 
-    /// Sends everything added, and posts how each send ended, in the order they were staged.
+    /// Performs all added sends, and posts their completions in queue order.
     pub(super) fn perform(
         &mut self,
         sockets: &mut AgentSockets,
@@ -125,7 +126,7 @@ impl Sends {
         }
     }
 
-    /// Sends as many pieces as one round takes, and sorts out what is left.
+    /// Submits as many pieces as fit into one round, and keeps the unsent ones for the next.
     fn round(&mut self, sockets: &mut AgentSockets, ring: &mut Ring, work: &mut IoWork) {
         let count = self.pieces.len().min(ring.round_capacity());
         ring.begin_round(count);
@@ -146,9 +147,9 @@ impl Sends {
             if at + 1 < count && pieces[at + 1].socket == piece.socket {
                 entry = linked(entry);
             }
-            // SAFETY: MSG_DONTWAIT makes the kernel do it inline. The header, and through it the address, the control
-            // bytes and the payload, are owned by `self`, which is borrowed here and not touched until the round is
-            // done; if that unwinds, the backend leaks `self`.
+            // SAFETY: `MSG_DONTWAIT` makes the kernel send inline. `self` owns the header, address,
+            // control bytes and payload, and does not touch them until the round has finished. If
+            // that unwinds, the backend leaks `self`.
             unsafe { ring.push_in_round(entry) };
         }
         ring.finish_round();
@@ -164,13 +165,14 @@ impl Sends {
         mem::swap(&mut self.pieces, &mut self.left);
     }
 
-    /// Sends a piece with a plain call, between two rounds.
+    /// Sends a piece with a plain system call, between two rounds.
     fn send_now(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
         let fd = sockets.get(piece.socket).fd.as_raw_fd();
         let send = &self.staged[piece.send].send;
         let bytes = (piece.bytes(send, &self.small), piece.len);
         work.system_calls += 1;
-        // SAFETY: the bytes are owned by `self` during the call. The kernel is done with the headers of the last round.
+        // SAFETY: `self` owns the bytes during the call, and the kernel has finished with the last
+        // round's headers.
         let sent =
             unsafe { datagram::send(fd, &mut self.messages[0], bytes, piece.segment, send.to) };
         let result = match sent {
@@ -189,7 +191,8 @@ impl Sends {
             return;
         }
         match -result {
-            // One before it in its chain failed; whether it may be tried now depends on that one.
+            // An earlier send in the chain failed, and its error determines whether this one is
+            // retried.
             libc::ECANCELED => self.keep(piece, sockets, work),
             libc::EAGAIN => {
                 socket.way = Way::Refused;
@@ -206,7 +209,8 @@ impl Sends {
         }
     }
 
-    /// Puts a piece aside for the next round, if it may still be sent, or sends it now.
+    /// Decides what happens to an unsent piece: it fails, is split, is sent now with a plain call,
+    /// or waits for the next round.
     fn keep(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
         let socket = sockets.get(piece.socket);
         let staged = &mut self.staged[piece.send];
@@ -229,7 +233,7 @@ impl Sends {
 }
 
 impl Piece {
-    /// Where its bytes are.
+    /// Returns a pointer to the piece's payload.
     fn bytes(&self, send: &Send, small: &[u8]) -> *const u8 {
         let bytes = match &send.payload {
             Payload::Span(span) => span.as_ptr().cast_const(),
@@ -238,7 +242,7 @@ impl Piece {
         bytes.wrapping_add(self.at)
     }
 
-    /// One for each segment.
+    /// Splits the piece into one piece per segment.
     fn parts(self, segment: u16) -> impl Iterator<Item = Self> {
         let step = usize::from(segment.max(1));
         (0..self.len).step_by(step).map(move |at| Self {
@@ -251,7 +255,7 @@ impl Piece {
 }
 
 impl Staged {
-    /// The first failure counts.
+    /// Records an error, unless the send already has one.
     fn fail(&mut self, errno: i32) {
         self.failure.get_or_insert(errno);
     }

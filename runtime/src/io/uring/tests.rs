@@ -1,4 +1,5 @@
-//! What can only be seen from inside: sockets that are full, operations that never end, agents that are gone.
+//! Tests that need the backend's internals: full sockets, operations that never complete, and
+//! agents that have finished.
 
 use std::{
     fs,
@@ -35,7 +36,7 @@ const AGENT: AgentId = AgentId {
     generation: 0,
 };
 
-/// `None` where the kernel gives no ring.
+/// Returns a backend, or `None` if `io_uring` is unavailable.
 fn ring() -> Option<RingBackend> {
     sized(RingSizes::default())
 }
@@ -53,7 +54,7 @@ fn queues(agent: AgentId) -> IoQueues {
     IoQueues::of(agent, RegionMapper::of_files(), Rng::with_seed(1))
 }
 
-/// One turn of an agent: its completions, and what `stage` returns.
+/// Runs one duty cycle of an agent, and returns its completions and the result of `stage`.
 fn turn<T>(
     backend: &mut dyn Backend,
     queues: &mut IoQueues,
@@ -76,7 +77,7 @@ fn turn<T>(
 fn path(test: &str) -> PathBuf {
     let thread = thread::current().id();
     let name = format!("taranis-{}-{thread:?}-{test}", std::process::id());
-    // On disk, beside the test's binary.
+    // Use the test binary's directory, which is on a disk.
     std::env::current_exe().unwrap().with_file_name(name)
 }
 
@@ -93,7 +94,7 @@ fn open(path: &Path, access: FileAccess, opening: Opening) -> FileToken {
     }
 }
 
-/// A pipe with a name: what is read from it never comes.
+/// Opens a named pipe, from which a read blocks until the test writes to it.
 fn pipe(path: &Path) -> FileToken {
     let name = std::ffi::CString::new(path.to_str().unwrap()).unwrap();
     // SAFETY: the name is a C string that outlives the call.
@@ -125,8 +126,9 @@ fn set_option(fd: &impl AsRawFd, option: libc::c_int, value: libc::c_int) {
     assert_eq!(set, 0);
 }
 
-/// A UDP socket on loopback is never full (what it sends is the receiver's at once), so this is a local one, which is full
-/// when the other end does not read. While another thread makes gaps at random times, nothing may overtake what was refused.
+/// Checks that no send overtakes a rejected one while another thread frees buffer space at random
+/// times. A loopback UDP socket never fills up, so this uses a Unix socket, which does when its
+/// peer stops reading.
 fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
     const TURNS: usize = 2_000;
     const SENDS: u32 = 32;
@@ -140,7 +142,7 @@ fn nothing_overtakes_what_a_full_socket_refused(backend: &mut dyn Backend) {
     let done = AtomicBool::new(false);
     let (accepted, refusals, arrived) = thread::scope(|scope| {
         let reader = scope.spawn(|| read_all(&theirs, &done));
-        // Also when an assertion fails: the scope waits for the reader.
+        // The guard stops the reader even if an assertion fails, because the scope joins it.
         let stop = StopReading(&done);
         let (mut next, mut refusals) = (0u32, 0);
         for _ in 0..TURNS {
@@ -218,7 +220,7 @@ fn nothing_overtakes_what_a_full_socket_refused_with_plain_calls() {
     nothing_overtakes_what_a_full_socket_refused(&mut plain());
 }
 
-/// Without checksums the kernel refuses to cut a send into segments, as it does on some devices.
+/// With checksums disabled, the kernel rejects segmented sends, as it does on some devices.
 fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend) {
     let (from, to) = (udp(), udp());
     let SocketSource::Os(fd) = &from.source else {
@@ -232,7 +234,7 @@ fn sends_segments_one_by_one_where_the_kernel_does_not(backend: &mut dyn Backend
     let (_, staged) = turn(backend, &mut queues, |cycle| {
         let from = cycle.net.adopt(from, Interest::SendOnly).unwrap();
         cycle.net.adopt(to, Interest::Receive).unwrap();
-        // Two entries in front, so that a ring of four has no room for a chain of four.
+        // Queue two reads first, so that a ring of four entries has no room for a chain of four.
         let path = path("front");
         let token = open(&path, FileAccess::Buffered, Opening::New { len: 8 });
         fs::remove_file(path).unwrap();
@@ -299,7 +301,7 @@ fn sends_segments_one_by_one_with_plain_calls() {
     sends_segments_one_by_one_where_the_kernel_does_not(&mut plain());
 }
 
-/// Turns until no file is open any more; gives the completions that came meanwhile.
+/// Runs duty cycles until all files are closed, and returns the completions that arrived.
 fn until_files_are_closed(
     backend: &mut RingBackend,
     queues: &mut IoQueues,
@@ -362,16 +364,17 @@ fn retiring_an_agent_ends_a_read_that_would_never_end() {
     assert!(until_files_are_closed(&mut backend, &mut other).is_empty());
 }
 
-/// What becomes of an agent and its thread after it staged its last writes.
+/// What happens to an agent and its thread after the agent has queued its last writes.
 #[derive(Clone, Copy, Debug)]
 enum End {
     ThreadGoesOn,
     ThreadEnds,
-    /// Without having retired its agents.
+    /// The backend is dropped without retiring its agents.
     BackendDropped,
 }
 
-/// Writes that find no room on the ring wait for it, and the kernel fills no hole without waiting: none of them is lost.
+/// No write is lost, even if it must wait for room on the ring or falls into a hole, which the
+/// kernel cannot fill without blocking.
 #[test]
 fn the_last_writes_of_an_agent_take_place() {
     let path = path("last");
@@ -417,7 +420,7 @@ fn the_last_writes_of_an_agent_take_place() {
     }
 }
 
-/// A mapping that only a read under way still holds.
+/// Starts a read that never completes, into a mapping that only this read keeps alive.
 fn stage_endless_read(backend: &mut RingBackend, mapped: &Path) {
     turn(backend, &mut queues(AGENT), |cycle| {
         let file = cycle

@@ -1,4 +1,4 @@
-//! What every backend must do with chores.
+//! Conformance tests for blocking operations, which every backend must pass.
 
 use std::{net::Ipv4Addr, path::PathBuf, thread};
 
@@ -32,10 +32,10 @@ pub(crate) fn a_desk_on_another_thread_does_blocking_ops(make: Make) {
     });
 }
 
-/// A name server that does not answer is given many seconds: whoever waits for a file meanwhile has it.
+/// A lookup at an unresponsive DNS server takes many seconds, and must not delay file operations.
 pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
     let (queues, counter) = BlockingWorker::new();
-    // It has no turns yet: so long its look-up takes.
+    // The DNS worker is not run yet, which simulates a slow lookup.
     let (resolver, counter) = counter.with_resolver();
     let halt = Halt::new();
     let [theirs, its] = [halt.clone(), halt.clone()];
@@ -54,7 +54,8 @@ pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
     });
 }
 
-/// What lies at a desk when it ends, and what is asked for later, is done all the same: after a fault, all threads close at once.
+/// Operations that are pending when the worker stops, or requested later, are still performed. This
+/// matters because all threads close at once after an error.
 pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     let (queues, counter) = BlockingWorker::new();
     let mut seats = Seats::new(1, make(Some(counter)));
@@ -75,7 +76,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     });
     seats.cycle();
     let halt = Halt::new();
-    // The one before it goes on, so that the thread and its agents live on.
+    // The first agent keeps running, so the thread and the closed worker stay alive.
     let mut theirs = invoker(vec![Box::new(Lingers), Box::new(queues)], halt.clone());
     halt.request("test", "the desk closes");
     assert!(matches!(theirs.cycle().unwrap(), CycleStatus::Worked(_)));
@@ -91,8 +92,8 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     );
 }
 
-/// What an agent asks for in its last turns is done, though nobody hears of it: also when its thread ends with them, and the desk
-/// closes after it.
+/// Operations that an agent requests in its last duty cycles are performed although no completion
+/// is delivered, even if its thread ends before the worker closes.
 pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
     for has_desk in [false, true] {
         let directory = directory("last-wish");
@@ -111,7 +112,7 @@ pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
     }
 }
 
-/// Asks for directories and is at its end.
+/// An agent that requests one directory in its only duty cycle, and another when it closes.
 struct Testator {
     wishes: [PathBuf; 2],
 }
@@ -141,7 +142,7 @@ impl Agent for Testator {
     }
 }
 
-/// Never at its end.
+/// An agent that stays idle until it is closed.
 struct Lingers;
 
 impl Agent for Lingers {

@@ -1,4 +1,4 @@
-//! What every backend must do with durable files.
+//! Conformance tests for durable files, which every backend must pass.
 
 use taranis_runtime::{
     halt::Halt,
@@ -151,16 +151,18 @@ pub(crate) fn a_released_file_has_ended_everything_staged_before(make: Make, gro
     }
 }
 
-/// Two agents that share a thread, and a desk for what waits for the disk that has no turns yet: so slow the disk is.
+/// Returns two agents on one thread, and an fsync worker that is not run yet, which simulates a
+/// slow disk.
 fn with_slow_disk(make: Make) -> (Seats, FsyncWorker) {
     let (nobody, counter) = BlockingWorker::new();
-    // All other chores are done inline.
+    // Without the blocking worker, all other blocking operations are performed inline.
     drop(nobody);
     let (queues, counter) = counter.with_flushes();
     (Seats::new(2, make(Some(counter))), queues)
 }
 
-/// Stages on a file what waits for the disk, and what does not, over the same bytes; then lets go of it.
+/// Queues operations that wait for the disk and others that do not, all on the same bytes, and then
+/// releases the file.
 fn stage_flushes(seats: &mut Seats, file: File, region: &Region) -> Vec<Ticket> {
     let region = region.clone();
     seats.turn(0, move |cycle| {
@@ -183,7 +185,8 @@ fn pages() -> Region {
     region
 }
 
-/// One slow flush must not cost those who share the thread their turns, nor its file the order of what is staged.
+/// A slow fsync must neither stall the other agents on the thread nor reorder the file's
+/// operations.
 pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     let directory = SYSTEM.directory("slow-disk");
     let (mut seats, queues) = with_slow_disk(make);
@@ -216,7 +219,8 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     assert_eq!(read, [2; PAGE]);
 }
 
-/// A write into the page cache may wait as well, and nobody can tell before: who can't wait has none made on its thread.
+/// A write to the page cache can block unpredictably too, so a patient file is never written on its
+/// agent's thread.
 pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     let directory = SYSTEM.directory("patient");
     let (mut seats, queues) = with_slow_disk(make);
@@ -241,12 +245,12 @@ pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     assert_eq!((SYSTEM.read)(&path), [1; PAGE]);
 }
 
-/// Bytes that are not in the page cache are waited for where all waits for the disk are.
+/// A read of data that is not in the page cache goes to the fsync worker.
 pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
     let directory = SYSTEM.directory("slow-read");
     let path = directory.path.join("file");
     (SYSTEM.write)(&path, &[7; PAGE]);
-    // As the system answers where it would have to wait.
+    // `EAGAIN` is what the kernel returns for a cache miss.
     refusing(libc::SYS_preadv2, libc::EAGAIN, || {
         let (mut seats, queues) = with_slow_disk(make);
         let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
@@ -265,7 +269,8 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
     });
 }
 
-/// What lies at the desk takes place, whichever thread ends first; and so does what comes after the desk.
+/// Calls pending at the fsync worker are performed whichever thread ends first, and so are calls
+/// queued after the worker has stopped.
 pub(crate) fn no_flush_is_lost_when_a_thread_ends(make: Make) {
     let directory = SYSTEM.directory("ends");
     for desk_ends_first in [false, true] {

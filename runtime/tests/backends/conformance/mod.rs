@@ -1,4 +1,5 @@
-//! What every backend must do. A backend's own file gives a maker and asks for counters afterwards.
+//! The conformance tests that every backend must pass. Each backend's own test file supplies a
+//! factory and checks the I/O counters.
 
 pub(crate) mod blocking;
 pub(crate) mod files;
@@ -19,25 +20,27 @@ use taranis_runtime::{
 
 use crate::agents::{Datagrams, Seen, Writer};
 
-/// Cycles after which a run counts as stuck; each idle one parks for up to a millisecond.
+/// The number of cycles after which a run counts as stuck. Each idle one parks for up to a
+/// millisecond.
 const CYCLES: usize = 20_000;
 
-/// Makes a backend's maker; without a counter, chores are done inline.
+/// A factory for the backend under test. Without a worker handle, blocking operations are performed
+/// inline.
 pub(crate) type Make = fn(Option<BlockingOpCounter>) -> BackendMaker;
 
-/// Where a backend's files are, for what tests do to them behind its back.
+/// Direct access to the file system of the backend under test, bypassing the backend.
 pub(crate) struct Ground {
-    /// Is told each directory that a test uses.
+    /// Prepares a directory that a test is about to use.
     pub(crate) prepare: fn(&Path),
     pub(crate) write: fn(&Path, &[u8]),
     pub(crate) read: fn(&Path) -> Vec<u8>,
     pub(crate) remove: fn(&Path),
-    /// A file that is there and has no room.
+    /// Returns the path of an existing file on a full device.
     pub(crate) full: fn() -> PathBuf,
 }
 
 impl Ground {
-    /// A fresh directory there.
+    /// Creates a fresh directory on this file system.
     pub(crate) fn directory(&self, test: &str) -> Directory {
         let directory = directory(test);
         (self.prepare)(&directory.path);
@@ -45,7 +48,7 @@ impl Ground {
     }
 }
 
-/// The system's files.
+/// The real file system.
 pub(crate) const SYSTEM: Ground = Ground {
     prepare: |_| {},
     write: |path, bytes| fs::write(path, bytes).unwrap(),
@@ -60,7 +63,7 @@ pub(crate) struct Directory {
 }
 
 pub(crate) fn directory(test: &str) -> Directory {
-    // The tests of several backends run at the same time.
+    // Include the thread id, because the tests of several backends run concurrently.
     let thread = std::thread::current().id();
     let name = format!("{}-{thread:?}-{test}", std::process::id());
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -70,12 +73,12 @@ pub(crate) fn directory(test: &str) -> Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // What is left of a failed test is found by its name.
+        // If this fails, the directory's name identifies the test that left it.
         let _ = fs::remove_dir_all(&self.path);
     }
 }
 
-/// Runs agents on this thread until all are at their end.
+/// Runs agents on this thread until all have finished.
 pub(crate) fn run_here(agents: Vec<Box<dyn Agent>>, backend: BackendMaker) -> IoWork {
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     let mut invoker = Invoker::new(agents, backend, Rng::with_seed(1), Halt::new(), on_fault);
@@ -117,12 +120,12 @@ pub(crate) fn writes_and_reads_back(
     work
 }
 
-/// For backends that are to be had everywhere.
+/// The availability check for backends that work everywhere.
 pub(crate) fn always() -> bool {
     true
 }
 
-/// Runs every case with one backend, if it is to be had here.
+/// Generates all conformance tests for one backend. They do nothing if the backend is unavailable.
 macro_rules! conforms {
     ($make:path) => {
         $crate::conformance::conforms!($make, $crate::conformance::SYSTEM);

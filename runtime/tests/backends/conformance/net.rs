@@ -1,4 +1,4 @@
-//! What every backend must do with datagrams.
+//! Conformance tests for datagrams, which every backend must pass.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -89,7 +89,8 @@ pub(crate) fn sends_segments_and_splits_joined_ones(make: Make) {
     );
 }
 
-/// Over the loopback interface, to two members that share a port with one of another group.
+/// Multicast over loopback reaches two group members that share their port with a member of another
+/// group.
 pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
     let mut seats = Seats::new(1, make(None));
     let group = |last| IpAddr::from([224, 20, 30, last]);
@@ -240,7 +241,7 @@ pub(crate) fn an_agent_that_is_gone_holds_nothing_and_disturbs_nobody(make: Make
     assert_eq!((came[0].socket, came[0].from), (socket, gone));
 }
 
-/// Four agents come to their end with as much mail as an agent can have.
+/// Four agents finish with full completion queues, and their receive buffers must be reclaimed.
 pub(crate) fn agents_that_are_gone_leave_room_for_others_mail(make: Make) {
     let mut seats = Seats::new(5, make(None));
     let (own, address) = seats.bind(4, Interest::Receive);
