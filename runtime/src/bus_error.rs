@@ -5,7 +5,7 @@
 
 use std::{io, mem, ptr};
 
-const MESSAGE: &[u8] = b"a page of a mapped file can't be had (SIGBUS): most likely there is no room left where the driver's directory is, or an archive's\n";
+const MESSAGE: &[u8] = b"cannot access a page of a mapped file (SIGBUS): most likely there is no space left on the file system of the Aeron directory or of an archive directory\n";
 
 /// Installs a handler that prints the likely cause of a SIGBUS to standard error. The signal still
 /// terminates the process.
@@ -67,6 +67,6 @@ mod tests {
             .unwrap();
         assert_eq!(output.status.signal(), Some(libc::SIGBUS), "{output:?}");
         let told = String::from_utf8(output.stderr).unwrap();
-        assert!(told.contains("no room left"), "{told}");
+        assert!(told.contains("no space left"), "{told}");
     }
 }

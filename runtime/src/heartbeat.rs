@@ -102,7 +102,7 @@ impl Heartbeats {
             let this = thread::current();
             News::Thread(Watched {
                 id: this.id(),
-                name: this.name().unwrap_or("without a name").to_owned(),
+                name: this.name().unwrap_or("unnamed").to_owned(),
                 agents,
                 clock,
                 signs: Vec::new(),
@@ -143,7 +143,7 @@ impl Watched {
         let held = self.clock.held_up(now.mono_ns);
         let Some((agent, held_ns)) = held.filter(|(_, held_ns)| *held_ns >= HELD_UP_NS) else {
             if self.told_ns > 0 {
-                tracing::info!("thread {} goes on", self.name);
+                tracing::info!("thread {} has resumed", self.name);
                 self.told_ns = 0;
             }
             return None;
@@ -151,10 +151,10 @@ impl Watched {
         self.signs.retain_mut(|sign| sign.beat(now));
         if held_ns >= TOLD_NS.max(self.told_ns.saturating_mul(2)) {
             self.told_ns = held_ns;
-            let agent = self.agents.get(agent).map_or("nobody", String::as_str);
+            let agent = self.agents.get(agent).map_or("an agent", String::as_str);
             let seconds = held_ns / 1_000_000_000;
             tracing::warn!(
-                "{agent} has held up thread {} for {seconds} s: a callback that has not returned, or a disk that does not answer",
+                "{agent} has blocked thread {} for {seconds} s: a callback has not returned, or a disk is not responding",
                 self.name
             );
         }
@@ -240,7 +240,7 @@ mod tests {
             clock.clone(),
         );
         heartbeats.keep(Box::new(Counted(beat.clone(), 20 * SECOND)));
-        assert_eq!(agent.look(at(0)), 0, "nobody has a turn");
+        assert_eq!(agent.look(at(0)), 0, "no agent is running");
         clock.begin(1, 0);
         assert_eq!(
             agent.look(Now {
@@ -249,16 +249,16 @@ mod tests {
             }),
             0
         );
-        assert_eq!(beat.load_acquire(), -1, "its own turns give them");
+        assert_eq!(beat.load_acquire(), -1, "not stalled yet");
         for seconds in [1, 12, 20, 21] {
             assert_eq!(agent.look(at(seconds)), 1);
         }
         assert_eq!(
             beat.load_acquire(),
             20 * SECOND,
-            "then nobody needed it any more"
+            "the writer was removed after it returned false"
         );
-        assert_eq!(agent.threads[0].told_ns, 12 * SECOND, "not in every look");
+        assert_eq!(agent.threads[0].told_ns, 12 * SECOND, "logged rarely");
         clock.end();
         assert_eq!(agent.look(at(22)), 0);
     }

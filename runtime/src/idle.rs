@@ -297,7 +297,7 @@ mod tests {
         assert!(!wait_policy.note(CycleStatus::Worked(3)));
         assert!(!wait_policy.may_wait(), "there may be more");
         assert_eq!([(); 2].map(|()| wait(&mut wait_policy)), [LONGEST_NS; 2]);
-        assert!(wait_policy.note(CycleStatus::Worked(1)), "nobody rang");
+        assert!(wait_policy.note(CycleStatus::Worked(1)), "no wake-up");
         wait_policy.lose();
         let waits = [(); 4].map(|()| wait(&mut wait_policy));
         assert_eq!(waits, [SHORT_NS, 2 * SHORT_NS, LONGEST_NS, LONGEST_NS]);
@@ -323,7 +323,7 @@ mod tests {
         wait_policy.waited(LONGEST_NS, Woken::Due, BRISK_NS);
         assert!(
             !wait_policy.note(CycleStatus::Worked(1)),
-            "an agent had asked"
+            "an agent's deadline was due"
         );
     }
 

@@ -8,7 +8,7 @@ pub struct Core(pub usize);
 
 /// The error for a core that this process cannot use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("core {core} can't be had; this process may run on cores {allowed:?}")]
+#[error("core {core} is not available; this process may run on cores {allowed:?}")]
 pub struct CoreRefused {
     /// The requested core.
     pub core: usize,

@@ -169,7 +169,7 @@ impl Started {
             return None;
         }
         let thread = self.thread.thread().name().unwrap_or_default().to_owned();
-        tracing::info!("thread {thread} is in a call that does not return, and is left");
+        tracing::info!("thread {thread} is blocked in a call; shutdown continues without it");
         Some(Left { thread, held_ns })
     }
 }
@@ -211,7 +211,7 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
     }
     if let Some(core) = plan.core {
         if let Err(refusal) = pin::pin_current_thread(core) {
-            tracing::warn!("thread {}: {refusal}; it runs unpinned", plan.name);
+            tracing::warn!("thread {}: {refusal}; the thread runs unpinned", plan.name);
         }
     } else if let [only] = pin::present_cores()[..]
         && pin::allowed_cores().len() > 1
@@ -219,7 +219,7 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
         static SAID: Once = Once::new();
         SAID.call_once(|| {
             tracing::warn!(
-                "thread {} and others without a core of their own all run on core {}, to which whoever started them is bound",
+                "thread {} and other unpinned threads all run on core {}, because they inherited the affinity of the thread that started them",
                 plan.name,
                 only.0
             );
@@ -265,7 +265,7 @@ fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
 fn text_of(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("without a text")
+        .unwrap_or("no message")
 }
 
 #[cfg(test)]

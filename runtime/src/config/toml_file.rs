@@ -159,18 +159,18 @@ fn likely_cause(text: &str, at: usize) -> String {
         .next()
         .unwrap_or_default();
     if line.starts_with("```") {
-        return "; the line is a fence of Markdown, and has to go".to_owned();
+        return "; the line is a Markdown code fence and must be removed".to_owned();
     }
     let is_odd = |c: &char| !c.is_ascii() && !c.is_alphanumeric();
     if let Some(odd) = line.chars().find(is_odd) {
         let code = u32::from(odd);
         return format!(
-            "; the line has `{odd}` (U+{code:04X}): quotes, blanks and signs must be plain ones"
+            "; the line contains `{odd}` (U+{code:04X}), but quotes, spaces and punctuation must be ASCII"
         );
     }
     let value = line.split_once('=').map_or("", |(_, value)| value.trim());
     if value.starts_with(|c: char| c.is_ascii_digit()) && value.parse::<f64>().is_err() {
-        return "; what is more than a plain number stands in quotes, as \"16m\" or \"10s\""
+        return "; a value that is not a plain number must be quoted, as in \"16m\" or \"10s\""
             .to_owned();
     }
     String::new()
@@ -274,8 +274,8 @@ mod tests {
             ("length = “4k”", "U+201C"),
             ("length\u{a0}= 4096", "U+00A0"),
             ("```toml", "Markdown"),
-            ("length = 4k", "stands in quotes"),
-            ("length = 4 KB", "stands in quotes"),
+            ("length = 4k", "must be quoted"),
+            ("length = 4 KB", "must be quoted"),
         ] {
             let text = format!("[node]\n{line}\n");
             let refused = TomlFile::parse("a.toml", &text).err().unwrap().to_string();

@@ -235,7 +235,7 @@ impl AgentGroup {
         let mut queues = slot
             .queues
             .take()
-            .expect("an agent in its slot has its desk there");
+            .expect("an agent in its slot has its queues there");
         self.backend.deliver(&mut queues);
         let had_mail = !queues.mail.is_empty();
         queues.wake.reset();

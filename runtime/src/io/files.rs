@@ -84,7 +84,7 @@ impl FileSource {
     pub(crate) fn into_os(self) -> OwnedFd {
         match self {
             Self::Os(fd) => fd,
-            Self::Simulated(_) => panic!("a thread of the system adopts a simulated file"),
+            Self::Simulated(_) => panic!("a real backend cannot adopt a simulated file"),
         }
     }
 }
@@ -279,7 +279,7 @@ impl FileOps {
         self.must_hold(file);
         if self.transfers == FILE_OPS_PER_TURN {
             return Err(Full {
-                what: "a turn's file queue",
+                what: "a duty cycle's file queue",
                 limit: FILE_OPS_PER_TURN,
             });
         }
@@ -290,7 +290,7 @@ impl FileOps {
     fn must_hold(&self, file: File) {
         assert!(
             self.files.holds(file.slot, file.generation),
-            "{file:?} was released before"
+            "{file:?} was already released"
         );
     }
 }

@@ -241,7 +241,7 @@ impl FlushLink {
             self.under_way -= 1;
             let place = self.busy.iter().position(|file| *file == reply.file);
             self.busy
-                .swap_remove(place.expect("what is under way keeps its file busy"));
+                .swap_remove(place.expect("an outstanding call keeps its file busy"));
             deliver(reply.ticket, reply.outcome);
         }
     }
@@ -272,7 +272,7 @@ impl FlushLink {
 fn say_inline(said: &mut bool) {
     if !std::mem::replace(said, true) {
         tracing::info!(
-            "writes that wait for the disk are made on the thread of their agents, which a slow disk holds up"
+            "fsyncs and synchronous writes run on their agents' own thread, so a slow disk will stall that thread"
         );
     }
 }

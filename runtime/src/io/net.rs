@@ -209,7 +209,7 @@ impl NetOut {
             return Ok(());
         }
         Err(Full {
-            what: "a turn's send queue",
+            what: "a duty cycle's send queue",
             limit: SENDS_PER_TURN,
         })
     }
@@ -238,7 +238,7 @@ impl NetOut {
     fn must_hold(&self, socket: Socket) {
         assert!(
             self.sockets.holds(socket.slot, socket.generation),
-            "{socket:?} was released before"
+            "{socket:?} was already released"
         );
     }
 }

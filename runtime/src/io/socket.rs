@@ -34,7 +34,7 @@ impl SocketSource {
     pub(crate) fn into_os(self) -> OwnedFd {
         match self {
             Self::Os(fd) => fd,
-            Self::Simulated(_) => panic!("a thread of the system adopts a simulated socket"),
+            Self::Simulated(_) => panic!("a real backend cannot adopt a simulated socket"),
         }
     }
 }

@@ -27,7 +27,7 @@ pub struct Placement {
 #[non_exhaustive]
 pub enum LayoutError {
     /// An agent has no thread.
-    #[error("layout: no thread takes role `{role}`; the threads take {taken:?}")]
+    #[error("layout: no thread runs role `{role}`; the layout lists {taken:?}")]
     RoleWithoutThread {
         /// The role.
         role: String,
@@ -36,7 +36,7 @@ pub enum LayoutError {
     },
     /// A role is listed twice.
     #[error(
-        "layout: role `{role}` stands on thread `{first}` and on thread `{second}`; one is allowed"
+        "layout: role `{role}` is listed on thread `{first}` and on thread `{second}`; list it only once"
     )]
     RoleTwice {
         /// The role.
@@ -58,7 +58,7 @@ pub enum LayoutError {
     },
     /// The layout names a core that the process may not use.
     #[error(
-        "layout: thread `{thread}` wants core {core}; this process may run on cores {allowed:?}"
+        "layout: thread `{thread}` requests core {core}; this process may run on cores {allowed:?}"
     )]
     CoreNotAllowed {
         /// The thread.
@@ -288,16 +288,16 @@ mod tests {
         let errors = layout.assign(&NODE, &TWO_CORES).unwrap_err();
         let texts: Vec<_> = errors.iter().map(ToString::to_string).collect();
         assert!(
-            texts[0].contains("`sender` stands on thread `driver` and on thread `node`"),
+            texts[0].contains("`sender` is listed on thread `driver` and on thread `node`"),
             "{texts:?}"
         );
         assert!(texts[1].contains("lists role `sendr`"), "{texts:?}");
         assert!(
-            texts[2].contains("wants core 7; this process may run on cores [0, 1]"),
+            texts[2].contains("requests core 7; this process may run on cores [0, 1]"),
             "{texts:?}"
         );
         assert!(
-            texts[3].contains("no thread takes role `archive-conductor`"),
+            texts[3].contains("no thread runs role `archive-conductor`"),
             "{texts:?}"
         );
     }

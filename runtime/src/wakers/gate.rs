@@ -18,7 +18,7 @@
 //! | 64 + 8 n | the id of a client that sends wake-ups, or 0 if the slot is free | the client; the conductor frees it if the client has died | the driver's conductor, relaxed |
 #![expect(
     clippy::disallowed_types,
-    reason = "a pipe is no file, but what wakes threads"
+    reason = "this `File` is a wake-up pipe, not a durable file"
 )]
 
 use std::{
@@ -296,7 +296,7 @@ impl Pipe {
         let file = options.custom_flags(libc::O_NONBLOCK).open(path)?;
         let about = file.metadata()?;
         if !about.file_type().is_fifo() {
-            return Err(io::Error::new(ErrorKind::InvalidData, "no named pipe"));
+            return Err(io::Error::new(ErrorKind::InvalidData, "not a named pipe"));
         }
         Ok(Self {
             file,

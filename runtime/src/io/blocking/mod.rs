@@ -182,7 +182,7 @@ impl BlockingOps {
     pub fn ask(&mut self, blocking_op: BlockingOp) -> Result<Ticket, Full> {
         if self.under_way == BLOCKING_OPS_PER_AGENT {
             return Err(Full {
-                what: "an agent's chores",
+                what: "an agent's queue of blocking operations",
                 limit: BLOCKING_OPS_PER_AGENT,
             });
         }

@@ -111,7 +111,7 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
 /// would make a direct write block.
 #[expect(
     clippy::disallowed_types,
-    reason = "a chore is where the system's files are"
+    reason = "blocking operations are what accesses real files"
 )]
 fn clear_way(file: &fs::File, len: u64) -> io::Result<()> {
     allocate(file, len)?;
@@ -151,7 +151,7 @@ pub(crate) fn unlink(path: &Path) -> io::Result<()> {
 
 #[expect(
     clippy::disallowed_types,
-    reason = "a chore is where the system's files are"
+    reason = "blocking operations are what accesses real files"
 )]
 pub(crate) fn sync_directory_of(path: &Path) -> io::Result<()> {
     let parent = path

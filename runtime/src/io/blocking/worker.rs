@@ -359,7 +359,7 @@ mod tests {
         );
         assert_eq!([queues.turn(0), queues.turn(0), queues.turn(0)], [1, 1, 0]);
         let Ok(Reply::Done(_, Outcome::Addresses(_))) = replies.try_recv() else {
-            panic!("the chore behind the bind is done");
+            panic!("the operation after the bind has completed");
         };
         (queues, held, replies)
     }

@@ -79,7 +79,7 @@ impl AgentFiles {
         let open = self.open[usize::from(file.slot)]
             .as_ref()
             .filter(|(handle, _)| *handle == file);
-        let (_, open) = open.expect("the desk hands out handles of adopted files only");
+        let (_, open) = open.expect("handles are only issued for adopted files");
         Arc::clone(open)
     }
 }

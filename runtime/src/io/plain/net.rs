@@ -161,7 +161,7 @@ impl AgentSockets {
         let socket = self.open[usize::from(send.socket.slot)]
             .as_mut()
             .filter(|open| open.handle == send.socket);
-        let socket = socket.expect("the desk hands out handles of adopted sockets only");
+        let socket = socket.expect("handles are only issued for adopted sockets");
         let bytes = match &send.payload {
             Payload::Span(span) => (span.as_ptr().cast_const(), span.len()),
             Payload::Small { at, len } => {

@@ -176,7 +176,7 @@ impl Files {
     pub(super) fn settle(&mut self, ring: &mut Ring, work: &mut IoWork, post: &mut Post<'_>) {
         while let Some((index, result)) = ring.take_transfer() {
             let ended = self.under_way[index as usize].take();
-            let transfer = ended.expect("the ring gives back what was put on it, once");
+            let transfer = ended.expect("the ring completes each transfer exactly once");
             self.free.push(index);
             self.end(transfer, result, ring, work, post);
         }
@@ -283,7 +283,7 @@ impl Files {
     }
 
     fn start(&mut self, transfer: Transfer, ring: &mut Ring) {
-        let index = self.free.pop().expect("the caller saw a free place");
+        let index = self.free.pop().expect("the caller checked for a free slot");
         let entry = entry_for(&transfer, self.at(transfer.file));
         self.under_way[index as usize] = Some(transfer);
         // SAFETY: the entry points only to the span's bytes, and `under_way` holds the span until
@@ -406,7 +406,7 @@ impl Files {
     fn place(&self, file: File, held: &Held) -> usize {
         let at = held.0.get(usize::from(file.slot)).copied().flatten();
         at.filter(|at| self.at(*at).handle == file)
-            .expect("the desk hands out handles of adopted files only")
+            .expect("handles are only issued for adopted files")
     }
 
     fn at(&self, at: usize) -> &Adopted {
@@ -563,7 +563,7 @@ mod tests {
                     return;
                 };
                 let heard = reading.end(result);
-                assert!(heard.is_none(), "{heard:?} before the desk had a turn");
+                assert!(heard.is_none(), "{heard:?} before the worker ran");
                 // Dropping the worker performs its pending calls.
                 drop(queues);
                 let mut heard = None;

@@ -154,7 +154,7 @@ impl AgentSockets {
     pub(super) fn get(&mut self, slot: u16) -> &mut OpenSocket {
         self.open[usize::from(slot)]
             .as_mut()
-            .expect("the desk hands out handles of adopted sockets only")
+            .expect("handles are only issued for adopted sockets")
     }
 
     fn adopt(&mut self, handle: Socket, token: SocketToken, interest: Interest, ring: &mut Ring) {

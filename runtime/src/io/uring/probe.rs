@@ -160,12 +160,12 @@ fn why(errno: i32, disabled: Option<u8>) -> String {
         (libc::ENOSYS, _) => {
             "the kernel is built without io_uring, or seccomp hides it; try: allow the io_uring system calls".into()
         }
-        (libc::EINVAL, _) => "the kernel lacks what is needed; try: Linux 6.1 or later".into(),
+        (libc::EINVAL, _) => "the kernel lacks required io_uring features; try: Linux 6.1 or later".into(),
         (libc::ENOMEM, _) => "no memory for a ring; try: more memory for the process, or for its container (memory.max)".into(),
         (libc::EMFILE | libc::ENFILE, _) => {
             "too many open files; try: raise the limit of open files (ulimit -n)".into()
         }
-        _ => "no known cure".into(),
+        _ => "no known remedy".into(),
     }
 }
 

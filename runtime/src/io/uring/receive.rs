@@ -66,7 +66,7 @@ impl Receives {
             ring.begin_round(0);
         }
         let at = self.asked.len();
-        let buffer = self.pool.pop().expect("the caller saw room");
+        let buffer = self.pool.pop().expect("the caller checked for room");
         self.asked.push(Asked {
             agent,
             slot,

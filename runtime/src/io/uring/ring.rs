@@ -469,5 +469,5 @@ fn cap_workers(uring: &IoUring) {
 /// Panics because the kernel no longer accepts the ring, so this thread cannot continue. In-flight
 /// memory is leaked during unwinding.
 fn broken(error: &io::Error) -> ! {
-    panic!("io_uring_enter: {error}; the ring of this thread is lost");
+    panic!("io_uring_enter: {error}; this thread's ring is no longer usable");
 }

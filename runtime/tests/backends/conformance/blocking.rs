@@ -78,7 +78,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     let halt = Halt::new();
     // The first agent keeps running, so the thread and the closed worker stay alive.
     let mut theirs = invoker(vec![Box::new(Lingers), Box::new(queues)], halt.clone());
-    halt.request("test", "the desk closes");
+    halt.request("test", "the worker closes");
     assert!(matches!(theirs.cycle().unwrap(), CycleStatus::Worked(_)));
     let [made, opened, unlinked] = tickets.map(|ticket| seats.outcome(0, ticket));
     assert!(matches!(made, Outcome::Done), "{made:?}");
@@ -106,7 +106,7 @@ pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
         let mut theirs = invoker(vec![Box::new(queues)], halt.clone());
         theirs.cycle().unwrap();
         run_here(vec![Box::new(agent)], make(has_desk.then_some(counter)));
-        halt.request("test", "the desk closes");
+        halt.request("test", "the worker closes");
         while theirs.cycle().unwrap() != CycleStatus::Ended {}
         assert!(wishes.iter().all(|path| path.is_dir()), "{has_desk}");
     }
