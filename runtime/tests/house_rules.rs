@@ -1,6 +1,6 @@
-//! The rules of the house, as far as a program can check them.
+//! Automated checks of the project's coding rules.
 //!
-//! Each rule is tried on a made-up offender first: a check that can't fail is none.
+//! Checks are first run on a made-up violation, to show that they can fail.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -10,7 +10,7 @@ use std::{
 };
 
 const CRATES: [&str; 5] = ["runtime", "transport", "archive", "cluster", "bench"];
-/// Async runtimes and what brings them in.
+/// Async runtimes and executors, which must not be dependencies.
 const ASYNC: [&str; 5] = [
     "tokio",
     "async-std",
@@ -18,7 +18,7 @@ const ASYNC: [&str; 5] = [
     "futures-executor",
     "async-executor",
 ];
-/// Where `unsafe` may stand.
+/// The paths in which `unsafe` code is allowed.
 const UNSAFE_ROOMS: [&str; 2] = ["runtime/", "transport/src/log/"];
 
 fn root() -> PathBuf {
@@ -89,7 +89,7 @@ fn unsafe_stands_only_where_it_is_allowed() {
     for crate_name in CRATES {
         for (name, text) in sources(crate_name) {
             let allowed = UNSAFE_ROOMS.iter().any(|room| name.starts_with(room));
-            // This file holds the offenders above as text.
+            // This file contains the sample violations above, but `runtime/` is allowed anyway.
             assert!(allowed || !uses_unsafe(&text), "{name} holds unsafe code");
         }
     }
@@ -112,7 +112,7 @@ fn three_crates_forbid_unsafe_code_and_every_crate_has_its_page() {
     }
 }
 
-/// Tests alone may have both sides of a log buffer in hand.
+/// Only tests may use `log::testing`, which gives access to both sides of a log buffer.
 #[test]
 fn no_product_code_comes_in_by_the_door_for_tests() {
     let uses = |text: &str| text.contains("log::testing");
@@ -123,7 +123,7 @@ fn no_product_code_comes_in_by_the_door_for_tests() {
     }
 }
 
-/// Labels of `SYNC name` remarks that stand once: a release without its acquire, or the other way round.
+/// Returns the `SYNC` labels that occur only once: a release without its acquire, or the reverse.
 fn lonely_labels(texts: &[(String, String)]) -> Vec<String> {
     let mut labels = std::collections::BTreeMap::<String, usize>::new();
     for (_, text) in texts {

@@ -13,11 +13,11 @@ use super::{
 };
 
 impl Region {
-    /// Copies bytes out of the region. Safe against concurrent writers (relaxed atomics, 32 bits at a time): what comes
-    /// out may then be torn, so validate it afterwards.
+    /// Copies bytes out of the region with relaxed 32-bit atomic loads. A concurrent writer is safe
+    /// but may tear the result, so validate it afterwards.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when they do not lie inside.
+    /// [`OutOfRegion`] if the range is out of bounds.
     pub fn read(&self, offset: usize, into: &mut [u8]) -> Result<(), OutOfRegion> {
         OutOfRegion::check(offset, into.len(), 1, self.len())?;
         let (head, rest) = into.split_at_mut(head_len(offset).min(into.len()));
@@ -32,10 +32,10 @@ impl Region {
         Ok(())
     }
 
-    /// Copies bytes into the region with relaxed atomic stores; publish them with a release store of a word.
+    /// Copies bytes into the region with relaxed atomic stores. Publish them with a release store.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when they do not lie inside.
+    /// [`OutOfRegion`] if the range is out of bounds.
     pub fn write(&self, offset: usize, from: &[u8]) -> Result<(), OutOfRegion> {
         OutOfRegion::check(offset, from.len(), 1, self.len())?;
         self.patch_words(offset, from);
@@ -45,7 +45,7 @@ impl Region {
     /// Stores zeros with relaxed atomic stores.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the bytes do not lie inside.
+    /// [`OutOfRegion`] if the range is out of bounds.
     pub fn zero(&self, offset: usize, len: usize) -> Result<(), OutOfRegion> {
         OutOfRegion::check(offset, len, 1, self.len())?;
         let head = head_len(offset).min(len);
@@ -90,7 +90,8 @@ impl Region {
         self.slot64(offset).store(value, Ordering::Relaxed);
     }
 
-    /// Copies out bytes that begin at a multiple of 4. May be torn by a concurrent writer: validate afterwards.
+    /// Copies bytes out from an offset that is a multiple of 4. A concurrent writer may tear the
+    /// result, so validate it afterwards.
     pub(super) fn read_words(&self, offset: usize, into: &mut [u8]) {
         let (whole, tail) = into.split_at_mut(into.len() & !3);
         bulk::load(self.slots32(offset, whole.len() / 4), whole);
@@ -100,7 +101,7 @@ impl Region {
         }
     }
 
-    /// Copies in bytes from a multiple of 4 on. The rest of the last word becomes zero.
+    /// Copies bytes in at an offset that is a multiple of 4, and zeroes the rest of the last word.
     pub(super) fn write_words(&self, offset: usize, from: &[u8]) {
         let (whole, tail) = from.split_at(from.len() & !3);
         bulk::store(self.slots32(offset, whole.len() / 4), whole);
@@ -111,7 +112,8 @@ impl Region {
         }
     }
 
-    /// Copies in bytes at any offset; the words at both ends keep their other bytes, whoever writes those.
+    /// Copies bytes in at any offset. The other bytes of the first and last word are preserved,
+    /// even if they are written concurrently.
     pub(super) fn patch_words(&self, offset: usize, from: &[u8]) {
         let within = offset % 4;
         let (head, rest) = from.split_at(head_len(offset).min(from.len()));
@@ -145,7 +147,7 @@ impl Region {
             word[within..within + bytes.len()].copy_from_slice(bytes);
             Some(i32::from_ne_bytes(word))
         };
-        // Never refused: there is always a patched word.
+        // This cannot fail, because `patch` always returns `Some`.
         let _ = slot.fetch_update(Ordering::Relaxed, Ordering::Relaxed, patch);
     }
 
@@ -154,7 +156,7 @@ impl Region {
     }
 }
 
-/// Bytes up to the next multiple of 4.
+/// Returns the number of bytes from `offset` to the next multiple of 4.
 fn head_len(offset: usize) -> usize {
     offset.wrapping_neg() & 3
 }

@@ -9,17 +9,19 @@ use super::atomic::{AtomicI32, Ordering};
 
 const WORD: usize = size_of::<u32>();
 
-/// Bytes that are written while a line comes from memory. The processor's own fetching stops at each page's end.
+/// The prefetch distance in bytes: about as much as is written while one cache line is fetched from
+/// memory. The hardware prefetcher stops at the end of each page.
 const ONWARD: usize = 2048;
 
-/// Whether this is quicker than one atomic after the other. Where it is not, whoever knows which words others look at has a better
-/// way.
+/// Whether this module is faster than one atomic access per word. If not, a caller that knows which
+/// words are accessed concurrently can do better with its own copy.
 pub const IS_WIDE: bool = wide::UNIT > WORD;
 
-/// Copies words out of shared memory. Other threads may write them meanwhile: each word is one that stood there.
+/// Copies words out of shared memory. Other threads may write concurrently, and no single word is
+/// torn.
 ///
 /// # Panics
-/// When `into` is not as long as the words.
+/// If `into` and `words` differ in length in bytes.
 #[inline]
 pub fn load(words: &[AtomicI32], into: &mut [u8]) {
     assert_eq!(into.len(), words.len() * WORD, "as many bytes as words");
@@ -31,20 +33,21 @@ pub fn load(words: &[AtomicI32], into: &mut [u8]) {
     load_each(last, into_last);
 }
 
-/// Copies words into shared memory. Other threads may look at them meanwhile: each word is the old one or the new one. Publish
-/// them with a release store.
+/// Copies words into shared memory. A concurrent reader sees either the old or the new value of
+/// each word. Publish the words with a release store.
 ///
 /// # Panics
-/// When `from` is not as long as the words.
+/// If `from` and `words` differ in length in bytes.
 #[inline]
 pub fn store(words: &[AtomicI32], from: &[u8]) {
     store_fetching::<0>(words, from);
 }
 
-/// As [`store`], in memory that is filled from one end to the other: what lies a little behind the words is fetched meanwhile.
+/// Like [`store`], but also prefetches the memory shortly after `words`. Use it for memory that is
+/// filled sequentially.
 ///
 /// # Panics
-/// As [`store`].
+/// If `from` and `words` differ in length in bytes.
 #[inline]
 pub fn store_onward(words: &[AtomicI32], from: &[u8]) {
     store_fetching::<ONWARD>(words, from);
@@ -61,13 +64,13 @@ fn store_fetching<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
     store_each(last, from_last);
 }
 
-/// Makes words of shared memory zero, as [`store`] would.
+/// Zeroes words of shared memory, with the same guarantees as [`store`].
 #[inline]
 pub fn clear(words: &[AtomicI32]) {
     clear_fetching::<0>(words);
 }
 
-/// As [`clear`], for memory like that of [`store_onward`].
+/// Like [`clear`], but prefetches as [`store_onward`] does.
 #[inline]
 pub fn clear_onward(words: &[AtomicI32]) {
     clear_fetching::<ONWARD>(words);
@@ -81,8 +84,8 @@ fn clear_fetching<const AHEAD: usize>(words: &[AtomicI32]) {
     clear_each(last);
 }
 
-/// As [`clear`], for words that nobody looks at soon, in more memory than the processor's caches hold: it is not fetched to be
-/// overwritten, and drives nothing else out.
+/// Like [`clear`], but with non-temporal stores, which neither fetch the memory nor evict other
+/// cache lines. Use it for words that will not be read soon, in a buffer larger than the caches.
 #[inline]
 pub fn clear_for_later(words: &[AtomicI32]) {
     let [first, wide, last] = cut(words);
@@ -91,13 +94,13 @@ pub fn clear_for_later(words: &[AtomicI32]) {
     clear_each(last);
 }
 
-/// A word is about to be loaded: has its line fetched, and waits for nothing.
+/// Starts to fetch the cache line of `word`, without waiting for it.
 #[inline]
 pub fn prefetch(word: &AtomicI32) {
     wide::prefetch(word);
 }
 
-/// Words before the first boundary of [`wide::UNIT`], whole units, and what is left.
+/// Splits `words` into those before the first [`wide::UNIT`] boundary, whole units, and the rest.
 #[inline]
 fn cut(words: &[AtomicI32]) -> [&[AtomicI32]; 3] {
     let per_unit = wide::UNIT / WORD;
@@ -131,13 +134,13 @@ fn clear_each(words: &[AtomicI32]) {
     }
 }
 
-/// Word by word: there is nothing wider.
+/// The portable fallback, which accesses one word at a time.
 #[cfg(not(all(target_arch = "x86_64", not(miri), not(loom))))]
 mod wide {
     use super::AtomicI32;
     pub(super) use super::{clear_each as clear_for_later, load_each as load};
 
-    /// Bytes of one access.
+    /// The size of one access, in bytes.
     pub(super) const UNIT: usize = super::WORD;
 
     pub(super) fn store<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
@@ -151,13 +154,16 @@ mod wide {
     pub(super) fn prefetch(_: &AtomicI32) {}
 }
 
-/// Accesses of 16 bytes at multiples of 16.
+/// Aligned 16-byte accesses.
 ///
 /// # Soundness
-/// Why no word is torn: the processor does such an access at once, or (older ones) as two aligned ones of 8 bytes, and each of these
-/// at once; a word lies in one of them. Why racing atomics of others are no data race: the compiler sees neither loads nor stores
-/// here, only that memory may have changed, so what counts is what the processor does, and to that these are what relaxed atomics
-/// are. A prefetch is no access: it changes nothing, and faults at no address.
+/// No word is torn. The processor performs such an access atomically or, on older models, as two
+/// aligned atomic 8-byte accesses, and each word lies within one of them.
+///
+/// Concurrent atomic accesses are not data races. The compiler sees no loads or stores here, only
+/// that memory may have changed. Only the processor's behaviour therefore matters, and it treats
+/// these instructions like relaxed atomics. A prefetch is not an access: it changes nothing and
+/// never faults.
 #[cfg(all(target_arch = "x86_64", not(miri), not(loom)))]
 mod wide {
     use std::arch::{
@@ -167,15 +173,16 @@ mod wide {
 
     use super::{AtomicI32, WORD};
 
-    /// Bytes of one access.
+    /// The size of one access, in bytes.
     pub(super) const UNIT: usize = 16;
-    /// Bytes of one round of the long loops.
+    /// The number of bytes handled by one iteration of the unrolled loops.
     const ROUND: usize = 4 * UNIT;
 
     #[inline]
     pub(super) fn load(words: &[AtomicI32], into: &mut [u8]) {
         debug_assert_eq!(into.len(), size_of_val(words));
-        // SAFETY: both are valid for `into.len()` bytes, whole units, and don't overlap: `into` is borrowed exclusively.
+        // SAFETY: both pointers are valid for `into.len()` bytes, which is a whole number of units.
+        // They do not overlap, because `into` is borrowed exclusively.
         unsafe { copy::<0>(words.as_ptr().cast(), into.as_mut_ptr(), into.len()) }
     }
 
@@ -188,7 +195,8 @@ mod wide {
     #[inline]
     pub(super) fn store<const AHEAD: usize>(words: &[AtomicI32], from: &[u8]) {
         debug_assert_eq!(from.len(), size_of_val(words));
-        // SAFETY: as in `load`; atomics may be written through a shared reference, and nobody writes to `from`.
+        // SAFETY: as in `load`. Atomics may be written through a shared reference, and nothing
+        // writes to `from`.
         unsafe { copy::<AHEAD>(from.as_ptr(), words.as_ptr().cast_mut().cast(), from.len()) }
     }
 
@@ -198,8 +206,8 @@ mod wide {
         let long = len / ROUND * ROUND;
         let to = words.as_ptr().cast_mut().cast::<u8>();
         if long > 0 {
-            // SAFETY: the words are atomics that may be written, valid for `len` bytes; `at` runs from `-long` to 0 before the end of
-            // the first `long` of them.
+            // SAFETY: the words are writable atomics, valid for `len` bytes. `at` runs from `-long`
+            // to 0, relative to the end of the first `long` bytes.
             unsafe {
                 asm!(
                     "2:",
@@ -219,7 +227,7 @@ mod wide {
             }
         }
         for at in (long..len).step_by(UNIT) {
-            // SAFETY: one of the whole units that are left.
+            // SAFETY: `at` is the offset of one of the remaining whole units.
             unsafe {
                 asm!(
                     "movups [{to}], {zero}",
@@ -238,8 +246,9 @@ mod wide {
         if len == 0 {
             return;
         }
-        // SAFETY: the words are atomics that may be written, valid for `len` bytes and aligned to a unit (`cut`); `at` runs from
-        // `-len` to 0 in units. The fence makes these stores come before all later ones, as others do by themselves.
+        // SAFETY: the words are writable atomics, valid for `len` bytes and aligned to a unit by
+        // `cut`. `at` runs from `-len` to 0 in units. The fence orders these non-temporal stores
+        // before all later stores, as ordinary stores already are.
         unsafe {
             asm!(
                 "2:",
@@ -258,12 +267,13 @@ mod wide {
     /// Copies whole units.
     ///
     /// # Safety
-    /// Both are valid for `len` bytes, a multiple of [`UNIT`], and don't overlap.
+    /// Both pointers must be valid for `len` bytes, a multiple of [`UNIT`], and must not overlap.
     #[inline]
     unsafe fn copy<const AHEAD: usize>(from: *const u8, to: *mut u8, len: usize) {
         let long = len / ROUND * ROUND;
         if long > 0 {
-            // SAFETY: `at` runs from `-long` to 0 before the end of the first `long` bytes of both.
+            // SAFETY: `at` runs from `-long` to 0, relative to the end of the first `long` bytes of
+            // both buffers.
             unsafe {
                 asm!(
                     "2:",
@@ -291,7 +301,7 @@ mod wide {
             }
         }
         for at in (long..len).step_by(UNIT) {
-            // SAFETY: one of the whole units that are left.
+            // SAFETY: `at` is the offset of one of the remaining whole units.
             unsafe {
                 asm!(
                     "movups {a}, [{from}]",
@@ -319,7 +329,7 @@ mod tests {
         words.flat_map(i32::to_ne_bytes).collect()
     }
 
-    /// Against the obvious way, for every alignment and around every length of a round.
+    /// Compares with a plain copy, for every alignment and for lengths around each loop boundary.
     #[test]
     fn copies_and_clears_what_it_is_given_and_nothing_beside_it() {
         let source: Vec<u8> = (0..200).map(|at| at as u8 ^ 0x5A).collect();
@@ -327,7 +337,7 @@ mod tests {
             for count in (0..45).step_by(if cfg!(miri) { 11 } else { 1 }) {
                 let all = words(50);
                 let part = &all[begin..begin + count];
-                // Off the alignment on the private side, too.
+                // Misalign the private buffer too.
                 let from = &source[1..][..count * WORD];
                 store(part, from);
                 let mut expected = vec![0xFF; 50 * WORD];

@@ -18,47 +18,51 @@ use memmap2::MmapOptions;
 
 use super::space::{allocate, copies_on_write, huge_page_size, keep_in_place};
 
-/// Name of the lock file in its directory. It stays when the lock is released: who deletes the directory's content
-/// deletes it last, with the lock still held.
+/// The name of the lock file in its directory. The file remains when the lock is released. Code
+/// that empties the directory must delete it last, while still holding the lock.
 pub const LOCK_FILE_NAME: &str = "taranis.lock";
 
-/// Length of a line: its holder's is the first, overwritten in place, so that nobody ever reads a half.
+/// The fixed length of a line in the lock file. The first line names the holder and is overwritten
+/// in place, so a reader never sees a partial line.
 const LINE_LEN: usize = 64;
-/// How many lines there may be.
+/// The maximum number of lines, and thus of owners, in the lock file.
 const LINES: usize = 8;
-/// How often the lock file may be replaced under our hands before we give up.
+/// The maximum number of attempts to lock a file that other processes keep replacing.
 const MAX_TRIES: usize = 8;
 
-/// Room for all lines.
+/// The space preallocated for the lock file, which is enough for all lines.
 const BLOCK: u64 = 4096;
 
 /// A process that owns, or owned, a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Its process id.
+    /// The process id.
     pub pid: u32,
-    /// When it started to own the directory, epoch ms. Tells processes with the same id apart (in containers, all are 1).
+    /// When the process took ownership, in milliseconds since the epoch. This distinguishes
+    /// processes with the same id; in containers, all may have id 1.
     pub start_ms: i64,
 }
 
-/// Who held a directory's lock before, the last first. They are dead, or have released it, and so are those whose names stand
-/// in its files.
+/// The previous holders of a directory's lock, most recent first. Each has died or released the
+/// lock, so files in the directory that name one of them can be taken over.
 ///
-/// More than one, because a process may die after it got the lock and before it took the files over.
+/// There can be several, because a process may die after acquiring the lock but before taking over
+/// the files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Predecessors {
     owners: [Option<Owner>; LINES],
 }
 
 impl Predecessors {
-    /// One by one.
+    /// Iterates over the previous holders, most recent first.
     pub fn iter(&self) -> impl Iterator<Item = Owner> {
         self.owners.into_iter().flatten()
     }
 }
 
 impl FromIterator<Owner> for Predecessors {
-    /// Of very many the first ones: the files of the others are taken over when their time stamps are old.
+    /// Keeps only the first eight owners. Files left by any others are taken over once their
+    /// timestamps are stale.
     fn from_iter<T: IntoIterator<Item = Owner>>(owners: T) -> Self {
         let mut owners = owners.into_iter();
         Self {
@@ -78,21 +82,22 @@ pub struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    /// Locks a directory that exists, for `owner`: [`Self::acquire_named`] of [`LOCK_FILE_NAME`].
+    /// Locks an existing directory for `owner`, using the lock file [`LOCK_FILE_NAME`].
     ///
     /// # Errors
-    /// As there.
+    /// The same as [`Self::acquire_named`].
     pub fn acquire(directory: &Path, owner: Owner) -> Result<Self, LockError> {
         Self::acquire_named(directory, LOCK_FILE_NAME, owner)
     }
 
-    /// Locks what a file of that name stands for in a directory that exists: parts of one directory can have owners of their own.
+    /// Acquires the lock file `name` in an existing directory. Different names let parts of one
+    /// directory have different owners.
     ///
-    /// May block as any file operation: for start-up.
+    /// This may block like any file operation, so call it only at start-up.
     ///
     /// # Errors
-    /// [`LockError::Held`] when a living process holds it, [`LockError::Unsupported`] when the file system has no locks,
-    /// [`LockError::Io`] for what else the system reports.
+    /// [`LockError::Held`] if a running process holds the lock, [`LockError::Unsupported`] if the
+    /// file system does not support locks, or [`LockError::Io`] for any other I/O error.
     pub fn acquire_named(directory: &Path, name: &str, owner: Owner) -> Result<Self, LockError> {
         Self::acquire_file(directory.join(name), owner, huge_page_size(directory))
     }
@@ -119,7 +124,8 @@ impl DirectoryLock {
                 let holder = read(&file).map_err(failed)?.iter().next();
                 return Err(refusal(path, source, holder));
             }
-            // Between opening and locking, its holder may have deleted it: then the name leads elsewhere now.
+            // The previous holder may have deleted the file between our open and lock, in which
+            // case the path no longer refers to the locked file.
             let locked = file.metadata().map_err(failed)?;
             let is_named = fs::metadata(&path)
                 .is_ok_and(|named| named.ino() == locked.ino() && named.dev() == locked.dev());
@@ -130,7 +136,7 @@ impl DirectoryLock {
             let all: Predecessors = iter::once(owner).chain(previous.iter()).collect();
             let lines: Vec<u8> = all.iter().flat_map(print).collect();
             if locked.len() == 0 && copies_on_write(&path).map_err(failed)? {
-                // So that there is room for who comes next, on a full disk, too.
+                // Preallocate, so that the next owner can write its line even if the disk is full.
                 keep_in_place(&file);
                 allocate(&file, BLOCK).map_err(failed)?;
             }
@@ -153,19 +159,21 @@ impl DirectoryLock {
         Err(LockError::Io { path, source })
     }
 
-    /// Who held the lock before, since the files were last taken over.
+    /// Returns the previous holders of the lock, back to the last one that took over the files.
     pub fn previous(&self) -> Predecessors {
         self.previous
     }
 
-    /// Says that the directory's files are the owner's now: it alone is the next one's predecessor.
+    /// Records that the owner has taken over the directory's files, so it will be the next owner's
+    /// only predecessor.
     pub fn settle(&self) {
         if self.huge_page.is_some() {
             // The file cannot be shorter than a page. If this fails, the older lines stay.
             let _ = store(&self.file, LINE_LEN, &[0; (LINES - 1) * LINE_LEN]);
             return;
         }
-        // SAFETY: a system call on an open descriptor, without pointers. If it fails, some lines too many stay there.
+        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the older
+        // lines stay.
         unsafe { libc::ftruncate(self.file.as_raw_fd(), LINE_LEN as libc::off_t) };
     }
 
@@ -176,9 +184,11 @@ impl DirectoryLock {
 }
 
 impl Drop for DirectoryLock {
-    /// Closing is not enough: a process that another thread is just starting has a copy of the descriptor.
+    /// Unlocks explicitly. Closing is not enough, because a child process that another thread is
+    /// spawning has a copy of the descriptor.
     fn drop(&mut self) {
-        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the lock goes with the last copy.
+        // SAFETY: a system call on an open descriptor, without pointers. If it fails, the lock is
+        // released when the last copy of the descriptor is closed.
         unsafe { libc::flock(self.file.as_raw_fd(), libc::LOCK_UN) };
     }
 }
@@ -219,7 +229,8 @@ fn store(file: &impl AsRawFd, at: usize, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// The lock file is the first file in its directory, so it is the first to find the pool empty.
+/// Adds advice to an out-of-memory error. The lock file is the first file created in its directory,
+/// so it is the first to find the huge page pool empty.
 fn explain_huge_page(error: io::Error, page: u64) -> io::Error {
     if error.kind() != io::ErrorKind::OutOfMemory {
         return error;
@@ -250,24 +261,24 @@ fn parse(line: &[u8]) -> Option<Owner> {
     })
 }
 
-/// Why a directory is not locked.
+/// An error from locking a directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// A living process owns the directory.
+    /// A running process owns the directory.
     #[error("{} is locked by {}", .path.display(), named(.holder))]
     Held {
         /// The lock file.
         path: PathBuf,
-        /// Who holds it, as far as the file says.
+        /// The holder, if the lock file names one.
         holder: Option<Owner>,
     },
-    /// There are no locks on this file system: only timestamps can tell whether an owner lives.
+    /// The file system does not support locks, so only timestamps show whether an owner is alive.
     #[error("{}: the file system has no locks: {source}", .path.display())]
     Unsupported {
         /// The lock file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The lock file can't be used.
@@ -275,7 +286,7 @@ pub enum LockError {
     Io {
         /// The lock file.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -305,7 +316,7 @@ mod tests {
         DirectoryLock::acquire(directory.path(), owner).unwrap();
     }
 
-    /// The filter refuses `pwrite` as hugetlbfs does.
+    /// A seccomp filter makes `pwrite` fail, as it does on hugetlbfs.
     #[test]
     #[cfg_attr(miri, ignore = "locks files")]
     fn on_hugetlbfs_the_owners_are_stored_without_write_in_a_whole_page() {

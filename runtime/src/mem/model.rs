@@ -14,7 +14,7 @@ use memmap2::MmapRaw;
 use super::atomic::{AtomicI32, AtomicI64};
 pub use super::span::{OutOfRegion, Span};
 
-/// Alignment of a heap region, in name.
+/// The nominal alignment of a heap region. The model has no addresses.
 pub const REGION_ALIGNMENT: usize = 4096;
 
 /// A modelled region; clones share its words.
@@ -30,7 +30,7 @@ struct Words {
     wide: Vec<AtomicI64>,
 }
 
-/// A word of a modelled region, by its place.
+/// A 32-bit word of a modelled region, identified by its offset.
 #[derive(Clone)]
 pub(super) struct Pinned32(Region, usize);
 /// As [`Pinned32`], for 64 bits.
@@ -50,7 +50,7 @@ impl Pinned64 {
 }
 
 impl Region {
-    /// Zeroed words.
+    /// Creates a zeroed region of `len` bytes.
     pub fn heap(len: usize) -> Self {
         let words = Words {
             narrow: (0..len / 4).map(|_| AtomicI32::new(0)).collect(),
@@ -80,15 +80,15 @@ impl Region {
         self.len
     }
 
-    /// Never true.
+    /// Always returns `false`.
     pub fn is_empty(&self) -> bool {
         false
     }
 
-    /// A part of this region.
+    /// Returns a subregion that shares this region's memory.
     ///
     /// # Errors
-    /// As the region proper.
+    /// `OutOfRegion` if the range is empty, misaligned or out of bounds.
     pub fn part(&self, offset: usize, len: usize) -> Result<Self, OutOfRegion> {
         OutOfRegion::check(offset, len, 8, self.len)?;
         Ok(Self {
@@ -98,10 +98,10 @@ impl Region {
         })
     }
 
-    /// Names a part of the region.
+    /// Returns a span of `len` bytes at `offset`.
     ///
     /// # Errors
-    /// As the region proper.
+    /// `OutOfRegion` if the range is out of bounds.
     pub fn span(&self, offset: usize, len: usize) -> Result<Span, OutOfRegion> {
         OutOfRegion::check(offset, len, 1, self.len)?;
         Ok(Span {
@@ -114,18 +114,18 @@ impl Region {
     /// Nothing to do: a model has no pages.
     pub fn touch(&self) {}
 
-    /// Nothing to do.
+    /// Does nothing, because the model has no file.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     pub fn flush(&self) -> io::Result<()> {
         Ok(())
     }
 
-    /// Nothing to do.
+    /// Does nothing, because the model has no file.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     pub fn write_out(&self) -> io::Result<()> {
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Region {
         panic!("a model has no addresses")
     }
 
-    /// Whether both name the same words.
+    /// Returns whether both regions refer to the same words.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.words, &other.words) && self.base == other.base && self.len == other.len
     }

@@ -1,8 +1,8 @@
 //! Opens and creates shared-memory files by path.
 //!
-//! An agent opens a file through the [`RegionMapper`] in its duty cycle context. Creating a file may
-//! block, so an agent requests that as a blocking operation (`BlockingOp`). Start-up code may do both
-//! directly. The simulator maps the same paths to heap blocks.
+//! An agent opens a file through the [`RegionMapper`] in its duty cycle context. Creating a file
+//! may block, so an agent requests that as a blocking operation (`BlockingOp`). Start-up code may
+//! do both directly. The simulator maps the same paths to heap blocks.
 
 pub use crate::compat::names::*;
 use std::{
@@ -21,49 +21,56 @@ use super::{
     space::{allocate, copies_on_write, free_bytes, huge_page_size, keep_in_place},
 };
 
-/// Where names of shared memory lead: the file system, or a simulated one.
+/// A provider of shared-memory files: the real file system, or a simulated one.
 ///
-/// Creating replaces the name: holders of the old object keep their memory, and nobody who opens the name later sees it.
+/// Creating a file replaces any existing file at that path. Existing mappings keep the old memory,
+/// and later opens see only the new file.
 pub trait RegionSource: Send + Sync {
     /// Maps the whole object `path`, for reading and writing.
     ///
     /// # Errors
-    /// As the system reports it; [`io::ErrorKind::InvalidData`] when the object is empty.
+    /// Any I/O error, or [`io::ErrorKind::InvalidData`] when the object is empty.
     fn open(&self, path: &Path) -> io::Result<Region>;
 
-    /// Creates a zeroed object of `len` bytes, in place of one of that name.
+    /// Creates a zeroed file of `len` bytes, replacing any existing file at `path`.
     ///
     /// # Errors
-    /// As the system reports it; a full file system is an error here, not a fault at the first touch, unless `sparse`.
+    /// Any I/O error from the operating system. Unless `pages` is `Sparse`, a full file system is
+    /// reported here instead of causing SIGBUS at the first access.
     fn create(&self, path: &Path, len: usize, pages: Pages) -> io::Result<Region>;
 
-    /// Opens a file whose owner alone changes it, for that owner: a mark file, on any disk. It is mapped, unless a store could need room
-    /// then that the disk lacks, which is a fatal signal. There the region is a copy, which [`Region::write_out`] brings to the file.
+    /// Opens a file that only the caller modifies, such as a mark file, on any file system.
+    ///
+    /// The file is mapped, except on a copy-on-write file system, where a store could raise SIGBUS
+    /// when the disk is full. There the region is an in-memory copy, which [`Region::write_out`]
+    /// writes to the file.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// The same as [`Self::open`].
     fn open_own(&self, path: &Path) -> io::Result<Region> {
         self.open(path)
     }
 
-    /// Creates such a file of zeros, with all its pages, in place of one of that name.
+    /// Creates a zeroed, fully allocated file that only the caller modifies (see `open_own`),
+    /// replacing any existing file at `path`.
     ///
     /// # Errors
-    /// As [`Self::create`].
+    /// The same as [`Self::create`].
     fn create_own(&self, path: &Path, len: usize) -> io::Result<Region> {
         self.create(path, len, Pages::Populated)
     }
 
-    /// Removes the name. The memory stays with its holders.
+    /// Removes the file. Existing mappings remain valid.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any I/O error from the operating system.
     fn unlink(&self, path: &Path) -> io::Result<()>;
 
-    /// Bytes that are free where `directory` is; memory of a world of its own has no bound, unless it says so.
+    /// Returns the free bytes on the file system of `directory`. The default implementation reports
+    /// no limit.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any I/O error from the operating system.
     fn free_bytes(&self, _directory: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
     }
@@ -75,33 +82,35 @@ pub trait RegionSource: Send + Sync {
     }
 }
 
-/// Whether the pages of a new object are there from the start.
+/// When the pages of a new shared-memory file are allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pages {
-    /// Allocated at their first touch: creating is quick, but a touch on a full file system is a fatal signal.
+    /// Pages are allocated on first access. Creation is fast, but an access raises SIGBUS if the
+    /// file system is full.
     Sparse,
     /// Allocated and mapped now, so that no later touch can fail or stall.
     Populated,
 }
 
-/// The names an agent may open (see [`RegionSource`]).
+/// The handle through which an agent maps shared-memory files (see [`RegionSource`]).
 #[derive(Clone)]
 pub struct RegionMapper {
     source: Arc<dyn RegionSource>,
 }
 
 impl RegionMapper {
-    /// Names that lead where `source` says.
+    /// Creates a mapper that opens files through `source`.
     pub fn new(source: Arc<dyn RegionSource>) -> Self {
         Self { source }
     }
 
-    /// The names of the file system.
+    /// Creates a mapper for the real file system.
     pub fn of_files() -> Self {
         Self::new(Arc::new(FileRegions))
     }
 
-    /// The same for who only looks: files of other users, too. A write into a region from here is a fatal signal.
+    /// Creates a read-only mapper for the real file system, which can also open other users' files.
+    /// Writing to one of its regions raises a fatal signal.
     pub fn of_files_to_read() -> Self {
         Self::new(Arc::new(FilesToRead))
     }
@@ -109,15 +118,16 @@ impl RegionMapper {
     /// Maps the whole existing object `path`, for reading and writing.
     ///
     /// # Errors
-    /// As [`RegionSource::open`].
+    /// The same as [`RegionSource::open`].
     pub fn open(&self, path: &Path) -> io::Result<Region> {
         self.source.open(path)
     }
 
-    /// Bytes that are free where `directory` is. Asks the system, and waits for nothing.
+    /// Returns the free bytes on the file system of `directory`. This makes a system call but does
+    /// not wait for I/O.
     ///
     /// # Errors
-    /// As [`RegionSource::free_bytes`].
+    /// The same as [`RegionSource::free_bytes`].
     pub fn free_bytes(&self, directory: &Path) -> io::Result<u64> {
         self.source.free_bytes(directory)
     }
@@ -129,7 +139,7 @@ impl fmt::Debug for RegionMapper {
     }
 }
 
-/// The names of the file system: `/dev/shm`, usually.
+/// The `RegionSource` for the real file system, usually `/dev/shm`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileRegions;
 
@@ -175,7 +185,7 @@ impl RegionSource for FileRegions {
     }
 }
 
-/// The names of the file system, for reading alone.
+/// A read-only `RegionSource` for the real file system.
 #[derive(Clone, Copy, Debug)]
 struct FilesToRead;
 
@@ -204,8 +214,8 @@ fn refuse_empty(found: &fs::Metadata) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// Creates under another name and renames, so that nobody ever opens the object at length 0, and so that a mapping of the old one by
-/// another process stays whole.
+/// Creates the file under a temporary name and renames it. No process can then open it at length 0,
+/// and other processes' mappings of the old file stay intact.
 fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io::Result<Region> {
     let staging = staging_name(path);
     let made = create(&staging).and_then(|region| fs::rename(&staging, path).map(|()| region));
@@ -254,7 +264,8 @@ fn create_at(path: &Path, len: usize, pages: Pages) -> io::Result<Region> {
     let region = Region::mapped(MmapRaw::map_raw(&file)?);
     if pages == Pages::Populated {
         match region.populate(0, len) {
-            // Linux before 5.14. Allocating reports it, too, and leaves the mapping to the first touch.
+            // Linux before 5.14 cannot populate a mapping. `fallocate` also detects a full file
+            // system, but pages are then mapped on first access.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 allocate(&file, len as u64)?;
             }
@@ -327,7 +338,7 @@ mod tests {
         assert_eq!(next.word64(0).unwrap().load_acquire(), 7);
     }
 
-    /// As on Linux before 5.14.
+    /// Simulates Linux before 5.14, which lacks `MADV_POPULATE_WRITE`.
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]
     fn a_kernel_that_populates_no_mappings_allocates_the_file() {
@@ -342,7 +353,7 @@ mod tests {
         assert_eq!(full.raw_os_error(), Some(libc::ENOMEM));
     }
 
-    /// The kernel says EFAULT: the address could not be filled.
+    /// The kernel reports a full file system as EFAULT when it populates a mapping.
     #[test]
     #[cfg_attr(miri, ignore = "maps files")]
     fn a_full_file_system_is_no_bad_address() {

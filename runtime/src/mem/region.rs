@@ -17,22 +17,23 @@ use memmap2::MmapRaw;
 
 pub use super::span::{OutOfRegion, Span};
 
-/// Bytes of the words in which bytes are accessed.
+/// The size of the words in which byte strings are accessed.
 const WORD: usize = size_of::<AtomicI32>();
 
 /// Alignment of a heap region: a page, so that its spans may be written with `O_DIRECT`.
 pub const REGION_ALIGNMENT: usize = 4096;
 
-/// Shared memory: a mapping of a file, or a zeroed heap block (tests, Miri, the simulator).
+/// Shared memory: a file mapping, or a zeroed heap block for tests, Miri and the simulator.
 ///
-/// Cloning is cheap and shares the memory, which lives until the last clone, [`Span`] or word handle is gone; replacing or
-/// unlinking the name it was opened by does not touch it.
+/// Cloning is cheap and shares the memory, which lives until the last clone, [`Span`] or word
+/// handle is dropped. Replacing or unlinking the file does not affect it.
 ///
 /// # Soundness
-/// The base is aligned to 4,096 bytes and valid for `len` bytes while the keeper lives. No reference to the bytes is ever
-/// made by this type: they are read and written through atomics only (relaxed at least), because another process may
-/// change any of them at any time. Who needs plain slices (a term's frames, a claim) makes them in `unsafe` code with a
-/// protocol that excludes writers, and says which.
+/// The base is aligned to 4,096 bytes (8 for a subregion) and is valid for `len` bytes while
+/// `keeper` is alive. This type never creates a plain reference to the bytes. They are accessed
+/// only through atomics, because another process may change them at any time. Code that needs plain
+/// slices, such as for a term's frames or a claim, creates them in `unsafe` code and documents the
+/// protocol that excludes writers.
 #[derive(Clone)]
 pub struct Region {
     base: NonNull<u8>,
@@ -41,13 +42,14 @@ pub struct Region {
 }
 
 impl Region {
-    /// A zeroed heap block of `len` bytes, page aligned.
+    /// Allocates a zeroed, page-aligned heap block of `len` bytes.
     ///
     /// # Panics
-    /// When `len` is 0 or larger than `isize::MAX` less a page: lengths are ours or validated at the border before.
+    /// If `len` is 0 or exceeds `isize::MAX` minus a page. Callers must validate external lengths.
     pub fn heap(len: usize) -> Self {
         assert!(len > 0, "a region's length is at least 1");
-        // Whole words, as a mapping has them: bytes are accessed 32 bits at a time, the last ones, too.
+        // Round up to whole words, as in a mapping, because even the last bytes are accessed 32
+        // bits at a time.
         let layout = len
             .checked_next_multiple_of(WORD)
             .and_then(|len| Layout::from_size_align(len, REGION_ALIGNMENT).ok())
@@ -74,7 +76,8 @@ impl Region {
         }
     }
 
-    /// A copy of a file in memory. Others see of it what [`Self::write_out`] has brought to the file.
+    /// Reads a file into a heap region. Other processes see only the changes that
+    /// [`Self::write_out`] has written back.
     #[expect(
         clippy::disallowed_types,
         reason = "for start-up, which opens files of the system"
@@ -97,15 +100,15 @@ impl Region {
         self.len
     }
 
-    /// Never true: a region has at least one byte.
+    /// Always returns `false`, because a region has at least one byte.
     pub fn is_empty(&self) -> bool {
         false
     }
 
-    /// A part of this region, sharing its memory.
+    /// Returns a subregion that shares this region's memory.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the part is empty, begins off an 8-byte boundary, or does not lie inside.
+    /// [`OutOfRegion`] if the range is empty, not aligned to 8 bytes, or out of bounds.
     pub fn part(&self, offset: usize, len: usize) -> Result<Self, OutOfRegion> {
         self.check(offset, len, 8)?;
         Ok(Self {
@@ -115,10 +118,10 @@ impl Region {
         })
     }
 
-    /// Names `len` bytes at `offset` for an operation of the kernel or of another agent.
+    /// Returns a span of `len` bytes at `offset`, to pass to the kernel or to another agent.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when they do not lie inside.
+    /// [`OutOfRegion`] if the range is out of bounds.
     pub fn span(&self, offset: usize, len: usize) -> Result<Span, OutOfRegion> {
         self.check(offset, len, 1)?;
         Ok(Span {
@@ -128,8 +131,8 @@ impl Region {
         })
     }
 
-    /// Touches every page, so that it is there: may block, as [`Self::flush`]. Others may write here at any time, so it must change
-    /// nothing: 0 is exchanged for 0.
+    /// Touches every page to fault it in. This may block, like [`Self::flush`]. Other threads may
+    /// write concurrently, so it uses a compare-and-set from 0 to 0, which changes nothing.
     pub fn touch(&self) {
         for offset in (0..self.len & !3).step_by(REGION_ALIGNMENT) {
             // Relaxed: nothing is published.
@@ -142,13 +145,14 @@ impl Region {
         }
     }
 
-    /// Gives pages to a stretch of a whole mapping. Unlike a touch, this reports a full tmpfs as an error instead of SIGBUS.
+    /// Faults in the pages of a range, given relative to the whole mapping. Unlike `touch`, this
+    /// reports a full tmpfs as an error instead of raising SIGBUS.
     pub(crate) fn populate(&self, offset: usize, len: usize) -> io::Result<()> {
         let Keeper::Mapped { map } = &*self.keeper else {
             return Ok(());
         };
         match map.advise_range(memmap2::Advice::PopulateWrite, offset, len) {
-            // A touch would be a fatal signal: the file system has no page left.
+            // EFAULT means that an access would raise SIGBUS, because the file system is full.
             Err(error) if error.raw_os_error() == Some(libc::EFAULT) => {
                 Err(io::Error::from_raw_os_error(libc::ENOSPC))
             }
@@ -156,12 +160,14 @@ impl Region {
         }
     }
 
-    /// Writes a mapping's changed pages to its file and waits until they are there; nothing to do for a heap block.
+    /// Writes changed pages to the file and waits until they are on disk. Does nothing for a heap
+    /// block.
     ///
-    /// May block for long: for a chore or for start-up, never for a duty cycle. Other processes see every store without it.
+    /// This may block for a long time, so call it in a blocking operation or at start-up, never in
+    /// a duty cycle. Other processes see stores to a mapping without it.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any I/O error from the operating system.
     pub fn flush(&self) -> io::Result<()> {
         match &*self.keeper {
             Keeper::Mapped { map } => map.flush(),
@@ -173,13 +179,14 @@ impl Region {
         }
     }
 
-    /// Brings this part to its file, if it is a copy of one; a mapping needs none of it. What is stored meanwhile is there afterwards, too,
-    /// whoever else writes.
+    /// Writes this region to its file if it is an in-memory copy, and otherwise does nothing. The
+    /// write repeats until the content is stable, so concurrent stores and calls do not leave stale
+    /// bytes in the file.
     ///
-    /// May block, as a store into a mapped file may.
+    /// This may block, like a store to a mapped file.
     ///
     /// # Errors
-    /// As the system reports it. It may be tried again.
+    /// Any I/O error from the operating system. The call may be retried.
     pub fn write_out(&self) -> io::Result<()> {
         let Keeper::Copy { memory, file } = &*self.keeper else {
             return Ok(());
@@ -192,7 +199,8 @@ impl Region {
         };
         let mut written = Vec::new();
         loop {
-            // Another writer may have brought older bytes there after ours: whoever writes last looks again.
+            // Concurrent calls can write older bytes over newer ones, so each call rereads the
+            // memory after writing.
             let bytes = read();
             if bytes == written {
                 return Ok(());
@@ -202,12 +210,13 @@ impl Region {
         }
     }
 
-    /// The address of the first byte, for `unsafe` code that upholds a protocol of its own, and for the kernel.
+    /// Returns the address of the first byte, for the kernel or for `unsafe` code that does its own
+    /// synchronisation.
     pub fn as_ptr(&self) -> *mut u8 {
         self.base.as_ptr()
     }
 
-    /// Whether both name the same bytes of the same memory.
+    /// Returns whether both regions refer to the same bytes of the same memory.
     pub fn is_same(&self, other: &Self) -> bool {
         self.base == other.base && self.len == other.len
     }
@@ -228,8 +237,8 @@ impl Region {
         })
     }
 
-    /// `count` words of 32 bits, for the algorithms of `mem`, which make sure that they begin inside. The last one may end behind a
-    /// region whose length is no multiple of 4.
+    /// Returns `count` 32-bit words at `offset`. The caller ensures that they start in bounds. The
+    /// last word may extend past the end of a region whose length is not a multiple of 4.
     pub(super) fn slots32(&self, offset: usize, count: usize) -> &[AtomicI32] {
         let words = self.len.div_ceil(WORD);
         assert!(
@@ -240,8 +249,9 @@ impl Region {
         if count == 0 {
             return &[];
         }
-        // SAFETY: inside the region, whose memory is whole words (a page of a mapping, a heap block), and aligned (asserted; the
-        // base is 8-byte aligned), valid while `self` lives, and only ever accessed atomically.
+        // SAFETY: the words are in bounds, because the underlying page or heap block consists of
+        // whole words. They are aligned (asserted above, and the base is 8-byte aligned), valid
+        // while `self` lives, and only accessed atomically.
         unsafe { slice::from_raw_parts(self.at(offset).as_ptr().cast(), count) }
     }
 
@@ -273,16 +283,17 @@ impl fmt::Debug for Region {
     }
 }
 
-// SAFETY: the memory is only touched through atomics or by `unsafe` code with its own proof, and the keeper is freed by
-// whichever thread drops the last handle (both `munmap` and `dealloc` allow that).
+// SAFETY: the memory is accessed only through atomics or by `unsafe` code with its own proof. Any
+// thread may drop the last handle, because both `munmap` and `dealloc` allow that.
 unsafe impl Send for Region {}
 // SAFETY: as above; a shared `Region` gives out nothing but atomic access.
 unsafe impl Sync for Region {}
 
-/// A word's address, and what keeps its memory alive.
+/// A pointer to a word, with a handle that keeps its region alive.
 ///
 /// # Soundness
-/// Made by [`Region::pin32`] and [`Region::pin64`] alone, which check that the word lies inside and is aligned.
+/// Only [`Region::pin32`] and [`Region::pin64`] create this type, and they check that the word is
+/// in bounds and aligned.
 pub(super) struct Pinned<A> {
     at: NonNull<A>,
     _keep: Region,
@@ -305,7 +316,7 @@ impl<A> Clone for Pinned<A> {
 impl<A> Pinned<A> {
     #[inline]
     pub(super) fn get(&self) -> &A {
-        // SAFETY: see the type's paragraph on soundness; the word is only ever accessed as this atomic.
+        // SAFETY: see the type's Soundness section. The word is only accessed as this atomic type.
         unsafe { self.at.as_ref() }
     }
 }
@@ -327,7 +338,7 @@ enum Keeper {
         base: NonNull<u8>,
         layout: Layout,
     },
-    /// All of a file, in a heap block.
+    /// An in-memory copy of a whole file.
     Copy {
         memory: Region,
         file: Box<fs::File>,
@@ -343,7 +354,7 @@ impl Drop for Keeper {
     }
 }
 
-// SAFETY: a keeper is only ever dropped; both ways of freeing may happen on any thread.
+// SAFETY: dropping is the only operation, and any thread may unmap or deallocate the memory.
 unsafe impl Send for Keeper {}
 // SAFETY: as above; it has no methods.
 unsafe impl Sync for Keeper {}

@@ -5,12 +5,13 @@ use super::atomic::{Ordering, fence};
 
 use super::{OutOfRegion, Region, Word64};
 
-/// Bytes of a [`SeqWriter`]'s area for `N` words: two change counters and the words.
+/// Returns the size in bytes of a sequence lock for `words` words, including its two change
+/// counters.
 pub const fn seqlock_bytes(words: usize) -> usize {
     8 * (words + 2)
 }
 
-/// The writing end. There is one.
+/// The single writer of a sequence lock.
 #[derive(Debug)]
 pub struct SeqWriter<const N: usize> {
     begin: Word64,
@@ -18,7 +19,7 @@ pub struct SeqWriter<const N: usize> {
     words: [Word64; N],
 }
 
-/// A reading end, which remembers what it has seen.
+/// A reader of a sequence lock, which remembers the last update that it took.
 #[derive(Clone, Debug)]
 pub struct SeqReader<const N: usize> {
     begin: Word64,
@@ -27,10 +28,11 @@ pub struct SeqReader<const N: usize> {
     seen: i64,
 }
 
-/// Both ends of `N` words at `offset`; the area is all zero when nothing was published yet.
+/// Returns the writer and a reader of `N` words at `offset`. An all-zero area means that nothing
+/// has been published yet.
 ///
 /// # Errors
-/// [`OutOfRegion`] when the area does not lie inside the region.
+/// [`OutOfRegion`] if the area is out of bounds.
 pub fn seqlock<const N: usize>(
     region: &Region,
     offset: usize,
@@ -59,24 +61,25 @@ pub fn seqlock<const N: usize>(
 }
 
 impl<const N: usize> SeqWriter<N> {
-    /// Publishes a set in place of the one before.
+    /// Publishes new values, replacing the previous ones.
     pub fn publish(&mut self, values: [i64; N]) {
         let change = self.begin.load_relaxed().wrapping_add(1);
         self.begin.store_release(change);
-        // Keeps the words behind the beginning: a reader that sees one of them sees the change begun.
+        // Order the words after `begin`, so a reader that sees a new word also sees the new
+        // `begin`.
         fence(Ordering::Release);
         for (word, value) in self.words.iter().zip(values) {
             word.store_relaxed(value);
         }
-        // SYNC seqlock-set: the words before the end.
+        // SYNC seqlock-set: the words are stored before `end`.
         self.end.store_release(change);
     }
 }
 
 impl<const N: usize> SeqReader<N> {
-    /// The newest set, if it is complete and was not taken before.
+    /// Returns the latest values, unless they were already taken or an update is in progress.
     pub fn take(&mut self) -> Option<[i64; N]> {
-        // SYNC seqlock-set: the words after the end.
+        // SYNC seqlock-set: the words are loaded after `end`.
         let change = self.end.load_acquire();
         if change == self.seen {
             return None;
@@ -86,7 +89,8 @@ impl<const N: usize> SeqReader<N> {
         Some(values)
     }
 
-    /// The newest set, if it is complete, whether taken before or not; `None` also when nothing was published yet.
+    /// Returns the latest values even if they were already taken, or `None` if nothing has been
+    /// published or an update is in progress.
     pub fn get(&self) -> Option<[i64; N]> {
         let change = self.end.load_acquire();
         if change == 0 { None } else { self.read(change) }
@@ -94,7 +98,7 @@ impl<const N: usize> SeqReader<N> {
 
     fn read(&self, change: i64) -> Option<[i64; N]> {
         let values = std::array::from_fn(|at| self.words[at].load_relaxed());
-        // Keeps the words before the second look: had one been newer, the beginning would be, too.
+        // Load the words before `begin`. If any of them was newer, `begin` has changed too.
         fence(Ordering::Acquire);
         (self.begin.load_relaxed() == change).then_some(values)
     }

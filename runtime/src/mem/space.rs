@@ -16,11 +16,12 @@ use std::{
 /// without the option `size`.
 ///
 /// # Errors
-/// What the system says.
+/// Any I/O error from the operating system.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut system = MaybeUninit::<libc::statvfs>::zeroed();
-    // SAFETY: the path ends with a zero, and the kernel fills the structure, which all zeros are a value of.
+    // SAFETY: the path is NUL-terminated, the kernel fills the structure, and all zeros is a valid
+    // value for it.
     let system = unsafe {
         if libc::statvfs(path.as_ptr(), system.as_mut_ptr()) != 0 {
             return Err(io::Error::last_os_error());
@@ -44,7 +45,8 @@ pub(crate) fn huge_page_size(path: &Path) -> Option<u64> {
 fn file_system(path: &Path) -> io::Result<libc::statfs> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let mut system = MaybeUninit::<libc::statfs>::zeroed();
-    // SAFETY: the path ends with a zero, and the kernel fills the structure, which all zeros are a value of.
+    // SAFETY: the path is NUL-terminated, the kernel fills the structure, and all zeros is a valid
+    // value for it.
     unsafe {
         if libc::statfs(path.as_ptr(), system.as_mut_ptr()) != 0 {
             return Err(io::Error::last_os_error());
@@ -53,8 +55,8 @@ fn file_system(path: &Path) -> io::Result<libc::statfs> {
     }
 }
 
-/// Whether a store into a mapped file may need new room on the file system that `path` is on, also where the file has all of its blocks:
-/// those that write no block in place. Where there is none left then, the store is a fatal signal.
+/// Returns whether `path` is on a copy-on-write file system. There, a store to a mapped file may
+/// need new space even if the file is fully allocated, and raises SIGBUS if the disk is full.
 pub(crate) fn copies_on_write(path: &Path) -> io::Result<bool> {
     const BTRFS: u64 = 0x9123_683E;
     const BCACHEFS: u64 = 0xCA45_1A4E;
@@ -62,26 +64,28 @@ pub(crate) fn copies_on_write(path: &Path) -> io::Result<bool> {
     let system = file_system(path)?;
     Ok(match system.f_type as u64 {
         BTRFS | BCACHEFS => true,
-        // A container's, which tells the numbers of the one below: these have no table of files to count.
+        // An overlay, as in a container, reports the underlying file system's statistics. Btrfs has
+        // no fixed inode table, so an inode count of 0 is taken to mean copy-on-write.
         OVERLAY => system.f_files == 0,
         _ => false,
     })
 }
 
-/// Asks a file system that copies on write to write an empty file's blocks in place: then there is room for them also on a full disk, unless
-/// a snapshot shares them. Where it can't, nothing changes.
+/// Disables copy-on-write for an empty file, so that its blocks can be overwritten on a full disk
+/// unless a snapshot shares them. Does nothing if the file system does not support this.
 pub(crate) fn keep_in_place(file: &impl AsRawFd) {
     /// `FS_IOC_SETFLAGS`: write, type `f`, number 2, a `long`.
     const FS_IOC_SETFLAGS: u32 = 0x4008_6602;
     /// `FS_NOCOW_FL`, as `chattr +C` sets it.
     const NO_COPY_ON_WRITE: libc::c_int = 0x0080_0000;
     let flags = NO_COPY_ON_WRITE;
-    // SAFETY: an open descriptor, and a number of the length that the kernel reads.
+    // SAFETY: the descriptor is open, and `flags` has the size that the kernel reads.
     unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_SETFLAGS as _, &raw const flags) };
 }
 
-/// Allocates the blocks of a file that is to be at least `len` bytes long, so that a full disk is met here and not at some later
-/// write. Where the file system can't (some network file systems), the file is only made that long, which is said once.
+/// Preallocates `len` bytes of a file, so that a full disk is detected now instead of at a later
+/// write. If the file system does not support this, as with some network file systems, only the
+/// length is set, and a warning is logged once.
 #[expect(
     clippy::disallowed_types,
     reason = "for chores and start-up, which open files of the system"

@@ -3,7 +3,8 @@
 
 use super::region::Region;
 
-/// Some bytes of a region, by name: what is handed to the kernel instead of a borrowed buffer. Keeps the region alive.
+/// A byte range of a region, which keeps the region alive. It is passed to the kernel instead of a
+/// borrowed buffer.
 #[derive(Clone, Debug)]
 pub struct Span {
     pub(super) region: Region,
@@ -17,7 +18,7 @@ impl Span {
         &self.region
     }
 
-    /// First byte, from the region's start.
+    /// Returns the offset of the first byte from the start of the region.
     pub fn offset(&self) -> usize {
         self.offset
     }
@@ -27,14 +28,15 @@ impl Span {
         self.len
     }
 
-    /// Whether the span names no byte.
+    /// Returns whether the span has length 0.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The address of the first byte, for the kernel.
     pub fn as_ptr(&self) -> *mut u8 {
-        // SAFETY: offset + len <= region.len() since construction; one past the end is allowed for an empty span.
+        // SAFETY: the constructor checked that offset + len <= region.len(). An empty span may
+        // point one past the end.
         unsafe { self.region.as_ptr().add(self.offset) }
     }
 
@@ -71,15 +73,15 @@ impl Span {
     }
 }
 
-/// An access that does not lie inside its region, or off its alignment.
+/// An error for an access to a region that is out of bounds or misaligned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{len} bytes at offset {offset} (aligned to {alignment}) do not lie inside a region of {region_len} bytes"
 )]
 pub struct OutOfRegion {
-    /// First byte asked for.
+    /// The offset of the access.
     pub offset: usize,
-    /// Number of bytes asked for.
+    /// The length of the access, in bytes.
     pub len: usize,
     /// Alignment the offset must have.
     pub alignment: usize,
@@ -88,10 +90,10 @@ pub struct OutOfRegion {
 }
 
 impl OutOfRegion {
-    /// Whether `len` bytes at `offset` lie inside a region of `region_len` bytes, on the alignment.
+    /// Checks that `len` bytes at `offset` are aligned and within a region of `region_len` bytes.
     ///
-    /// A region's base is page aligned or a part's 8-byte boundary, so an aligned offset is an aligned address. Only an
-    /// access without alignment may be empty.
+    /// A region's base is aligned to at least 8 bytes, so an aligned offset gives an aligned
+    /// address. An access may be empty only if `alignment` is 1.
     pub(super) fn check(
         offset: usize,
         len: usize,

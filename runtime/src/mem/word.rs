@@ -11,20 +11,21 @@ use super::{
     region::{OutOfRegion, Pinned32, Pinned64, Region},
 };
 
-/// A cache line, and the one that processors fetch with it.
+/// The size of two cache lines, because processors prefetch the adjacent line.
 const CACHE_LINES: usize = 128;
 
 macro_rules! word {
     ($(#[$doc:meta])* $name:ident, $pin:ident, $pinned:ty, $atomic:ty, $int:ty) => {
         $(#[$doc])*
         ///
-        /// The address was checked against the region when the handle was made, and the handle keeps the region alive.
+        /// The address was checked against the region when the handle was created, and the
+        /// handle keeps the region alive.
         #[derive(Clone)]
         pub struct $name($pinned);
 
         impl $name {
-            /// A word of its own, on the heap: between threads of this process. Nobody is slowed down by what others do to
-            /// their words.
+            /// Allocates a standalone word on the heap, for sharing between threads of this
+            /// process. It is padded to prevent false sharing.
             pub fn alone(value: $int) -> Self {
                 let region = Region::heap(CACHE_LINES);
                 let word = region.$pin(0).map(Self);
@@ -33,7 +34,8 @@ macro_rules! word {
                 word
             }
 
-            /// Relaxed load (Aeron's plain and opaque): for the word's only writer, or where nothing else is read.
+            /// Relaxed load (Aeron's plain and opaque). Use it in the word's only writer, or if no
+            /// other data depends on the value.
             #[inline]
             pub fn load_relaxed(&self) -> $int {
                 self.word().load(Ordering::Relaxed)
@@ -69,43 +71,45 @@ macro_rules! word {
                 self.word().store(value, Ordering::SeqCst);
             }
 
-            /// Atomic get-and-add, wrapping; returns the value before.
+            /// Adds `delta` atomically, wrapping on overflow. Returns the previous value.
             #[inline]
             pub fn fetch_add(&self, delta: $int) -> $int {
                 self.word().fetch_add(delta, Ordering::SeqCst)
             }
 
-            /// Atomic get-and-set; returns the value before.
+            /// Stores `value` atomically and returns the previous value.
             #[inline]
             pub fn fetch_set(&self, value: $int) -> $int {
                 self.word().swap(value, Ordering::SeqCst)
             }
 
-            /// Atomic get-and-set of the bits that are set in `bits`; returns the value before.
+            /// Atomic bitwise OR with `bits`. Returns the previous value.
             #[inline]
             pub fn fetch_or(&self, bits: $int) -> $int {
                 self.word().fetch_or(bits, Ordering::SeqCst)
             }
 
-            /// Atomic get-and-clear of the bits that are clear in `bits`; returns the value before.
+            /// Atomic bitwise AND with `bits`. Returns the previous value.
             #[inline]
             pub fn fetch_and(&self, bits: $int) -> $int {
                 self.word().fetch_and(bits, Ordering::SeqCst)
             }
 
-            /// Compare-and-set; returns whether it took place.
+            /// Stores `update` if the word holds `expected`. Returns whether it was stored.
             #[inline]
             pub fn compare_and_set(&self, expected: $int, update: $int) -> bool {
                 self.word().compare_exchange(expected, update, Ordering::SeqCst, Ordering::SeqCst).is_ok()
             }
 
-            /// Adds without a read-modify-write, wrapping: for the word's only writer. Release.
+            /// Adds `delta` with a release store, wrapping on overflow. This is not an atomic
+            /// read-modify-write, so only the word's single writer may use it.
             #[inline]
             pub fn add_release(&self, delta: $int) {
                 self.store_release(self.load_relaxed().wrapping_add(delta));
             }
 
-            /// Raises the word to `value` if it is larger: for the word's only writer. Release. Returns whether it was.
+            /// Stores `value` with release ordering if it exceeds the current value, and returns
+            /// whether it did. Only the word's single writer may use this.
             #[inline]
             pub fn propose_max_release(&self, value: $int) -> bool {
                 let raises = self.load_relaxed() < value;
@@ -142,7 +146,7 @@ impl Region {
     /// A handle on the 32-bit word at `offset`, checked once here.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the word is misaligned or does not lie inside.
+    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
     pub fn word32(&self, offset: usize) -> Result<Word32, OutOfRegion> {
         self.pin32(offset).map(Word32)
     }
@@ -150,7 +154,7 @@ impl Region {
     /// A handle on the 64-bit word at `offset`, checked once here.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the word is misaligned or does not lie inside.
+    /// [`OutOfRegion`] when the word is misaligned or out of bounds.
     pub fn word64(&self, offset: usize) -> Result<Word64, OutOfRegion> {
         self.pin64(offset).map(Word64)
     }

@@ -2,10 +2,11 @@
 
 use super::{Malformed, Reader, TooSmall, Writer};
 
-/// The type of a fixed field: integers, `bool`, the enums of [`enums!`](super::enums), and `Option` of these.
+/// The type of a fixed-length field: an integer, `bool`, an enum declared with
+/// [`enums!`](super::enums), or an `Option` of one of these.
 ///
-/// An integer takes every value as it is, the SBE null value too: what a null means for it is the schema's to say
-/// (`since … or …`, or `Option`). A `bool` or an enum that is not `Option` refuses the null value.
+/// An integer decodes every value as it is, including the SBE null value. The schema gives null a
+/// meaning with `since … or …` or `Option`. A `bool` or enum outside an `Option` rejects null.
 pub trait Field: Copy {
     /// Length in bytes.
     const LENGTH: usize;
@@ -125,7 +126,8 @@ impl Nullable for bool {
     }
 }
 
-/// Reads an `i32` and names it: `None` for the SBE null, an error for a value that `named` does not know.
+/// Reads an `i32` and converts it with `named`. Returns `None` for the SBE null value, and an error
+/// for a value that `named` does not recognise.
 #[doc(hidden)]
 pub fn read_enum<T>(
     block: &mut Reader<'_>,

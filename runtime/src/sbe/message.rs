@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{Field, Malformed, Reader, TooSmall, Writer};
 
-/// A schema: what the messages of one stream or file have in common.
+/// The id and version of an SBE schema, shared by all messages of one stream or file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schema {
     /// The id in every message header.
@@ -25,9 +25,9 @@ pub struct Schema {
 pub struct MessageHeader {
     /// Length in bytes of the block of fixed fields that follows.
     pub block_length: u16,
-    /// Which message of the schema follows.
+    /// The id of the message type within its schema.
     pub template_id: u16,
-    /// Which schema it is from.
+    /// The id of the message's schema.
     pub schema_id: u16,
     /// The sender's version of the schema.
     pub version: u16,
@@ -60,7 +60,7 @@ impl MessageHeader {
         [a, b, c, d, e, f, g, h]
     }
 
-    /// What a decoder of the body has to know.
+    /// Returns the acting block length and version, which are needed to decode the body.
     #[inline]
     pub const fn acting(self) -> Acting {
         Acting {
@@ -69,7 +69,7 @@ impl MessageHeader {
         }
     }
 
-    /// Refuses a message of another schema.
+    /// Returns an error if the message belongs to a schema other than `expected`.
     #[inline]
     pub const fn expect_schema(self, expected: Schema) -> Result<Self, Malformed> {
         if self.schema_id == expected.id {
@@ -83,16 +83,17 @@ impl MessageHeader {
     }
 }
 
-/// The block length and schema version that the *sender* had, by which its bytes have to be read.
+/// The *sender's* block length and schema version, which determine how its message is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acting {
     /// Length in bytes of the block; variable parts begin after it.
     pub block_length: u16,
-    /// Parts added in a later version are absent.
+    /// The sender's schema version. Fields added in later versions are absent.
     pub version: u16,
 }
 
-/// A block of fixed fields with the variable parts that follow it: the body of a message, or an entry of a group.
+/// An encodable block of fixed-length fields followed by variable-length parts: a message body or a
+/// group entry.
 pub trait Encode {
     /// Length in bytes of the block that is written.
     const BLOCK_LENGTH: u16;
@@ -103,7 +104,8 @@ pub trait Encode {
     /// Writes the body.
     fn write_body(&self, out: &mut Writer<'_>) -> Result<(), TooSmall>;
 
-    /// Writes the body alone to the start of `buffer`, as files hold it that have no message headers; returns its length.
+    /// Writes only the body to the start of `buffer`, for files that have no message headers.
+    /// Returns its length.
     fn encode_body(&self, buffer: &mut [u8]) -> Result<usize, TooSmall> {
         let length = self.body_len();
         self.write_body(&mut Writer::new(buffer, length)?)?;
@@ -111,7 +113,7 @@ pub trait Encode {
     }
 }
 
-/// The other direction of [`Encode`]. Strings, bytes and groups borrow from what is decoded.
+/// The decoding counterpart of [`Encode`]. Strings, bytes and groups borrow from the input.
 pub trait Decode<'a>: Sized {
     /// Reads the body, leaving `input` after its last byte.
     fn read_body(acting: Acting, input: &mut Reader<'a>) -> Result<Self, Malformed>;
@@ -122,7 +124,7 @@ pub trait Decode<'a>: Sized {
         Self::read_body(acting, &mut Reader::new(body))
     }
 
-    /// Reads a message, which must be this one. Bytes after its end are ignored.
+    /// Decodes a message, checking its schema and template ids. Trailing bytes are ignored.
     #[inline]
     fn decode(message: &'a [u8]) -> Result<Self, Malformed>
     where
@@ -143,15 +145,15 @@ pub trait Decode<'a>: Sized {
 
 /// A message of a schema.
 pub trait Message: Encode {
-    /// The schema it belongs to.
+    /// The schema that the message belongs to.
     const SCHEMA: Schema;
-    /// Its id in the schema.
+    /// The message's template id.
     const TEMPLATE_ID: u16;
-    /// The version written into its header.
+    /// The version written into the message header.
     const VERSION: u16;
-    /// Its name in the schema, with a capital first letter.
+    /// The message's name in the schema, with a capital first letter.
     const NAME: &'static str;
-    /// The header written before it.
+    /// The header written before the message body.
     const HEADER: MessageHeader = MessageHeader {
         block_length: Self::BLOCK_LENGTH,
         template_id: Self::TEMPLATE_ID,
@@ -159,13 +161,14 @@ pub trait Message: Encode {
         version: Self::VERSION,
     };
 
-    /// Length in bytes, message header included: what to claim.
+    /// Returns the encoded length in bytes, including the header. This is the length to claim.
     #[inline]
     fn encoded_len(&self) -> usize {
         self.body_len().saturating_add(MessageHeader::LENGTH)
     }
 
-    /// Writes header and body to the start of `buffer`, and returns [`encoded_len`](Self::encoded_len).
+    /// Writes the header and body to the start of `buffer`, and returns
+    /// [`encoded_len`](Self::encoded_len).
     #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, TooSmall> {
         let length = self.encoded_len();
@@ -175,8 +178,8 @@ pub trait Message: Encode {
         Ok(length)
     }
 
-    /// Header and body in a vector of their own: for what is sent now and then. Empty when a variable part is longer than its
-    /// length field can say.
+    /// Encodes the header and body into a new vector, for infrequent messages. The vector is empty
+    /// if encoding fails.
     fn to_vec(&self) -> Vec<u8> {
         let mut buffer = vec![0; self.encoded_len()];
         let length = self.encode(&mut buffer).unwrap_or(0);
@@ -185,16 +188,16 @@ pub trait Message: Encode {
     }
 }
 
-/// What encoding a message gave: its length, or that the buffer was too small.
+/// The result of encoding a message: its length, or an error if the buffer is too small.
 pub type Encoded = Result<usize, TooSmall>;
 
-/// A row of the table of messages: what [`messages!`](super::messages) lists of each message in its constant `MESSAGES`, for
-/// whoever treats all messages alike: tests, fuzz targets, tools that print.
+/// An entry in the `MESSAGES` table that [`messages!`](super::messages) generates. Tests, fuzz
+/// targets and printing tools use it to handle all messages uniformly.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     /// The message's name in the schema, with a capital first letter.
     pub name: &'static str,
-    /// The header that is written before it.
+    /// The header written before the message body.
     pub header: MessageHeader,
     /// Decodes a message and encodes it again, as this version writes it; returns the length.
     pub recode: fn(&[u8], &mut [u8]) -> Result<Encoded, Malformed>,

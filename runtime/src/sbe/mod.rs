@@ -73,7 +73,7 @@ pub use read::Reader;
 pub use tail::{Group, GroupIter, Tail, VAR_DATA_LENGTH_MAX};
 pub use write::Writer;
 
-/// Why bytes are not the message they should be.
+/// An error from decoding an SBE message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Malformed {
@@ -85,12 +85,12 @@ pub enum Malformed {
         /// The id in the header.
         actual: u16,
     },
-    /// Another message of the schema.
+    /// The message has an unexpected template id.
     #[error("expected templateId={expected} ({name}), actual={actual}")]
     Template {
         /// The id of the message that was to be read.
         expected: u16,
-        /// Its name.
+        /// The name of the expected message.
         name: &'static str,
         /// The id in the header.
         actual: u16,
@@ -100,29 +100,29 @@ pub enum Malformed {
     Truncated {
         /// The field that was to be read.
         field: &'static str,
-        /// How many bytes it has.
+        /// The length of the field, in bytes.
         needed: usize,
-        /// How many there are.
+        /// The number of bytes remaining.
         left: usize,
     },
-    /// An enum or a boolean holds a value without a meaning.
+    /// An enum or boolean field holds an undefined value.
     #[error("{field}={value} is not one of its enum's values")]
     EnumValue {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// What it holds.
+        /// The undefined value.
         value: i32,
     },
     /// An enum or a boolean that must have a value holds the null value.
     #[error("{field} is null, but must have a value")]
     Null {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
     },
     /// A string has bytes outside US-ASCII.
     #[error("{field} is not US-ASCII")]
     NotAscii {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
     },
 }

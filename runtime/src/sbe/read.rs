@@ -12,7 +12,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the first of `bytes`.
+    /// Creates a reader at the start of `bytes`.
     #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self {
@@ -65,8 +65,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Takes the next `length` bytes as a block of fixed fields, with a reader of its own: fields past the end of the block
-    /// are missing even where more bytes follow, and bytes of the block that nobody reads are skipped.
+    /// Takes the next `length` bytes as a block of fixed-length fields and returns a reader for it.
+    /// Fields past the end of the block are missing even if more bytes follow, and unread bytes of
+    /// the block are skipped.
     #[inline]
     pub fn block(&mut self, length: u16) -> Result<Self, Malformed> {
         Ok(Self::new(self.take(usize::from(length), "block")?))

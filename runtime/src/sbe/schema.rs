@@ -1,8 +1,8 @@
 //! The macros that declare SBE schemas: [`enums!`](super::enums), [`messages!`](super::messages)
 //! and [`dispatch!`](super::dispatch).
 
-/// Declares enums of a schema (all are `i32` on the wire). A value outside the list is refused when decoding; where the SBE
-/// null value is allowed the field's type is `Option` of the enum.
+/// Declares the enums of a schema, which are all `i32` on the wire. Decoding rejects unlisted
+/// values. A field that allows the SBE null value has the type `Option` of the enum.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_enums {
@@ -20,7 +20,7 @@ macro_rules! __sbe_enums {
         }
 
         impl $name {
-            /// The value's meaning, if it has one.
+            /// Returns the variant for a wire value, or `None` if the value is undefined.
             pub const fn from_wire(value: i32) -> Option<Self> {
                 match value {
                     $($value => Some(Self::$variant),)+
@@ -65,7 +65,8 @@ macro_rules! __sbe_enums {
     )+};
 }
 
-/// Declares messages and group entries as plain structs, with their coding. See the [module](super) for the grammar.
+/// Declares messages as plain structs, with their encoders and decoders. See the [module](super)
+/// for the grammar.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_messages {
@@ -105,7 +106,8 @@ macro_rules! __sbe_messages {
     };
 }
 
-/// Declares structs that have a block and variable parts but no message header of their own: entries of groups.
+/// Declares the entries of repeating groups: structs with a block and variable-length parts, but no
+/// message header.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_entries {
@@ -282,8 +284,8 @@ macro_rules! __sbe_tail {
     };
 }
 
-/// Declares an enum of the messages that one stream carries, which decodes any of them. A template id that is not listed is
-/// the variant `Unknown` (streams ignore such messages); another schema is an error.
+/// Declares an enum that decodes any of the messages on one stream. An unlisted template id decodes
+/// as `Unknown`, which readers ignore. A message of another schema is an error.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __sbe_dispatch {

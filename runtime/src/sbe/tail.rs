@@ -11,21 +11,21 @@ pub const VAR_DATA_LENGTH_MAX: usize = 1_073_741_824;
 const LENGTH_WORD: usize = size_of::<u32>();
 const GROUP_HEADER_LENGTH: usize = 2 * size_of::<u16>();
 
-/// The type of a variable part: `&str` (US-ASCII), `&[u8]`, or a [`Group`].
+/// The type of a variable-length part: `&str` (US-ASCII), `&[u8]`, or a [`Group`].
 ///
-/// Decoding borrows from the message. A length of more than [`VAR_DATA_LENGTH_MAX`] bytes, or more than 65,534 entries, has
-/// an `encoded_len` of `usize::MAX`: no buffer takes it.
+/// Decoding borrows from the message. A part with more than [`VAR_DATA_LENGTH_MAX`] bytes or more
+/// than 65,534 entries has an `encoded_len` of `usize::MAX`, so it fits in no buffer.
 pub trait Tail<'a>: Copy {
-    /// What a part reads as that the sender's schema version does not have.
+    /// The decoded value of a part that the sender's schema version does not have.
     const ABSENT: Self;
 
-    /// Reads the part, as the sender's schema `version` has it.
+    /// Reads the part according to the sender's schema `version`.
     fn read(input: &mut Reader<'a>, version: u16, field: &'static str) -> Result<Self, Malformed>;
 
-    /// Its length in a message, length word or group header included.
+    /// Returns the part's encoded length, including its length word or group header.
     fn encoded_len(&self) -> usize;
 
-    /// Writes it.
+    /// Writes the part.
     fn write(&self, out: &mut Writer<'_>) -> Result<(), TooSmall>;
 }
 
@@ -75,10 +75,10 @@ const fn data_length(length: usize) -> usize {
     }
 }
 
-/// A repeated part of a message: entries to be sent, or entries of a received message, which are decoded as they are
-/// iterated over.
+/// A repeating group: either a slice of entries to send, or the entries of a received message,
+/// which are decoded during iteration.
 ///
-/// A received group has been checked to its end, so that iterating can't fail.
+/// A received group has already been validated, so iteration cannot fail.
 #[derive(Clone, Copy)]
 pub struct Group<'a, E> {
     source: Source<'a, E>,

@@ -4,7 +4,8 @@ use super::TooSmall;
 
 /// A cursor over a buffer that a message is written into.
 ///
-/// Every byte up to the end of the message gets written, padding too: a claimed buffer may hold an older message.
+/// Every byte of the message is written, including padding, because a claimed buffer may still hold
+/// an older message.
 #[derive(Debug)]
 pub struct Writer<'b> {
     rest: &'b mut [u8],
@@ -13,7 +14,7 @@ pub struct Writer<'b> {
 }
 
 impl<'b> Writer<'b> {
-    /// A writer of `needed` bytes at the start of `buffer`, or the refusal if they don't fit.
+    /// Creates a writer for the first `needed` bytes of `buffer`. Fails if the buffer is too small.
     #[inline]
     pub fn new(buffer: &'b mut [u8], needed: usize) -> Result<Self, TooSmall> {
         let refusal = TooSmall {
@@ -35,8 +36,8 @@ impl<'b> Writer<'b> {
         Ok(())
     }
 
-    /// Writes `text` with each byte outside US-ASCII replaced by `?`, as Aeron's writers do with each such character
-    /// (06 §1 rule 3).
+    /// Writes `text`, replacing each non-ASCII byte with `?`. Aeron does the same for each
+    /// non-ASCII character (06 §1 rule 3).
     pub fn put_ascii(&mut self, text: &str) -> Result<(), TooSmall> {
         let target = self.advance(text.len())?;
         target.copy_from_slice(text.as_bytes());

@@ -3,28 +3,30 @@
 
 use super::{HostId, ProcessId, world::Inner};
 
-/// Something that happens to the world from outside: now ([`super::Simulation::act`]) or later ([`super::Simulation::plan`]).
+/// An external action on the simulation, applied now ([`super::Simulation::act`]) or later
+/// ([`super::Simulation::plan`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// Kills a process: no agent has another turn or an `on_close`, no operation another completion; of each write in
-    /// flight all, a part or nothing is there, by seed. Its sockets are closed; its shared memory and its files stay.
+    /// Kills a process. Its agents get no further duty cycles, completions or `on_close` calls. The
+    /// seed decides whether each in-flight write is applied fully, partly or not at all. Its
+    /// sockets are closed, and its shared memory and files remain.
     Kill(ProcessId),
-    /// Kills a process after some steps of its life: before or after one of its turns, or between two operations of what
-    /// one staged.
+    /// Kills a process after the given number of steps. A step ends before or after a duty cycle,
+    /// or between two operations that a duty cycle submits.
     KillAfter(ProcessId, u64),
     /// Asks a process to stop: its agents are closed, one by one.
     Stop(ProcessId),
-    /// Gives a process no turns for some nanoseconds, as a debugger or an overcommitted machine does. What the system does
-    /// for it goes on.
+    /// Stalls a process for the given nanoseconds, as a debugger or an overcommitted machine does.
+    /// Its agents do not run, but its in-flight I/O continues.
     Stall(ProcessId, u64),
-    /// Cuts one direction between two hosts. What is on its way arrives.
+    /// Cuts the link from the first host to the second. Datagrams already in flight still arrive.
     Cut(HostId, HostId),
-    /// Heals it.
+    /// Restores the link from the first host to the second.
     Heal(HostId, HostId),
-    /// The power of a host fails: its processes are killed, its shared memory is gone, and what was not synced is lost or
-    /// torn by sector, by seed.
+    /// Cuts a host's power. Its processes are killed and its shared memory is lost. The seed
+    /// decides which unsynced writes are lost or torn at sector boundaries.
     CutPower(HostId),
-    /// Steps a host's epoch clock by some nanoseconds; its monotonic clock does not notice.
+    /// Steps a host's epoch clock by the given nanoseconds. Its monotonic clock is unaffected.
     StepEpoch(HostId, i64),
 }
 

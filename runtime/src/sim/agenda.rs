@@ -9,20 +9,20 @@ use super::{
     operation::Operation,
 };
 
-/// Something that happens at its time.
+/// An event scheduled for a point in virtual time.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A datagram is at the end of its way.
+    /// A datagram arrives at its destination host.
     Arrive(Packet),
-    /// News of a datagram that found no socket is back at its sender.
+    /// A port unreachable error arrives back at the sending socket.
     Refuse(SocketId),
-    /// An operation takes place.
+    /// An I/O operation takes effect and completes.
     Finish(Operation),
-    /// Something is done to the world.
+    /// An external action is applied.
     Act(Act),
 }
 
-/// The events to come, in order of time and, at one time, of their planning.
+/// The queue of future events, ordered by time and then by the order of scheduling.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     events: BTreeMap<(u64, u64), Event>,
@@ -47,7 +47,7 @@ impl Agenda {
         self.events.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Takes a process's operations out, in order.
+    /// Removes and returns a process's in-flight operations, in order.
     pub(super) fn take_operations_of(&mut self, process: ProcessId) -> Vec<Operation> {
         let all = self.events.iter();
         let theirs = all.filter(

@@ -16,7 +16,8 @@ use crate::{
     wakers::Waker,
 };
 
-/// A thread's backend in a simulated world. Everything it stands for is in the world; it holds the thread's number.
+/// The I/O backend of one simulated thread. All I/O state is in the world, under the thread's
+/// number.
 pub(super) struct SimBackend {
     world: World,
     schedule: Weak<OneThread<Schedule>>,
@@ -92,7 +93,7 @@ impl Backend for SimBackend {
             .with(|world| world.retire(self.thread, queues.agent));
     }
 
-    /// The thread's owner waits: the rest of the world goes on meanwhile.
+    /// Runs the rest of the simulation while this thread is parked.
     fn park(&mut self, max_ns: u64) {
         let until = self.world.with(|world| {
             if let Some(thread) = world.threads.get_mut(&self.thread) {
@@ -104,12 +105,12 @@ impl Backend for SimBackend {
             Some(schedule) => {
                 schedule::step(&self.world, &schedule, until);
             }
-            // The simulation is gone; its world lasts as long as this backend.
+            // The `Simulation` was dropped, but this backend keeps the world alive.
             None => self.world.with(|world| world.jump(until, None)),
         }
     }
 
-    /// A ring needs no system call here: the schedule asks whether there was one.
+    /// Waking needs no system call here, because the scheduler polls each thread's waker.
     fn hear(&mut self, _waker: &Rc<Waker>) -> bool {
         true
     }
@@ -151,6 +152,6 @@ impl Drop for SimBackend {
     }
 }
 
-/// Time jumps by so much less while a callback idles and nothing happens: its thread's other agents, whose wake-ups are not known
-/// outside the thread, are late by no more.
+/// The factor by which time jumps are shortened while a callback idles. The scheduler does not know
+/// the wake-up times of the other agents on that thread, so this bounds their lateness.
 const NESTED_JUMPS: u64 = 50;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::hash::Hash;
 use crate::io::Outcome;
 
-/// What an outcome says: its kind, then its values. Addresses of memory are not among them.
+/// Returns an outcome's kind and values as numbers. Memory addresses are left out.
 pub(super) fn digest(outcome: &Outcome) -> Vec<u64> {
     match outcome {
         Outcome::Moved(bytes) => vec![0, *bytes as u64],

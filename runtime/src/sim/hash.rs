@@ -1,10 +1,11 @@
 //! A running 64-bit hash of all events in a simulation.
 
-/// Takes in words one by one.
+/// A hash that consumes 64-bit words.
 ///
-/// Each step is a bijection of the state for a given word, and of the word for a given state: two histories that differ in
-/// one word have different hashes for certain, and any others but for one chance in 2⁶⁴. (A hash for telling histories
-/// apart, not against an adversary; eight bytes a step, because it sees every delivered byte.)
+/// Each step is a bijection of the state for a given word, and of the word for a given state. Two
+/// histories that differ in one word therefore always have different hashes, and others collide
+/// with probability 2⁻⁶⁴. The hash is not cryptographic. It takes eight bytes per step because it
+/// processes every delivered byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hash {
     state: u64,
@@ -19,7 +20,7 @@ impl Hash {
         self.state = (self.state.rotate_left(23) ^ word).wrapping_mul(ODD);
     }
 
-    /// Takes in the length, then the bytes.
+    /// Hashes the length of `bytes` and then their content.
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
         let mut words = bytes.chunks_exact(8);
@@ -36,7 +37,7 @@ impl Hash {
         }
     }
 
-    /// The hash so far, with the low bits stirred, which the steps leave weak. A bijection again.
+    /// Returns the hash so far. A final bijective mix strengthens the low bits.
     pub(super) fn finish(&self) -> u64 {
         let folded = (self.state ^ self.state >> 32).wrapping_mul(ODD);
         folded ^ folded >> 29

@@ -10,7 +10,8 @@ use super::{
 };
 use crate::io::{Disk, Entry, IoFailure, Opening};
 
-/// What a process finds on its host's disk when it starts, after a kill or a power cut of the one before.
+/// A simulated host's disk as a starting process sees it, including the effects of an earlier kill
+/// or power failure.
 pub(super) struct HostDisk {
     world: World,
     host: HostId,
@@ -111,8 +112,8 @@ impl Disk for HostDisk {
         Some(u128::from(self.host.0) << 64 | u128::from(boots))
     }
 
-    /// This id changes with both. Like a real one it never equals a boot id, which the files of
-    /// older releases hold in its place.
+    /// This id changes with each power cut and each file system failure. Like a real one it never
+    /// equals a boot id, which the files of older releases hold in its place.
     fn page_cache_id(&self, _directory: &Path) -> io::Result<u128> {
         let losses = self.world.with(|world| world.host(self.host).boots);
         Ok(!(u128::from(self.host.0) << 64 | u128::from(losses)))

@@ -24,7 +24,7 @@
 //!     sim::{Settings, Simulation},
 //! };
 //!
-//! /// Is at its end after an hour.
+//! /// Finishes after an hour.
 //! struct Patient {
 //!     until_ns: Option<i64>,
 //! }
@@ -99,15 +99,15 @@ pub(crate) use self::{disk::SimFile, network::SocketHandle};
 
 use crate::io::IoFailure;
 
-/// A machine of the world.
+/// The id of a simulated host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(u16);
 
-/// One life of a process: killed or at its end once, and never started again. A restart is another.
+/// The id of one run of a simulated process. A restart gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProcessId(u32);
 
-/// A failure as Linux numbers it.
+/// Returns an I/O failure with the given Linux error number.
 fn errno(errno: i32) -> IoFailure {
     IoFailure { errno }
 }

@@ -5,7 +5,8 @@ use std::{io, path::Path};
 use super::{HostId, world::World};
 use crate::mem::{Pages, Region, RegionSource};
 
-/// The names of one host. Objects outlive the process that made them, as those in `/dev/shm` do.
+/// The shared-memory files of one host. They outlive the process that created them, as in
+/// `/dev/shm`.
 pub(super) struct HostRegions {
     world: World,
     host: HostId,

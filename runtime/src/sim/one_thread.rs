@@ -4,26 +4,26 @@ use std::cell::RefCell;
 
 use crate::thread_bound::ThreadBound;
 
-/// A `RefCell` that may be held anywhere and used on one thread alone; a call from another is refused.
+/// A `RefCell` that any thread may hold, but that panics if used outside its creating thread.
 ///
-/// The makers of backends and the names are `Send` because real threads need that. The simulated world has one thread, so
-/// what they lead to has neither lock nor atomic.
+/// Backend factories and region sources must be `Send` for real threads. A simulation has only one
+/// thread, so the state behind them needs no locks or atomics.
 pub(crate) struct OneThread<T> {
     value: ThreadBound<RefCell<T>>,
 }
 
 impl<T> OneThread<T> {
-    /// A cell of the calling thread.
+    /// Creates a cell that belongs to the calling thread.
     pub(crate) fn new(value: T) -> Self {
         Self {
             value: ThreadBound::new(RefCell::new(value)),
         }
     }
 
-    /// Lends the value to `use_it`, which must not come back here.
+    /// Calls `use_it` with the value. The closure must not access this cell again.
     ///
     /// # Panics
-    /// On another thread, and when the value is lent already.
+    /// If called on another thread, or if the value is already borrowed.
     #[track_caller]
     pub(crate) fn with<R>(&self, use_it: impl FnOnce(&mut T) -> R) -> R {
         let Some(value) = self.value.peek() else {

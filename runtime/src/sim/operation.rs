@@ -18,20 +18,20 @@ use crate::{
     mem::Span,
 };
 
-/// An operation that an agent staged, until its completion.
+/// An in-flight operation that an agent has submitted.
 #[derive(Debug)]
 pub(super) struct Operation {
     pub(super) process: ProcessId,
     pub(super) thread: u32,
     pub(super) ticket: Ticket,
-    /// When it was to take place.
+    /// The virtual time at which the operation was first due to complete.
     pub(super) at_ns: u64,
     pub(super) work: Work,
 }
 
 #[derive(Debug)]
 pub(super) enum Work {
-    /// Nothing is left to do: the outcome was known when it was staged.
+    /// The outcome was known at submission and only remains to be delivered.
     Told(Outcome),
     Read {
         file: SimFile,
@@ -43,7 +43,8 @@ pub(super) enum Work {
         file: SimFile,
         pages: Vec<u64>,
         len: u64,
-        /// Nobody will have another chance.
+        /// Whether the fsync fails. Its pages are then marked clean, so a retry does not write
+        /// them.
         fails: bool,
         /// If this is set, all pages outside it are deallocated after the sync.
         keep: Option<Range<u64>>,
@@ -56,9 +57,9 @@ pub(super) struct Write {
     pub(super) file: SimFile,
     pub(super) span: Span,
     pub(super) at: u64,
-    /// Whether it survives a power cut.
+    /// Whether the write is durable, so that it survives a power failure.
     pub(super) through: bool,
-    /// It is taken, and then its sync fails.
+    /// Whether the write reaches the page cache but its sync then fails.
     pub(super) fails: bool,
     pub(super) access: FileAccess,
 }
@@ -69,11 +70,12 @@ impl Work {
     }
 }
 
-/// Bytes of which a device writes all or none, however it is interrupted.
+/// The size of a sector, which a device writes atomically.
 const SECTOR_BYTES: usize = 512;
 
 impl Inner {
-    /// Whether it is a bind to an address in use that has still time, as with the system.
+    /// Returns whether `operation` is a bind to an address in use that should be retried, as the
+    /// real backends do until a timeout.
     pub(super) fn waits_for_address(&mut self, operation: &Operation) -> bool {
         let Work::BlockingOp(BlockingOp::Bind { local, options }) = &operation.work else {
             return false;
@@ -83,7 +85,7 @@ impl Inner {
             && self.network.is_in_use(host, *local, options)
     }
 
-    /// Does an operation; gives its outcome, and the bytes that it brought.
+    /// Performs an operation. Returns its outcome and any bytes that it read.
     pub(super) fn perform(&mut self, process: ProcessId, work: Work) -> (Outcome, Vec<u8>) {
         let host = self.process(process).host;
         let outcome = match work {
@@ -129,8 +131,9 @@ impl Inner {
         (outcome.unwrap_or_else(Outcome::Failed), Vec::new())
     }
 
-    /// The process of an operation was killed: a write in flight is there whole, in part or not at all, by seed; a chore
-    /// took place or not. Nobody hears of it.
+    /// Applies an in-flight operation of a killed process, without a completion. The seed decides
+    /// whether a write is applied fully, partly or not at all, and whether an fsync or blocking
+    /// operation takes effect.
     pub(super) fn leave_behind(&mut self, operation: Operation) {
         let host = self.process(operation.process).host;
         match operation.work {
@@ -140,9 +143,9 @@ impl Inner {
                     1 => write.span.len(),
                     _ => self.prefix_left(host, &write),
                 };
-                // What was taken in part was synced by nobody.
+                // A partial write is never synced.
                 write.through &= len == write.span.len();
-                // A full disk takes nothing of it, which is one of the legal ends.
+                // On a full disk nothing is written, which is also a valid result.
                 let _ = self.write(host, &write, len);
             }
             Work::BlockingOp(
@@ -154,7 +157,7 @@ impl Inner {
                 | BlockingOp::ZeroFrom { .. }),
             ) => {
                 if self.random.chores.bool() {
-                    // Whether it could be done or not, there is nobody to tell.
+                    // The process is dead, so the result is not reported.
                     let _ = self.blocking_op(operation.process, blocking_op);
                 }
             }
@@ -169,7 +172,8 @@ impl Inner {
         }
     }
 
-    /// A disk that tears no page is left no part of one.
+    /// Returns the length of an interrupted write that remains. If the disk does not tear pages, it
+    /// ends at a page boundary.
     fn prefix_left(&mut self, host: HostId, write: &Write) -> usize {
         let prefix = self.prefix(write);
         if self.host(host).tree.faults.torn_ppm > 0 {
@@ -190,8 +194,9 @@ impl Inner {
         }
     }
 
-    /// How much of a write that was interrupted is there. Linux checks for a fatal signal only between
-    /// two pages, so a buffered write overwrites whole pages. A file that grows may end anywhere.
+    /// Chooses how many bytes of an interrupted write are applied. Linux checks for a fatal signal
+    /// only between pages, so a buffered write overwrites whole pages. A growing file may end
+    /// anywhere.
     fn prefix(&mut self, write: &Write) -> usize {
         let prefix = self.random.disk.usize(0..=write.span.len());
         let cut = write.at.saturating_add(prefix as u64);
@@ -206,8 +211,8 @@ impl Inner {
         }
     }
 
-    /// Writes the first `len` bytes of a write's span. They are read only now: whoever changes them before the completion
-    /// has changed what is written.
+    /// Writes the first `len` bytes of a write's span. They are read only now, so a change to the
+    /// buffer before completion changes what is written.
     fn write(&mut self, host: HostId, write: &Write, len: usize) -> Result<Outcome, IoFailure> {
         let end = write.at.checked_add(len as u64);
         let end = end.filter(|end| i64::try_from(*end).is_ok());
@@ -280,7 +285,7 @@ impl Inner {
                 at,
                 durability,
             } => self.zero_from(host, &path, at, durability).map(done),
-            // The pages of a heap block are there.
+            // A heap block has no pages to fault in.
             BlockingOp::Touch { region } | BlockingOp::Free { region } => {
                 drop(region);
                 Ok(Outcome::Done)
@@ -344,7 +349,7 @@ impl Inner {
         if let Ok(address) = name.parse() {
             return Ok(vec![address]);
         }
-        // The system's resolver reports an unknown name without an error number, which a failure carries as EIO.
+        // The system resolver reports an unknown name without an error number, which becomes EIO.
         self.names
             .get(name)
             .cloned()

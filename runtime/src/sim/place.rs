@@ -16,7 +16,8 @@ use crate::{
     mem::{RegionMapper, RegionSource},
 };
 
-/// One life of a process in the world: makes a backend per thread, and gives names, random numbers and the halt.
+/// The environment of one run of a simulated process. It provides a backend for each thread, shared
+/// memory, random numbers and the shutdown signal.
 pub struct Place {
     world: World,
     schedule: Weak<OneThread<Schedule>>,
@@ -46,22 +47,23 @@ impl Place {
         }
     }
 
-    /// The process.
+    /// Returns the id of the process.
     pub fn process(&self) -> ProcessId {
         self.process
     }
 
-    /// Its host.
+    /// Returns the id of the process's host.
     pub fn host(&self) -> HostId {
         self.host
     }
 
-    /// Shared memory on its host.
+    /// Returns a mapper for the host's shared-memory files.
     pub fn names(&self) -> RegionMapper {
         RegionMapper::new(self.name_source())
     }
 
-    /// The same as where they lead, for start-up code, which may create.
+    /// Returns the source of the host's shared-memory files, with which start-up code can create
+    /// them.
     pub fn name_source(&self) -> Arc<dyn RegionSource> {
         Arc::new(HostRegions::new(self.world.clone(), self.host))
     }
@@ -76,8 +78,8 @@ impl Place {
         self.world.with(|world| world.now_of(self.host))
     }
 
-    /// Makes the backend of one more thread. Chores are the world's: it needs no chore agent, and one that a layout has
-    /// stays idle.
+    /// Returns a backend factory for a new thread. The simulator runs blocking operations itself,
+    /// so no blocking worker is needed, and one that is configured stays idle.
     pub fn backend(&self) -> BackendMaker {
         let (world, schedule) = (self.world.clone(), self.schedule.clone());
         let (names, process) = (self.names(), self.process);
@@ -85,18 +87,20 @@ impl Place {
         Box::new(move || Box::new(SimBackend::new(world, schedule, names, process, thread)))
     }
 
-    /// Random numbers for one more thread. They depend on the seed, the process's name and how often it was started.
+    /// Returns a random number generator for a new thread. It depends on the seed, the process's
+    /// name and the number of times that it has been started.
     pub fn rng(&mut self) -> Rng {
         self.rng.fork()
     }
 
-    /// What stops this process.
+    /// Returns the shutdown signal of this process.
     pub fn halt(&self) -> Halt {
         self.world
             .with(|world| world.process(self.process).halt.clone())
     }
 
-    /// Keeps faults for the simulation's `faults` and the trace.
+    /// Returns a handler that records agents' faults in the trace and for
+    /// `Simulation::take_faults`.
     pub fn fault_handler(&self) -> FaultHandler {
         let (world, process) = (self.world.clone(), self.process);
         Box::new(move |agent, fault| {

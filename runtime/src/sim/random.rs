@@ -5,17 +5,17 @@ use fastrand::Rng;
 
 use super::hash::Hash;
 
-/// The streams of a world.
+/// The independent random number streams of a simulation.
 #[derive(Debug)]
 pub(super) struct Streams {
     seed: u64,
     /// Delay, loss and order of datagrams; completions of sends.
     pub(super) network: Rng,
-    /// Completions of file operations; what a kill and a power cut leave of writes.
+    /// Completion times of file operations, and the effects of kills and power failures on writes.
     pub(super) disk: Rng,
-    /// Delays of chores.
+    /// Delays of blocking operations.
     pub(super) chores: Rng,
-    /// Order of turns, and the time they take.
+    /// The order and duration of duty cycles.
     pub(super) schedule: Rng,
 }
 
@@ -30,7 +30,7 @@ impl Streams {
         }
     }
 
-    /// A stream of its own for something with a name: it depends on the seed and the name alone.
+    /// Returns a separate stream that depends only on the seed and `name`.
     pub(super) fn named(&self, name: &str) -> Rng {
         stream(self.seed, name)
     }
@@ -43,28 +43,28 @@ fn stream(seed: u64, name: &str) -> Rng {
     Rng::with_seed(hash.finish())
 }
 
-/// Chances are counted in parts per million: no floating point decides anything.
+/// The scale of probabilities, which are in parts per million to avoid floating point.
 pub const MILLION: u32 = 1_000_000;
 
-/// Draws whether something with a chance of `ppm` in a million happens. Draws nothing for 0.
+/// Returns `true` with a probability of `ppm` per million. If `ppm` is 0, no random number is used.
 pub(super) fn happens(rng: &mut Rng, ppm: u32) -> bool {
     ppm > 0 && rng.u32(0..MILLION) < ppm
 }
 
-/// Some time, drawn evenly between two bounds, both included.
+/// A random delay, uniformly distributed between two inclusive bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
-    /// The shortest, in nanoseconds.
+    /// The minimum delay, in nanoseconds.
     pub least_ns: u64,
-    /// The longest, in nanoseconds; not below `least_ns`.
+    /// The maximum delay, in nanoseconds. It must be at least `least_ns`.
     pub most_ns: u64,
 }
 
 impl Delay {
-    /// Between the two, in nanoseconds.
+    /// Creates a delay between `least_ns` and `most_ns`.
     ///
     /// # Panics
-    /// When `least_ns` is above `most_ns`.
+    /// If `least_ns` is greater than `most_ns`.
     pub const fn between(least_ns: u64, most_ns: u64) -> Self {
         assert!(
             least_ns <= most_ns,
@@ -73,7 +73,7 @@ impl Delay {
         Self { least_ns, most_ns }
     }
 
-    /// Always the same.
+    /// Creates a constant delay of `ns` nanoseconds.
     pub const fn exactly(ns: u64) -> Self {
         Self::between(ns, ns)
     }

@@ -11,29 +11,31 @@ use crate::invoker::{CycleStatus, Invoker, WrongThread};
 pub(super) struct Schedule {
     threads: BTreeMap<u64, Thread>,
     started: u64,
-    /// Threads that have their turn, one beneath the other.
+    /// The number of threads currently in a duty cycle. It exceeds 1 when a callback idles and
+    /// other threads run nested inside it.
     running: usize,
-    /// When a callback that idles counts as stuck.
+    /// The virtual time at which an idling callback is considered stuck.
     limit_ns: Option<u64>,
 }
 
 struct Thread {
     process: ProcessId,
-    /// Out of its place while it has its turn: that bounds nesting, and no running agent is ever entered again.
+    /// `None` while the thread is running. This bounds nesting and prevents re-entering an agent.
     invoker: Option<Invoker>,
-    /// When it wants its next turn at the latest, in virtual time.
+    /// The latest virtual time at which the thread wants its next duty cycle.
     wake_ns: Option<u64>,
-    /// Until when it waits to be woken. Without bells no thread does, and each has a turn in each round.
+    /// The time until which the thread is parked unless woken. Without wakers, no thread parks and
+    /// each runs in every round.
     waits_until_ns: Option<u64>,
-    /// Turns in a row that it had because it asked for them, and did nothing in.
+    /// The number of consecutive duty cycles that did no work but requested an immediate wake-up.
     idle_turns: u32,
 }
 
-/// A thread that goes on like that would take a whole core for nothing.
+/// The limit on `idle_turns`. A real thread that behaved like this would spin on a core.
 const IDLE_TURNS_MAX: u32 = 1_000;
 
 impl Thread {
-    /// Whether it would go on at once, if it had a turn.
+    /// Returns whether the thread is parked but has been woken.
     fn is_awake(&self) -> bool {
         let invoker = self.invoker.as_ref();
         invoker.is_some_and(|invoker| self.waits_until_ns.is_some() && invoker.is_woken())
@@ -59,7 +61,7 @@ impl Schedule {
         self.limit_ns = Some(at_ns);
     }
 
-    /// When the first thread that is not running wants its turn.
+    /// Returns the earliest wake-up time of the threads that are not running.
     fn next_wake_ns(&self, world: &World) -> Option<u64> {
         let waiting = self
             .threads
@@ -72,7 +74,7 @@ impl Schedule {
         wakes.min()
     }
 
-    /// Whether a thread was rung that waits and is not stalled.
+    /// Returns whether any parked thread has been woken and is not stalled.
     fn is_anybody_awake(&self, world: &World) -> bool {
         let is_stalled = |thread: &Thread| {
             world.with(|world| world.process(thread.process).stalled_until_ns > world.now_ns)
@@ -88,8 +90,8 @@ impl Schedule {
     }
 }
 
-/// One round of all threads that are not running beneath; when it did nothing, time jumps to the next thing that will
-/// happen, but not beyond `until_ns`. Returns the work.
+/// Runs one duty cycle of every thread that is not already running, and returns the work count. If
+/// there was no work, time jumps to the next event or wake-up, but not beyond `until_ns`.
 pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns: u64) -> usize {
     let mut keys: Vec<u64> = schedule.with(|schedule| schedule.threads.keys().copied().collect());
     world.with(|world| world.random.schedule.shuffle(&mut keys));
@@ -111,7 +113,8 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
             "a callback has idled until {now_ns} ns of virtual time, {} ns beyond the run",
             world.settings.patience_ns
         );
-        // Mail ends a park at once. (Beneath a callback it may be for an agent that has no turn; jumps are short there.)
+        // Pending completions prevent a jump, except inside an idling callback. There they may be
+        // for an agent that cannot run, and jumps are short anyway.
         if work == 0 && (is_nested || !(is_woken || world.has_mail())) {
             world.jump(until_ns, wake_ns);
         }
@@ -148,7 +151,8 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
             let until_ns = wake_ns.map_or(longest_ns, |wake_ns| wake_ns.min(longest_ns));
             thread.waits_until_ns = may_wait.then_some(until_ns);
             let now_ns = world.with(|world| world.now_ns);
-            // Beneath a callback that idles, agents that may idle have no turn, whatever they asked for.
+            // Inside an idling callback, other agents that may idle are not run, so their wake-up
+            // requests do not count as spinning.
             let is_idle = !is_nested
                 && cycled == CycleStatus::Worked(0)
                 && wake_ns.is_some_and(|ns| ns <= now_ns);
@@ -161,7 +165,7 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
         }
         ends && !schedule.has_threads_of(process)
     });
-    // Agents drop what they hold while nothing is lent.
+    // Drop the agents while neither the world nor the schedule is borrowed.
     drop(gone);
     if was_last {
         world.with(|world| world.exit(process));
@@ -172,7 +176,8 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
     }
 }
 
-/// A cycle, after which the thread may wait if it has bells and nothing happened.
+/// Runs a duty cycle, and also returns whether the thread may park. It may if it has a waker and
+/// nothing happened.
 fn look(invoker: &mut Invoker) -> Result<(CycleStatus, bool), WrongThread> {
     if invoker.listens().is_none() {
         return Ok((invoker.go_round()?, false));
@@ -210,7 +215,7 @@ fn take(
     })
 }
 
-/// Drops the threads of processes that were killed; those that are running go when their turn is over.
+/// Drops the threads of killed processes. A running thread is dropped when its duty cycle ends.
 pub(super) fn sweep(world: &World, schedule: &Arc<OneThread<Schedule>>) {
     let alive = |process: ProcessId| world.with(|world| world.process(process).is_alive);
     let dead: Vec<Thread> = schedule.with(|schedule| {

@@ -2,40 +2,44 @@
 
 use super::random::Delay;
 
-/// The settings of a world. All that the seed leaves open is here.
+/// The settings of a simulation: the seed, and the ranges and probabilities that it draws from.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where all that is random comes from.
+    /// The seed of all random decisions.
     pub seed: u64,
-    /// Between two hosts, unless a pair has its own.
+    /// The default link between two hosts.
     pub link: Link,
-    /// Between sockets of one host.
+    /// The link between sockets on the same host.
     pub loopback: Link,
     /// The sockets of all hosts.
     pub sockets: Sockets,
     /// The disks of all hosts.
     pub disk: Disk,
-    /// Until a chore has taken place, each by itself; chores of one thread take place in order, and names are looked up
-    /// beside them, in an order of their own.
+    /// The duration of one blocking operation. A thread's blocking operations run in order, except
+    /// that name lookups have a separate queue.
     pub chore: Delay,
-    /// The same where a name is looked up that nobody has: a name server may be slow to say so, or say nothing.
+    /// The duration of a lookup of an unknown host name. A name server may answer these slowly or
+    /// not at all.
     pub unknown_name: Delay,
-    /// What a turn of an agent takes.
+    /// The duration of one duty cycle of an agent.
     pub turn: Delay,
-    /// Longest jump of time while nothing happens, in nanoseconds: a thread parks no longer than that (a millisecond),
-    /// because shared memory does not wake it.
+    /// The longest jump of virtual time while all threads are idle, in nanoseconds. The default of
+    /// 1 ms is the longest that a thread parks, because shared memory does not wake it.
     pub longest_idle_ns: u64,
-    /// Whether the threads of a process wake each other ([`crate::wakers`]): then one that has no work has no turn until somebody rings,
-    /// something comes in for it, or that time is over. One that nobody rings though there is work for it stalls for as long.
+    /// Whether the threads of a process wake each other ([`crate::wakers`]). If so, an idle thread
+    /// does not run until it is woken, receives I/O, or `longest_idle_ns` has passed. A missed
+    /// wake-up therefore stalls it for that long.
     pub bells: bool,
-    /// How long beyond the end of a run a callback may idle, in virtual nanoseconds, before it counts as stuck.
+    /// How long a callback may idle past the end of a run before it is considered stuck, in virtual
+    /// nanoseconds.
     pub patience_ns: u64,
     /// Nanoseconds since the Unix epoch at the start.
     pub epoch_ns: i64,
 }
 
 impl Settings {
-    /// The defaults, which are those of a quiet data centre: links of 20 to 30 µs that lose nothing.
+    /// Returns the default settings, which model a quiet data centre with lossless links of 20 to
+    /// 30 µs.
     pub fn seeded(seed: u64) -> Self {
         Self {
             seed,
@@ -54,18 +58,19 @@ impl Settings {
     }
 }
 
-/// One direction between two hosts (or within one). Chances are in parts per million.
+/// The behaviour of one direction of a link between two hosts, or within one host. Probabilities
+/// are in parts per million.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Time on the way.
+    /// The one-way latency.
     pub delay: Delay,
-    /// Datagrams lost.
+    /// The probability that a datagram is lost.
     pub loss_ppm: u32,
-    /// Datagrams that arrive a second time, with a delay of its own.
+    /// The probability that a datagram is duplicated. The copy has its own delay.
     pub duplicate_ppm: u32,
-    /// Datagrams that later ones may overtake; all others arrive in order.
+    /// The probability that later datagrams may overtake a datagram. All others arrive in order.
     pub reorder_ppm: u32,
-    /// What such a datagram is late by.
+    /// The extra delay of a reordered or duplicated datagram.
     pub reorder: Delay,
 }
 
@@ -88,22 +93,24 @@ impl Link {
     }
 }
 
-/// Sockets of a host.
+/// The behaviour of a host's sockets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sockets {
-    /// Buffer of a socket that asks for none, in bytes, in each direction.
+    /// The default size of a socket's send and receive buffers, in bytes.
     pub default_buffer_bytes: usize,
     /// Largest buffer granted (`net.core.rmem_max`, `wmem_max`), in bytes.
     pub largest_buffer_bytes: usize,
     /// How long a byte occupies the send buffer, in picoseconds (800: a 10 Gbit/s device).
     pub byte_ps: u64,
-    /// Sends that are refused with `EAGAIN` though there is room, in parts per million.
+    /// The probability that a send fails with `EAGAIN` despite free space, in parts per million.
     pub refused_ppm: u32,
-    /// Sockets that take no `UDP_SEGMENT`, so that a send of several datagrams may go out in part, in parts per million.
+    /// The probability that a socket lacks `UDP_SEGMENT`, so that a send of several datagrams may
+    /// be partial, in parts per million.
     pub without_segments_ppm: u32,
-    /// Receives that take more than one datagram where the system may join them (`UDP_GRO`), in parts per million.
+    /// The probability that a receive coalesces datagrams where `UDP_GRO` could, in parts per
+    /// million.
     pub joined_ppm: u32,
-    /// Until a send's completion.
+    /// The delay until a send completes.
     pub completion: Delay,
 }
 
@@ -121,26 +128,26 @@ impl Default for Sockets {
     }
 }
 
-/// The disk of a host. Chances are in parts per million.
+/// The behaviour of a host's disk. Probabilities are in parts per million.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disk {
-    /// Until a read has taken place.
+    /// The latency of a read.
     pub read: Delay,
-    /// Until a buffered write has taken place.
+    /// The latency of a buffered write.
     pub buffered_write: Delay,
-    /// Until a direct or durable write has taken place.
+    /// The latency of a direct or durable write.
     pub direct_write: Delay,
-    /// Until a sync has taken place.
+    /// The latency of an fsync.
     pub sync: Delay,
-    /// Operations that take longer.
+    /// The probability that an operation is slow.
     pub slow_ppm: u32,
-    /// By how much.
+    /// The extra latency of a slow operation.
     pub slow: Delay,
-    /// Writes of which only a part is taken.
+    /// The probability of a short write.
     pub short_ppm: u32,
-    /// Reads, writes and syncs that fail with `EIO` and have no effect.
+    /// The probability that a read, write or fsync fails with `EIO` and has no effect.
     pub failing_ppm: u32,
-    /// What fits, in bytes; beyond it allocating and writing fail with `ENOSPC`.
+    /// The disk's capacity in bytes. Beyond it, allocations and writes fail with `ENOSPC`.
     pub capacity_bytes: u64,
 }
 

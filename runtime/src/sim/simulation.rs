@@ -25,20 +25,21 @@ use crate::{
     mem::{Region, RegionMapper},
 };
 
-/// A world with its hosts and processes, run by whoever holds it.
+/// A deterministic simulation of hosts and processes, driven by its owner.
 ///
-/// Time stands still between calls. [`Self::run_until`] gives turns to all threads of all processes, round by round.
+/// Virtual time does not pass between calls. [`Self::run_until`] runs the threads of all processes
+/// in rounds.
 ///
 /// # Threading
-/// Belongs to the thread that made it; so do all places, backends and names of it. Several worlds on one thread, or on
-/// several, have nothing in common.
+/// A simulation and all its places, backends and region mappers may be used only on the thread that
+/// created it. Separate simulations share no state.
 pub struct Simulation {
     world: World,
     schedule: Arc<OneThread<Schedule>>,
     seed: u64,
 }
 
-/// A condition did not come true in time.
+/// An error for a condition that did not become true within its time limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "not reached within {within_ns} ns of virtual time (seed {seed}, now at {now_ns} ns, {lines} events, hash {hash:016x})"
@@ -46,18 +47,18 @@ pub struct Simulation {
 pub struct NotReached {
     /// The seed of the run.
     pub seed: u64,
-    /// Virtual time allowed.
+    /// The time limit, in virtual nanoseconds.
     pub within_ns: u64,
-    /// Virtual time now.
+    /// The virtual time at which the run stopped.
     pub now_ns: u64,
-    /// Events so far.
+    /// The number of events so far.
     pub lines: u64,
-    /// The hash so far.
+    /// The hash of all events so far.
     pub hash: u64,
 }
 
 impl Simulation {
-    /// A world without hosts.
+    /// Creates a simulation with no hosts.
     pub fn new(settings: Settings) -> Self {
         let seed = settings.seed;
         Self {
@@ -67,23 +68,23 @@ impl Simulation {
         }
     }
 
-    /// Adds a machine with its addresses (loopback it has by itself); its name resolves to them.
+    /// Adds a host with the given addresses and loopback. `name` resolves to those addresses.
     ///
     /// # Panics
-    /// When an address belongs to a host already.
+    /// If an address already belongs to a host.
     pub fn add_host(&mut self, name: &str, ips: &[IpAddr]) -> HostId {
         self.world.with(|world| world.add_host(name, ips))
     }
 
-    /// A machine has other addresses from now on, and none of those it had; its name leads there.
+    /// Replaces all of a host's addresses, and makes its name resolve to the new ones.
     ///
     /// # Panics
-    /// When an address belongs to another host.
+    /// If an address belongs to another host.
     pub fn move_host(&mut self, host: HostId, ips: &[IpAddr]) {
         self.world.with(|world| world.move_host(host, ips));
     }
 
-    /// Lets a host name lead to addresses from now on; to none: it is unknown.
+    /// Makes a host name resolve to `ips`. An empty list makes the name unknown.
     pub fn set_name(&mut self, name: &str, ips: &[IpAddr]) {
         self.world.with(|world| {
             if ips.is_empty() {
@@ -94,7 +95,8 @@ impl Simulation {
         });
     }
 
-    /// Starts a process: `make` builds its threads. The same name again is its restart, with other random numbers.
+    /// Starts a process whose threads `make` builds. Reusing a name restarts that process, with
+    /// different random numbers.
     pub fn start(
         &mut self,
         name: &str,
@@ -109,20 +111,21 @@ impl Simulation {
         process
     }
 
-    /// A process whose threads belong to the caller, who runs its invokers; the rest of the world goes on while they park.
+    /// Adds a process whose invokers the caller runs. The rest of the simulation runs while they
+    /// park.
     pub fn place(&mut self, name: &str, host: HostId) -> Place {
         let process = self.world.with(|world| world.add_process(name, host));
         Place::new(&self.world, &self.schedule, process)
     }
 
-    /// Runs the world until `done` says so, which is asked after each round, for at most `within_ns` of virtual time (and
-    /// until a callback that idles then comes back).
+    /// Runs the simulation until `done` returns `true`, checking after each round. It runs for at
+    /// most `within_ns` of virtual time, plus the time for an idling callback to return.
     ///
     /// # Errors
-    /// [`NotReached`].
+    /// [`NotReached`] if the time limit passes first.
     ///
     /// # Panics
-    /// When a callback idles for [`Settings::patience_ns`] beyond that; and as agents do.
+    /// If a callback idles for [`Settings::patience_ns`] past the limit, or if an agent panics.
     pub fn run_until(
         &mut self,
         within_ns: u64,
@@ -138,7 +141,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs the world for some virtual time.
+    /// Runs the simulation for `ns` virtual nanoseconds.
     pub fn run_for(&mut self, ns: u64) {
         let deadline = self.now_ns().saturating_add(ns);
         while self.now_ns() < deadline {
@@ -146,13 +149,13 @@ impl Simulation {
         }
     }
 
-    /// Does something to the world now.
+    /// Applies an external action immediately.
     pub fn act(&mut self, act: Act) {
         self.world.with(|world| world.act(act));
         self.sweep();
     }
 
-    /// Does something to the world in some virtual time, also while a callback idles.
+    /// Schedules an external action `after_ns` from now. It is applied even while a callback idles.
     pub fn plan(&mut self, after_ns: u64, act: Act) {
         self.world.with(|world| {
             let at = world.now_ns.saturating_add(after_ns);
@@ -160,49 +163,52 @@ impl Simulation {
         });
     }
 
-    /// Whether a process was neither killed nor at its end.
+    /// Returns whether a process has neither been killed nor exited.
     pub fn is_alive(&self, process: ProcessId) -> bool {
         self.world.with(|world| world.process(process).is_alive)
     }
 
-    /// The settings of one direction between two hosts, or within one, from now on.
+    /// Sets the behaviour of the link from `from` to `to`, which may be the same host.
     pub fn set_link(&mut self, from: HostId, to: HostId, link: Link) {
         self.world
             .with(|world| world.network.set_link(from, to, link));
     }
 
-    /// What the disk of a host does from now on with what is written to it.
+    /// Sets the fault model of a host's disk.
     pub fn set_disk_faults(&mut self, host: HostId, faults: DiskFaults) {
         self.world
             .with(|world| world.host_mut(host).tree.faults = faults);
     }
 
-    /// The disk of a host stands still for some nanoseconds: what is asked of it meanwhile is done afterwards. A store to a mapped
-    /// file holds up its thread: that is [`Act::Stall`].
+    /// Stalls a host's disk for `ns` nanoseconds. Operations submitted meanwhile complete
+    /// afterwards. To model a thread blocked by a store to a mapped file, use [`Act::Stall`].
     pub fn stall_disk(&mut self, host: HostId, ns: u64) {
         let until_ns = self.now_ns().saturating_add(ns);
         self.world
             .with(|world| world.host_mut(host).device.stalled_until_ns = until_ns);
     }
 
-    /// Whether the disk of a host is full from now on, whatever is deleted: files can't be allocated, nor grow.
+    /// Sets whether a host's disk is full. While it is, files cannot be allocated or grow, even if
+    /// others are deleted.
     pub fn set_disk_full(&mut self, host: HostId, is_full: bool) {
         self.world
             .with(|world| world.host_mut(host).device.is_full = is_full);
     }
 
-    /// Plants a bug, for a checker to find: the disk of a host says yes to agents' syncs, and does none.
+    /// Injects a bug for a checker to find: the host's disk acknowledges agents' fsyncs without
+    /// performing them.
     pub fn let_disk_lie(&mut self, host: HostId) {
         self.world
             .with(|world| world.host_mut(host).device.lies = true);
     }
 
-    /// Plants a bug, for a checker to find: links are not cut or healed as they are told.
+    /// Injects a bug for a checker to find: cutting or restoring a link has no effect.
     pub fn let_cuts_fail(&mut self, bug: CutBug) {
         self.world.with(|world| world.network.cut_bug = Some(bug));
     }
 
-    /// Plants a bug, for a checker to find: `memory` says what becomes of stores to watched words. It must not use the simulation.
+    /// Injects a bug for a checker to find: `memory` may alter values stored to watched words. It
+    /// must not use the simulation.
     pub fn let_memory_fail(&mut self, memory: Memory) {
         self.world.with(|world| world.memory = Some(memory));
     }
@@ -222,13 +228,13 @@ impl Simulation {
         self.world.with(|world| world.now_ns)
     }
 
-    /// The hash over all events so far: every delivered byte, every completion, every store to a watched word, every start
-    /// and end of a process, each with its time.
+    /// Returns the hash of all events so far and their times: delivered bytes, completions, stores
+    /// to watched words, and process starts and exits.
     pub fn hash(&self) -> u64 {
         self.world.with(|world| world.trace.hash())
     }
 
-    /// Events so far.
+    /// Returns the number of events so far.
     pub fn events(&self) -> u64 {
         self.world.with(|world| world.trace.lines())
     }
@@ -238,22 +244,23 @@ impl Simulation {
         self.world.with(|world| world.trace.send_to(sink));
     }
 
-    /// Asks `watch` about each shared-memory object that is created from now on: which of its words are counters, whose
-    /// stores are events. It must not use the simulation.
+    /// Calls `watch` for each shared-memory file created from now on, to select the words whose
+    /// stores are traced as events. It must not use the simulation.
     pub fn watch_created(&mut self, watch: Watch) {
         self.world.with(|world| world.watch = Some(watch));
     }
 
-    /// Makes stores to some words of a region events, under a label.
+    /// Traces stores to the given words of a region as events, under `label`.
     ///
     /// # Panics
-    /// When the words don't lie inside the region.
+    /// If the words are out of bounds.
     pub fn watch(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
         self.world
             .with(|world| world.watch_words(host, label, region, words));
     }
 
-    /// Takes the faults that agents had: process, and in words which agent and what.
+    /// Removes and returns the faults that agents have reported. Each has its process and a text
+    /// that names the agent and the error.
     pub fn take_faults(&mut self) -> Vec<(ProcessId, String)> {
         self.world.with(|world| std::mem::take(&mut world.faults))
     }
@@ -274,7 +281,7 @@ impl Simulation {
     /// Creates a directory of a host, and its parents.
     ///
     /// # Errors
-    /// As Linux reports it.
+    /// The error that Linux would return.
     pub fn create_directory(&mut self, host: HostId, path: &Path) -> io::Result<()> {
         let created = self
             .world
@@ -285,7 +292,7 @@ impl Simulation {
     /// The bytes of a durable file as processes see them now, for start-up code and checkers.
     ///
     /// # Errors
-    /// As Linux reports it.
+    /// The error that Linux would return.
     pub fn read_file(&self, host: HostId, path: &Path) -> io::Result<Vec<u8>> {
         let read = self.world.with(|world| {
             let tree = &mut world.host_mut(host).tree;
@@ -299,11 +306,11 @@ impl Simulation {
         read.map_err(|failure: IoFailure| failure.into())
     }
 
-    /// Puts bytes into a durable file, in place of what it held, as if they had been there since long: name and bytes
-    /// survive a power cut.
+    /// Replaces a durable file with `bytes`. Both the directory entry and the content are synced,
+    /// so they survive a power failure.
     ///
     /// # Errors
-    /// As Linux reports it.
+    /// The error that Linux would return.
     pub fn write_file(&mut self, host: HostId, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let written = self.world.with(|world| {
             let tree = &mut world.host_mut(host).tree;
@@ -318,10 +325,10 @@ impl Simulation {
         written.map_err(io::Error::from)
     }
 
-    /// Removes a name of a host.
+    /// Removes a file from a host.
     ///
     /// # Errors
-    /// As Linux reports it.
+    /// The error that Linux would return.
     pub fn remove_file(&mut self, host: HostId, path: &Path) -> io::Result<()> {
         let removed = self
             .world
@@ -329,10 +336,10 @@ impl Simulation {
         removed.map_err(io::Error::from)
     }
 
-    /// What is in a directory of a host, in order of name.
+    /// Lists a directory of a host, sorted by name.
     ///
     /// # Errors
-    /// As Linux reports it.
+    /// The error that Linux would return.
     pub fn list(&self, host: HostId, path: &Path) -> io::Result<Vec<Entry>> {
         let listed = self.world.with(|world| world.host(host).tree.list(path));
         listed.map_err(io::Error::from)

@@ -24,16 +24,17 @@ use crate::io::{
 };
 use crate::mem::Span;
 
-/// Datagrams from one socket in one loop.
+/// The maximum number of receives from one socket in one pass.
 const RECEIVES_PER_SOCKET: usize = 16;
-/// Datagrams that may lie in an agent's mail.
+/// The maximum number of receives waiting in an agent's completion queue.
 const RECEIVES_PER_AGENT: usize = 64;
-/// Alignment of everything about a direct operation.
+/// The alignment of the offset, length and buffer address of a direct I/O operation.
 const DIRECT_ALIGNMENT: usize = 4096;
 
-/// A thread's side of the world.
+/// The methods that a thread's backend calls.
 impl Inner {
-    /// Takes everything an agent staged, one by one: its process may be killed at any of them.
+    /// Submits an agent's queued operations one at a time. Its process may be killed between any
+    /// two.
     pub(super) fn submit(&mut self, thread: u32, queues: &mut IoQueues) {
         let agent = queues.agent;
         let small = std::mem::take(&mut queues.net.small);
@@ -62,7 +63,8 @@ impl Inner {
         queues.files.taken();
     }
 
-    /// Moves datagrams from sockets into the mail, within the bounds of a turn.
+    /// Moves datagrams from a thread's sockets to its agents' completion queues, up to the limits
+    /// for one duty cycle.
     pub(super) fn collect(&mut self, thread: u32) {
         let Some(mut io) = self.threads.remove(&thread) else {
             return;
@@ -76,7 +78,8 @@ impl Inner {
         self.threads.insert(thread, io);
     }
 
-    /// Whether an agent that may have turns has datagrams or completions waiting.
+    /// Returns whether any agent of a process that is not stalled has datagrams or completions
+    /// waiting.
     pub(super) fn has_mail(&self) -> bool {
         self.threads.values().any(|io| {
             let is_stalled = self.process(io.process).stalled_until_ns > self.now_ns;
@@ -84,7 +87,7 @@ impl Inner {
         })
     }
 
-    /// Whether a thread has mail, taken in or not.
+    /// Returns whether a thread has completions or datagrams waiting, including in socket buffers.
     pub(super) fn has_mail_on(&self, thread: u32) -> bool {
         let io = self.threads.get(&thread);
         io.is_some_and(|io| io.agents.iter().any(|agent| self.has_mail_for(agent)))
@@ -96,7 +99,8 @@ impl Inner {
         !agent.inbox.is_empty() || receiving.any(|open| self.network.has_mail(open.id))
     }
 
-    /// A thread is gone: closes what its agents held. What it left in flight takes place all the same.
+    /// Removes a thread and closes its agents' sockets and files. Its in-flight operations still
+    /// take effect.
     pub(super) fn thread_gone(&mut self, thread: u32) {
         let agents = self.threads.get(&thread).map(ThreadIo::agents);
         for agent in agents.into_iter().flatten() {
@@ -193,7 +197,8 @@ impl Inner {
                     open,
                 );
             }
-            // What was sent of a turn is a prefix.
+            // Once a socket is full, its later sends in this duty cycle fail too, so only a prefix
+            // is sent.
             NetOp::Send(send) if full.contains(&send.socket) => {
                 let outcome = Outcome::Failed(errno(libc::EAGAIN));
                 self.finish_send(thread, send.ticket, outcome);
@@ -252,7 +257,7 @@ impl Inner {
         }
     }
 
-    /// Plans a completion that comes after those of the agent's sends before it.
+    /// Schedules a send's completion, after those of the agent's earlier sends.
     fn finish_send(&mut self, thread: u32, ticket: Ticket, outcome: Outcome) {
         let delay = self
             .settings
@@ -338,7 +343,7 @@ impl Inner {
         }
     }
 
-    /// Whether it is a sync, or a write with one, that the disk does not do.
+    /// Decides whether an fsync or durable write fails. Returns `false` for other operations.
     fn sync_fails(&mut self, thread: u32, op: &FileOp) -> bool {
         let is_sync = match op {
             FileOp::Write { durability, .. } => *durability == Durability::OnDisk,
@@ -350,7 +355,7 @@ impl Inner {
         is_sync && happens(&mut self.random.disk, failing_ppm)
     }
 
-    /// Plans an operation on a file for some time from now, in no order with the file's others.
+    /// Schedules a file operation after a random delay, unordered with the file's other operations.
     fn disk_op(&mut self, thread: u32, file: File, ticket: Ticket, work: Work, takes: Delay) {
         let from_ns = self.disk_goes_on_ns(thread);
         let (disk, rng) = (&self.settings.disk, &mut self.random.disk);
@@ -365,7 +370,7 @@ impl Inner {
         self.plan(thread, at, ticket, work);
     }
 
-    /// Now, unless the disk of a thread's host stands still.
+    /// Returns the earliest time at which the disk of a thread's host can start an operation.
     fn disk_goes_on_ns(&self, thread: u32) -> u64 {
         let host = self.process(self.threads[&thread].process).host;
         self.now_ns.max(self.host(host).device.stalled_until_ns)
@@ -400,7 +405,7 @@ impl Inner {
 
     fn plan(&mut self, thread: u32, at: u64, ticket: Ticket, work: Work) {
         let io = self.thread(thread);
-        // Known from now on, so that its completion finds it.
+        // Register the agent now, so that the completion can be delivered to it.
         io.agent(ticket.agent());
         let process = io.process;
         let operation = Operation {
@@ -440,7 +445,7 @@ fn refused(number: i32) -> Work {
     Work::Told(Outcome::Failed(errno(number)))
 }
 
-/// What the system does not even begin.
+/// Returns the failure for an operation that the kernel rejects because of its offset or alignment.
 fn refusal(access: FileAccess, span: &Span, at: u64) -> Option<Work> {
     if i64::try_from(at).is_err() {
         return Some(refused(libc::EOVERFLOW));
@@ -451,7 +456,7 @@ fn refusal(access: FileAccess, span: &Span, at: u64) -> Option<Work> {
     (access == FileAccess::Direct && is_misaligned).then(|| refused(libc::EINVAL))
 }
 
-/// Datagrams of one sender as one receive.
+/// Coalesces datagrams from one sender into a single receive.
 fn joined(socket: Socket, packets: &[Packet]) -> Received {
     let bytes: Vec<u8> = packets
         .iter()

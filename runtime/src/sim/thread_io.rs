@@ -6,28 +6,28 @@ use crate::io::{
     AgentId, CompletionQueue, File, FileAccess, Interest, IoQueues, IoWork, Outcome, Socket, Ticket,
 };
 
-/// A thread of a process.
+/// The I/O state of one simulated thread.
 pub(super) struct ThreadIo {
     pub(super) process: ProcessId,
-    /// Its number in the process.
+    /// The thread's index within its process.
     pub(super) number: u32,
     pub(super) work: IoWork,
     pub(super) agents: Vec<AgentIo>,
-    /// When the last chore asked for takes place: they do so in order.
+    /// The completion time of the last blocking operation submitted. They complete in order.
     pub(super) blocking_ops_until_ns: u64,
-    /// The same for names, which are looked up beside the others.
+    /// The completion time of the last name lookup submitted. Lookups have their own queue.
     pub(super) lookups_until_ns: u64,
     pub(super) first: usize,
 }
 
-/// What it holds for one agent.
+/// The I/O state of one agent.
 pub(super) struct AgentIo {
     pub(super) agent: AgentId,
     pub(super) inbox: CompletionQueue,
     blocking_ops_ended: usize,
     pub(super) sockets: Vec<Option<OpenSocket>>,
     pub(super) files: Vec<Option<OpenFile>>,
-    /// When the last send's completion is there: they come in order.
+    /// The completion time of the last send. Sends complete in order.
     pub(super) sends_until_ns: u64,
     pub(super) first: usize,
 }
@@ -43,7 +43,7 @@ pub(super) struct OpenFile {
     pub(super) handle: File,
     pub(super) file: SimFile,
     pub(super) access: FileAccess,
-    /// When nothing of it is in flight any more.
+    /// The time at which the file's last in-flight operation completes.
     pub(super) busy_until_ns: u64,
 }
 
@@ -60,7 +60,7 @@ impl ThreadIo {
         }
     }
 
-    /// Whether the agent that staged an operation is still there.
+    /// Returns whether the agent that submitted an operation still exists.
     pub(super) fn knows(&self, ticket: Ticket) -> bool {
         self.agents.iter().any(|io| io.agent == ticket.agent())
     }
@@ -74,9 +74,9 @@ impl ThreadIo {
         }
     }
 
-    /// Gives an agent its inbox.
+    /// Hands an agent its pending completions.
     pub(super) fn deliver(&mut self, queues: &mut IoQueues) {
-        // Receive buffers are as long as their datagram, so they are no use for another.
+        // Each receive buffer is sized for its datagram, so drop it instead of reusing it.
         queues.mail.recycle(&mut Vec::new());
         let io = self.agent(queues.agent);
         std::mem::swap(&mut queues.mail, &mut io.inbox);
@@ -85,7 +85,7 @@ impl ThreadIo {
             .ended(std::mem::take(&mut io.blocking_ops_ended));
     }
 
-    /// Takes an agent out; gives the sockets it still held.
+    /// Removes an agent and returns the sockets that it still held.
     pub(super) fn retire(&mut self, agent: AgentId) -> Vec<SocketId> {
         let Some(at) = self.agents.iter().position(|io| io.agent == agent) else {
             return Vec::new();

@@ -4,21 +4,21 @@ use std::fmt;
 
 use super::hash::Hash;
 
-/// One event of a run.
+/// One event in the trace of a simulation.
 ///
-/// Its `Display` has fixed columns: virtual time in nanoseconds, process, agent (thread of the process and slot in the
-/// thread), event, detail. Bugs are found by looking down a column.
+/// Its `Display` output has fixed columns for easy scanning: virtual time in nanoseconds, process,
+/// agent (thread index and slot), event and detail.
 #[derive(Clone, Copy, Debug)]
 pub struct Line<'a> {
     /// Virtual nanoseconds since the start.
     pub at_ns: u64,
     /// The process's name, or `-`.
     pub process: &'a str,
-    /// Thread and slot, if an agent had part in it.
+    /// The thread index and slot of the agent involved, if any.
     pub agent: Option<(u32, u16)>,
     /// The kind of event.
     pub event: &'static str,
-    /// The rest.
+    /// The details of the event.
     pub detail: fmt::Arguments<'a>,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Display for Line<'_> {
     }
 }
 
-/// Takes each line as it comes.
+/// A callback that receives each trace line.
 pub type Sink = Box<dyn FnMut(&Line<'_>)>;
 
 /// The running hash and the sink, if there is one.
@@ -59,7 +59,8 @@ impl Trace {
         self.sink = Some(sink);
     }
 
-    /// Takes in a line: its time, who, what, and as detail `numbers` and `bytes`. The text of the detail goes to the sink only.
+    /// Records an event. The hash covers its time, process, agent and kind, plus `numbers` and
+    /// `bytes`. The detail text goes only to the sink.
     pub(super) fn note(&mut self, line: &Line<'_>, numbers: &[u64], bytes: &[u8]) {
         self.lines += 1;
         self.hash.word(line.at_ns);

@@ -11,35 +11,35 @@ use crate::mem::{OutOfRegion, Region, Word64};
 /// Evenly spaced 64-bit words of a region, such as the values of its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Words {
-    /// Offset of the first, a multiple of 8.
+    /// The offset of the first word, a multiple of 8.
     pub first: usize,
-    /// From one to the next, a multiple of 8.
+    /// The distance between words in bytes, a multiple of 8.
     pub stride: usize,
-    /// How many.
+    /// The number of words.
     pub count: usize,
 }
 
-/// Sees each store to a watched word, and says what the word holds from then on.
+/// A hook that sees each store to a watched word and returns the value that the word should hold.
 pub type Memory = Box<dyn FnMut(&InMemory<'_>) -> i64>;
 
-/// A store to a watched word, once the agents of its host have had their turns.
+/// A store to a watched word, as observed after the duty cycles of its host's agents.
 #[non_exhaustive]
 pub struct InMemory<'a> {
-    /// What the word lies in.
+    /// The region that contains the word.
     pub region: &'a Region,
-    /// Which of its [`Words`] it is.
+    /// The index of the word within its [`Words`].
     pub index: usize,
-    /// What was stored.
+    /// The value that was stored.
     pub value: i64,
 }
 
-/// One word and what it held when it was last looked at.
+/// The watched words of one region, each with its last observed value.
 pub(super) struct Watched {
     region: Region,
     words: Vec<(Word64, i64)>,
 }
 
-/// A word that holds something else than before.
+/// A watched word whose value has changed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stored {
     pub(super) index: u64,
@@ -60,7 +60,7 @@ impl Watched {
         })
     }
 
-    /// Gives every word that changed to `told`.
+    /// Calls `told` for every word that has changed since the last call.
     pub(super) fn look(&mut self, memory: &mut Option<Memory>, mut told: impl FnMut(Stored)) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
             // Relaxed: the whole world runs on this thread.

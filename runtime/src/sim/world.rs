@@ -30,7 +30,7 @@ use crate::{
     wakers::Wakers,
 };
 
-/// A handle on the world; the world ends with the last one.
+/// A shared handle to the simulation's state, which is dropped with the last handle.
 #[derive(Clone)]
 pub(super) struct World {
     inner: Arc<OneThread<Inner>>,
@@ -43,14 +43,15 @@ impl World {
         }
     }
 
-    /// Lends the world, which must not be asked for again meanwhile: hooks (sink, wire, watch, memory) run in here.
+    /// Calls `use_it` with the simulation's state. Calls must not nest, so hooks (sink, wire, watch
+    /// and memory), which run in here, cannot use the simulation.
     #[track_caller]
     pub(super) fn with<R>(&self, use_it: impl FnOnce(&mut Inner) -> R) -> R {
         self.inner.with(use_it)
     }
 }
 
-/// Is told each shared-memory object that is created, and says which of its words are watched.
+/// A hook that is called for each new shared-memory file and returns the words to watch in it.
 pub type Watch = Box<dyn FnMut(HostId, &Path, &Region) -> Option<Words>>;
 
 pub(super) struct Inner {
@@ -60,52 +61,52 @@ pub(super) struct Inner {
     pub(super) agenda: Agenda,
     pub(super) trace: Trace,
     pub(super) threads: BTreeMap<u32, ThreadIo>,
-    /// Host names, and where they lead.
+    /// The addresses that each host name resolves to.
     pub(super) names: BTreeMap<String, Vec<IpAddr>>,
     pub(super) watch: Option<Watch>,
     pub(super) memory: Option<Memory>,
     /// Virtual nanoseconds since the start.
     pub(super) now_ns: u64,
-    /// Faults that agents had and nobody took yet.
+    /// The faults that agents have reported and the test has not yet taken.
     pub(super) faults: Vec<(ProcessId, String)>,
     next_thread: u32,
     hosts: Vec<Host>,
     processes: Vec<Process>,
     watched: BTreeMap<(HostId, String), Watched>,
-    /// Where the last turn was, unless its stores are noted.
+    /// The host that last ran a duty cycle, if its watched words have not been checked since.
     last_host: Option<HostId>,
 }
 
-/// A machine: addresses, clocks and names of its own.
+/// A simulated machine, with its own clocks and file system.
 pub(super) struct Host {
     pub(super) name: String,
     pub(super) tree: Tree,
     pub(super) device: Device,
-    /// Power cuts it has had.
+    /// The number of power failures so far.
     pub(super) boots: u64,
-    /// How many of these stand for a failed file system, after which the boot id stays.
+    /// How many of `boots` were file system failures, which do not change the boot id.
     pub(super) remounts: u64,
-    /// Its monotonic clock at the start; no two hosts' clocks have anything in common.
+    /// The monotonic clock at the start of the simulation. It is unrelated between hosts.
     pub(super) mono_base_ns: i64,
-    /// Its epoch clock at the start, and all steps since.
+    /// The epoch clock at the start of the simulation, plus all clock steps since.
     pub(super) epoch_base_ns: i64,
 }
 
-/// One life of a process; a restart is another.
+/// One run of a process. A restart creates a new `Process`.
 pub(super) struct Process {
     pub(super) name: String,
     pub(super) host: HostId,
     pub(super) halt: Halt,
     pub(super) is_alive: bool,
-    /// Steps until it is killed, if it is to be.
+    /// The number of steps until the process is killed, if a kill is scheduled.
     pub(super) steps_left: Option<u64>,
-    /// It has no turns before.
+    /// The virtual time until which the process does not run.
     pub(super) stalled_until_ns: u64,
-    /// Threads it has had, for the trace.
+    /// The number of threads that the process has started, used to number them in the trace.
     pub(super) threads: u32,
 }
 
-/// Virtual hosts boot within the last month.
+/// The range of a host's initial uptime: from 1 second to 30 days.
 const UPTIME_NS: std::ops::Range<i64> = 1_000_000_000..30 * 86_400 * 1_000_000_000;
 
 impl Inner {
@@ -179,14 +180,14 @@ impl Inner {
         id
     }
 
-    /// A number that no thread had before.
+    /// Allocates a unique thread number.
     pub(super) fn new_thread(&mut self) -> u32 {
         let number = self.next_thread;
         self.next_thread += 1;
         number
     }
 
-    /// How many lives a process of this name has had.
+    /// Returns how many times a process with this name has been started.
     pub(super) fn lives_of(&self, name: &str) -> usize {
         let all = self.processes.iter();
         all.filter(|process| process.name == name).count()
@@ -224,19 +225,19 @@ impl Inner {
         }
     }
 
-    /// A host's monotonic time as virtual time; 0 for what was before the start.
+    /// Converts a host's monotonic time to virtual time. Times before the start become 0.
     pub(super) fn virtual_ns(&self, host: HostId, mono_ns: i64) -> u64 {
         let since = mono_ns.saturating_sub(self.host(host).mono_base_ns);
         u64::try_from(since).unwrap_or(0)
     }
 
-    /// A turn's time passes.
+    /// Advances time by the duration of one duty cycle.
     pub(super) fn tick(&mut self) {
         let took = self.settings.turn.draw(&mut self.random.schedule);
         self.advance_to(self.now_ns + took);
     }
 
-    /// Time passes, and what is due by then happens at its time.
+    /// Advances time to `until_ns`, processing each due event at its scheduled time.
     pub(super) fn advance_to(&mut self, until_ns: u64) {
         while let Some((at, event)) = self.agenda.pop_due(until_ns) {
             self.now_ns = self.now_ns.max(at);
@@ -250,7 +251,7 @@ impl Inner {
         self.now_ns = self.now_ns.max(until_ns);
     }
 
-    /// All are idle: time jumps to what comes next, a wake-up or an event, and not beyond `until_ns`.
+    /// Skips idle time up to the next wake-up or event, but not beyond `until_ns`.
     pub(super) fn jump(&mut self, until_ns: u64, wake_ns: Option<u64>) {
         let longest = self.now_ns + self.settings.longest_idle_ns;
         let next = [wake_ns, self.agenda.next_ns()].into_iter().flatten();
@@ -258,7 +259,7 @@ impl Inner {
         self.advance_to(next.max(self.now_ns + 1));
     }
 
-    /// One step of a process's life, at which it may end; returns whether it goes on.
+    /// Counts one step towards a scheduled kill, and returns whether the process is still alive.
     pub(super) fn step(&mut self, id: ProcessId) -> bool {
         let process = self.process_mut(id);
         match &mut process.steps_left {
@@ -269,7 +270,8 @@ impl Inner {
         self.process(id).is_alive
     }
 
-    /// The process is no more: nothing of it completes, its sockets are closed. Its names and files stay.
+    /// Kills a process. Its operations never complete and its sockets are closed. Its shared memory
+    /// and files remain.
     pub(super) fn kill(&mut self, id: ProcessId) {
         if !std::mem::take(&mut self.process_mut(id).is_alive) {
             return;
@@ -282,7 +284,7 @@ impl Inner {
         self.threads.retain(|_, thread| thread.process != id);
     }
 
-    /// The power of a host fails; its processes were killed before.
+    /// Applies a power failure to a host whose processes have already been killed.
     pub(super) fn lose_power(&mut self, id: HostId) {
         let host = &mut self.hosts[usize::from(id.0)];
         host.tree.lose_power(&mut self.random.disk, self.now_ns);
@@ -298,7 +300,7 @@ impl Inner {
         self.trace.note(&line, &[], &[]);
     }
 
-    /// The last thread of a process came to its end.
+    /// Records that a process's last thread has ended, and closes its sockets.
     pub(super) fn exit(&mut self, id: ProcessId) {
         if std::mem::take(&mut self.process_mut(id).is_alive) {
             self.note(id, "exit", 0);
@@ -306,7 +308,7 @@ impl Inner {
         }
     }
 
-    /// Creates a shared-memory object; the watch may want some of its words.
+    /// Creates a shared-memory file and lets the `watch` hook select words in it.
     pub(super) fn create_shared(
         &mut self,
         host: HostId,
@@ -324,14 +326,15 @@ impl Inner {
         Ok(region)
     }
 
-    /// Watches words under a label, in place of what was watched under it before.
+    /// Watches words under a label, replacing any earlier watch with that label on the host.
     pub(super) fn watch_words(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
         let watched = Watched::new(region, words);
         let watched = watched.unwrap_or_else(|error| panic!("watching {label}: {error}"));
         self.watched.insert((host, label.to_owned()), watched);
     }
 
-    /// An agent of `host` is about to have its turn.
+    /// Called before each duty cycle on `host`. If the host has changed, this traces the previous
+    /// host's stores.
     pub(super) fn on_turn(&mut self, host: HostId) {
         if self.last_host != Some(host) {
             self.look_at_last_words();
@@ -339,14 +342,14 @@ impl Inner {
         }
     }
 
-    /// Notes what was stored in the turns since the last look.
+    /// Traces the stores to watched words on the host that ran last.
     pub(super) fn look_at_last_words(&mut self) {
         if let Some(host) = self.last_host.take() {
             self.look_at(host);
         }
     }
 
-    /// Notes an agent's fault, and keeps it for whoever asks.
+    /// Traces an agent's fault and keeps it for `Simulation::take_faults`.
     pub(super) fn note_fault(&mut self, id: ProcessId, text: String) {
         let line = Line {
             at_ns: self.now_ns,
@@ -359,7 +362,7 @@ impl Inner {
         self.faults.push((id, text));
     }
 
-    /// Notes an event of a process.
+    /// Traces an event of a process.
     pub(super) fn note(&mut self, id: ProcessId, event: &'static str, number: u64) {
         let line = Line {
             at_ns: self.now_ns,
@@ -371,7 +374,7 @@ impl Inner {
         self.trace.note(&line, &[number], &[]);
     }
 
-    /// Plans what a turn sent.
+    /// Schedules the arrival of sent datagrams.
     pub(super) fn plan_arrivals(&mut self, due: &mut Vec<(u64, Packet)>) {
         for (at, packet) in due.drain(..) {
             self.agenda.plan(at, Event::Arrive(packet));

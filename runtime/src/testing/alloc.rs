@@ -18,16 +18,18 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// The system's allocator, counting. A test binary that counts has one as its `#[global_allocator]`.
+/// The system allocator, with a count of allocations. A test binary that counts allocations must
+/// declare it as its `#[global_allocator]`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CountingAllocator;
 
-/// Number of times memory was asked for (allocated or grown).
+/// The number of allocations and reallocations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allocations {
-    /// By the thread that counted.
+    /// The count on the calling thread.
     pub here: u64,
-    /// By all threads of the process: other tests' too, so only a test alone in its binary can judge by it.
+    /// The count on all threads. It includes other tests, so it is meaningful only for a test that
+    /// runs alone in its binary.
     pub everywhere: u64,
 }
 
@@ -67,12 +69,12 @@ fn totals() -> Allocations {
 
 fn count() {
     HERE.set(HERE.get() + 1);
-    // Relaxed: a number, nothing is published by it.
+    // Relaxed: the counter publishes no other data.
     EVERYWHERE.fetch_add(1, Ordering::Relaxed);
 }
 
-// SAFETY: every call is passed on unchanged to the system's allocator, which upholds the contract; counting neither
-// allocates nor unwinds.
+// SAFETY: every call is passed unchanged to the system allocator, which upholds the contract.
+// Counting neither allocates nor unwinds.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();
@@ -88,12 +90,12 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         count();
-        // SAFETY: the caller upholds `realloc`'s contract; `block` came from `System` by the methods above.
+        // SAFETY: the caller upholds `realloc`'s contract, and `block` came from `System`.
         unsafe { System.realloc(block, layout, new_size) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the caller upholds `dealloc`'s contract; `block` came from `System` by the methods above.
+        // SAFETY: the caller upholds `dealloc`'s contract, and `block` came from `System`.
         unsafe { System.dealloc(block, layout) }
     }
 }

@@ -9,20 +9,20 @@ use std::{
 
 use crate::mem::space::free_bytes;
 
-/// In `/dev/shm`, for the drivers of three nodes and their logs.
+/// The free space required in `/dev/shm`: enough for three nodes' drivers and log buffers.
 const ROOM: u64 = 512 << 20;
 
-/// An empty directory of its own, removed with all its content when dropped.
+/// A new, empty directory, which is removed with its content when dropped.
 #[derive(Debug)]
 pub struct FreshDir {
     path: PathBuf,
 }
 
 impl FreshDir {
-    /// A directory on the disk file system that the build directory is on: for durable files.
+    /// Creates a directory on the build directory's file system, for durable files.
     ///
     /// # Panics
-    /// When it can't be made.
+    /// If the directory cannot be created.
     pub fn on_disk(test: &str) -> Self {
         let executable = env::current_exe().expect("a test has an executable");
         // <target>/<profile>/deps/<binary>, or one level up for an example.
@@ -32,11 +32,11 @@ impl FreshDir {
         Self::make(&parent.join("tmp"), test)
     }
 
-    /// A directory in `/dev/shm`: for shared memory. In the system's temporary directory where there is none, or one with less
-    /// room than a cluster takes, as in containers.
+    /// Creates a directory in `/dev/shm`, for shared memory. Falls back to the system's temporary
+    /// directory if `/dev/shm` is missing or too small for a cluster, as in containers.
     ///
     /// # Panics
-    /// When it can't be made.
+    /// If the directory cannot be created.
     pub fn in_shm(test: &str) -> Self {
         let shm = Path::new("/dev/shm");
         if free_bytes(shm).is_ok_and(|free| free >= ROOM) {
@@ -46,22 +46,22 @@ impl FreshDir {
         }
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of something in it.
+    /// Returns the path of `name` within the directory.
     pub fn join(&self, name: impl AsRef<Path>) -> PathBuf {
         self.path.join(name)
     }
 
     fn make(parent: &Path, test: &str) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
-        // Relaxed: only the number's being another one matters.
+        // Relaxed: the number only needs to be unique.
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = parent.join(format!("taranis-{test}-{}-{number}", process::id()));
-        // What a killed process of that id left behind.
+        // Remove anything left by a killed process with the same id.
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path)
             .unwrap_or_else(|error| panic!("create {}: {error}", path.display()));

@@ -8,18 +8,19 @@ use std::{
 
 use crate::io::{Disk, Entry, MemoryDisk};
 
-/// What processes read is not what the device has. A sync brings there what was written since the failed one, and nothing else.
+/// A disk whose page cache differs from its device, as after a failed fsync. A later fsync persists
+/// only what was written since the failure.
 #[derive(Clone, Debug, Default)]
 pub struct ForgetfulDisk {
-    /// What processes read.
+    /// The content that processes read (the page cache).
     pub seen: MemoryDisk,
-    /// What is there after a power cut.
+    /// The content that survives a power failure.
     pub device: MemoryDisk,
     written: Vec<(PathBuf, u64, Vec<u8>)>,
 }
 
 impl ForgetfulDisk {
-    /// Processes read `seen`, and the device has `device`, which has the same files.
+    /// Creates a disk from its page cache and device content, which must have the same files.
     pub fn new(seen: MemoryDisk, device: MemoryDisk) -> Self {
         Self {
             seen,

@@ -14,7 +14,8 @@ use crate::{
     mem::Span,
 };
 
-/// Takes what code under test stages, in place of a backend. Completions are made by the test.
+/// A stand-in for a backend, which holds the file and blocking operations that the code under test
+/// queues. The test creates the completions.
 ///
 /// ```
 /// use taranis_runtime::{io::{Durability, FileAccess}, mem::Region, testing::held::{HeldQueues, HeldOp}};
@@ -28,54 +29,54 @@ use crate::{
 /// ```
 #[derive(Debug)]
 pub struct HeldQueues {
-    /// Where file operations are staged.
+    /// The queue of file operations.
     pub files: FileOps,
-    /// Where chores are staged.
+    /// The queue of blocking operations.
     pub chores: BlockingOps,
 }
 
-/// A staged file operation.
+/// A queued file operation.
 #[derive(Debug)]
 pub enum HeldOp {
-    /// A file is known by this handle from now on.
+    /// Registers an open file under a handle.
     Adopt {
         /// The handle.
         file: File,
     },
-    /// A read is wanted.
+    /// Reads from a file.
     Read {
-        /// Its ticket.
+        /// The ticket that identifies the completion.
         ticket: Ticket,
         /// The file.
         file: File,
-        /// Where the bytes go.
+        /// The destination buffer.
         span: Span,
-        /// First byte of the file.
+        /// The offset in the file.
         at: u64,
     },
-    /// A write is wanted.
+    /// Writes to a file.
     Write {
-        /// Its ticket.
+        /// The ticket that identifies the completion.
         ticket: Ticket,
         /// The file.
         file: File,
-        /// Where the bytes are.
+        /// The source buffer.
         span: Span,
-        /// First byte of the file.
+        /// The offset in the file.
         at: u64,
-        /// When it is complete.
+        /// How durable the write must be before it completes.
         durability: Durability,
     },
-    /// A sync is wanted.
+    /// Syncs a file to disk.
     Sync {
-        /// Its ticket.
+        /// The ticket that identifies the completion.
         ticket: Ticket,
         /// The file.
         file: File,
     },
-    /// A file is given back.
+    /// Closes a file.
     Release {
-        /// Its ticket.
+        /// The ticket that identifies the completion.
         ticket: Ticket,
         /// The file.
         file: File,
@@ -83,7 +84,7 @@ pub enum HeldOp {
 }
 
 impl HeldQueues {
-    /// An empty desk.
+    /// Creates empty queues.
     pub fn new() -> Self {
         let agent = AgentId {
             slot: 0,
@@ -95,10 +96,10 @@ impl HeldQueues {
         }
     }
 
-    /// The token of an opened file, for a completion; behind it is `/dev/null`.
+    /// Returns a token for an open file, backed by `/dev/null`, for use in a completion.
     ///
     /// # Panics
-    /// Where there is no `/dev/null`.
+    /// If `/dev/null` cannot be opened.
     pub fn token(access: FileAccess, len: u64) -> FileToken {
         let null = std::fs::OpenOptions::new().write(true).open("/dev/null");
         FileToken {
@@ -109,14 +110,14 @@ impl HeldQueues {
         }
     }
 
-    /// Takes the staged file operations, in order: the end of a turn.
+    /// Takes the queued file operations in order, as a backend does at the end of a duty cycle.
     pub fn take_file_ops(&mut self) -> Vec<HeldOp> {
         let ops = self.files.staged.drain(..).map(HeldOp::of).collect();
         self.files.taken();
         ops
     }
 
-    /// Takes the staged chores, in order. They count as ended.
+    /// Takes the queued blocking operations in order, and counts them as completed.
     pub fn take_blocking_ops(&mut self) -> Vec<(Ticket, BlockingOp)> {
         let chores: Vec<_> = self.chores.staged.drain(..).collect();
         self.chores.ended(chores.len());
@@ -164,17 +165,18 @@ impl HeldOp {
     }
 }
 
-/// Takes the sends that code under test stages, in place of a backend. Completions are made by the test.
+/// A stand-in for a backend, which holds the sends that the code under test queues. The test
+/// creates the completions.
 #[derive(Debug)]
 pub struct HeldNet {
-    /// Where sends are staged.
+    /// The queue of sends.
     pub net: NetOut,
 }
 
-/// A staged send.
+/// A queued send.
 #[derive(Debug)]
 pub struct HeldSend {
-    /// Its ticket.
+    /// The ticket that identifies the completion.
     pub ticket: Ticket,
     /// The socket.
     pub socket: Socket,
@@ -182,7 +184,7 @@ pub struct HeldSend {
     pub bytes: Vec<u8>,
     /// Length of each datagram but the last; `None` for a single one.
     pub segment: Option<u16>,
-    /// `None` on a connected socket.
+    /// The destination, or `None` on a connected socket.
     pub to: Option<SocketAddr>,
 }
 
@@ -195,7 +197,7 @@ impl HeldSend {
 }
 
 impl HeldNet {
-    /// With nothing staged.
+    /// Creates an empty queue.
     pub fn new() -> Self {
         let agent = AgentId {
             slot: 0,
@@ -206,17 +208,17 @@ impl HeldNet {
         }
     }
 
-    /// A socket's handle, with no socket behind it.
+    /// Returns a socket handle that has no real socket behind it.
     ///
     /// # Panics
-    /// When the agent's socket table is full.
+    /// If the agent's socket table is full.
     pub fn socket(&mut self) -> Socket {
         self.net
             .reserve()
             .expect("a test holds fewer sockets than the table has room for")
     }
 
-    /// Takes the staged sends, in order: the end of a turn.
+    /// Takes the queued sends in order, as a backend does at the end of a duty cycle.
     pub fn take_sends(&mut self) -> Vec<HeldSend> {
         let small = std::mem::take(&mut self.net.small);
         let staged = std::mem::take(&mut self.net.staged);

@@ -6,13 +6,13 @@ use std::{
     ptr,
 };
 
-/// Processor instructions that `work` takes. A copy of this process does it, step by step, so what it changes in memory of its own is
-/// not changed here; what it changes in shared memory is.
+/// Counts the CPU instructions that `work` executes, by single-stepping it in a forked child. The
+/// caller therefore sees only its changes to shared memory.
 ///
-/// `None` where the system lets nobody look at a process that closely, `work` panics, or it takes more than 100,000: a count is for
-/// what is short, and a panic that tells of its whole stack would take minutes at this pace.
+/// Returns `None` if `ptrace` is not allowed, if `work` panics, or after 100,000 instructions. The
+/// limit exists because single-stepping is slow: a panic's backtrace would take minutes.
 pub fn instructions(work: impl FnOnce()) -> Option<u64> {
-    // Getting there and back takes some, too.
+    // Measure the fixed overhead, to subtract it.
     let around = steps(|| ())?;
     Some(steps(work)?.saturating_sub(around))
 }
@@ -20,7 +20,7 @@ pub fn instructions(work: impl FnOnce()) -> Option<u64> {
 const STEPS_MAX: u64 = 100_000;
 
 fn steps(work: impl FnOnce()) -> Option<u64> {
-    // SAFETY: the copy has this thread alone; it does the work and ends, without ever returning to the caller.
+    // SAFETY: the child has only this thread. It runs `work` and exits without returning.
     match unsafe { libc::fork() } {
         -1 => None,
         0 => be_watched(work),
@@ -29,7 +29,7 @@ fn steps(work: impl FnOnce()) -> Option<u64> {
 }
 
 fn be_watched(work: impl FnOnce()) -> ! {
-    // SAFETY: system calls with numbers only.
+    // SAFETY: these system calls access no memory.
     unsafe {
         let nothing = ptr::null_mut::<libc::c_void>();
         if libc::ptrace(libc::PTRACE_TRACEME, 0, nothing, nothing) != 0 {
@@ -42,7 +42,7 @@ fn be_watched(work: impl FnOnce()) -> ! {
     unsafe { libc::_exit(i32::from(!done)) }
 }
 
-/// Lets the child go on by one instruction at a time, to its end.
+/// Single-steps the child until it exits, and returns the number of steps.
 fn watch(child: libc::pid_t) -> Option<u64> {
     let mut steps = 0;
     loop {
@@ -56,7 +56,7 @@ fn watch(child: libc::pid_t) -> Option<u64> {
         }
         steps += 1;
         if steps > STEPS_MAX || !goes_on(child, libc::WSTOPSIG(status)) {
-            // SAFETY: the child has not been waited for to its end, so the number is still its own.
+            // SAFETY: the child has not been reaped, so the pid still refers to it.
             unsafe {
                 libc::kill(child, libc::SIGKILL);
                 libc::waitpid(child, ptr::null_mut(), 0);
@@ -66,11 +66,13 @@ fn watch(child: libc::pid_t) -> Option<u64> {
     }
 }
 
-/// One more instruction, unless the child stopped for another reason than that, or being there.
+/// Runs one more instruction, if the child stopped after a step or at its initial SIGSTOP. Returns
+/// whether it did.
 fn goes_on(child: libc::pid_t, signal: i32) -> bool {
     let nothing = ptr::null_mut::<libc::c_void>();
     [libc::SIGTRAP, libc::SIGSTOP].contains(&signal)
-        // SAFETY: a stopped child of this thread's; no signal is passed on, so that the stop at its beginning ends here.
+        // SAFETY: the child is this thread's stopped tracee. No signal is delivered, which ends the
+        // initial stop.
         && unsafe { libc::ptrace(libc::PTRACE_SINGLESTEP, child, nothing, nothing) } == 0
 }
 
@@ -93,7 +95,7 @@ mod tests {
         assert!(many - few >= 1_000, "{few} and {many}");
         assert_eq!(sum(100), Some(few));
         assert_eq!(sum(STEPS_MAX), None);
-        // Without a word: nobody is to read it.
+        // `resume_unwind` panics without printing a message.
         let half = || std::panic::resume_unwind(Box::new("no count of half the work"));
         assert_eq!(instructions(half), None);
     }

@@ -15,19 +15,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Shorter repetitions are not worth a run.
+/// The minimum length of a repeated or copied run. Shorter ones are stored literally.
 const RUN_MIN: usize = 16;
 const PLAIN: u8 = 0;
 const REPEATED: u8 = 1;
 const COPIED: u8 = 2;
 
-/// Files by the last part of their names: members of a cluster have much in common.
+/// The content of the last file with each file name. Cluster members have very similar files.
 type Before = BTreeMap<OsString, Vec<u8>>;
 
-/// All files below a directory.
+/// Packs all files below a directory.
 ///
 /// # Errors
-/// As the system reports it.
+/// Any I/O error from the operating system.
 pub fn pack(directory: &Path) -> io::Result<Vec<u8>> {
     let (mut packed, mut before) = (Vec::new(), Before::new());
     for path in files_below(directory)? {
@@ -82,10 +82,11 @@ fn pack_runs(bytes: &[u8], before: &[u8], packed: &mut Vec<u8>) {
     }
 }
 
-/// Writes the files as they were, below a directory.
+/// Unpacks the files into a directory.
 ///
 /// # Errors
-/// As the system reports it; [`io::ErrorKind::UnexpectedEof`] for what was not packed here.
+/// Any I/O error from the operating system, or [`io::ErrorKind::UnexpectedEof`] if `packed` is
+/// malformed.
 pub fn unpack(packed: &[u8], directory: &Path) -> io::Result<()> {
     let (mut rest, mut before) = (packed, Before::new());
     while !rest.is_empty() {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::peer::{Peer, PeerError};
 use crate::sbe::{MessageHeader, Row};
 
-/// How long an answer of Aeron's codecs may take.
+/// The timeout for a response from Aeron's codecs.
 const ANSWER: Duration = Duration::from_secs(60);
 
 /// A message as Aeron encodes it.
@@ -22,9 +22,9 @@ const ANSWER: Duration = Duration::from_secs(60);
 pub struct Vector {
     /// The message's name, with a capital first letter.
     pub name: String,
-    /// Header and body.
+    /// The encoded header and body.
     pub bytes: Vec<u8>,
-    /// Its fields and their values.
+    /// The message's fields and values, as text.
     pub text: String,
 }
 
@@ -46,7 +46,7 @@ pub fn vectors(lines: &str) -> Vec<Vector> {
     lines.lines().map(vector).collect()
 }
 
-/// The file that [`vectors`] reads.
+/// Formats vectors as the text that [`vectors`] parses.
 pub fn lines(vectors: &[Vector]) -> String {
     vectors
         .iter()
@@ -54,7 +54,7 @@ pub fn lines(vectors: &[Vector]) -> String {
         .collect()
 }
 
-/// Reads hexadecimal digits.
+/// Decodes a hexadecimal string.
 pub fn bytes(hex: &str) -> Vec<u8> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16);
     hex.as_bytes()
@@ -71,12 +71,12 @@ pub fn bytes(hex: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Writes hexadecimal digits.
+/// Encodes bytes as a hexadecimal string.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The row of the message that `bytes` begin with.
+/// Returns the table row that matches the message header in `bytes`.
 pub fn row<'r>(table: &'r [Row], bytes: &[u8]) -> Option<&'r Row> {
     let (header, _) = MessageHeader::decode(bytes).ok()?;
     table.iter().find(|row| {
@@ -84,8 +84,8 @@ pub fn row<'r>(table: &'r [Row], bytes: &[u8]) -> Option<&'r Row> {
     })
 }
 
-/// The message's fields and values as vectors have them: `Debug` without `Some(…)` and without the names of groups' entries.
-/// `None` if the bytes are malformed.
+/// Formats a message's fields as vectors do: as `Debug`, without `Some(…)` and the type names of
+/// group entries. Returns `None` if the bytes are malformed.
 pub fn text(row: &Row, bytes: &[u8]) -> Option<String> {
     let mut debug = String::new();
     assert!((row.print)(bytes, &mut debug).ok()?.is_ok());
@@ -96,7 +96,7 @@ pub fn text(row: &Row, bytes: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// Where the first name of a group's entry stands, with the space after it.
+/// Returns the range of the first group entry's type name, including the space after it.
 fn entry_name(text: &str) -> Option<(usize, usize)> {
     text.match_indices(" {").skip(1).find_map(|(brace, _)| {
         let before = &text[..brace];
@@ -119,7 +119,7 @@ pub fn recode(row: &Row, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// Every message has a vector and every vector a message.
+/// Checks that every message in the table has a vector, and every vector has a message.
 pub fn check_complete(table: &[Row], vectors: &[Vector]) {
     for row in table {
         let known = vectors.iter().any(|vector| {
@@ -141,7 +141,7 @@ pub fn check_complete(table: &[Row], vectors: &[Vector]) {
     }
 }
 
-/// What Aeron wrote reads as it was meant, and is written as Aeron writes it.
+/// Checks that each vector decodes to the expected values and re-encodes to the same bytes.
 pub fn check_both_ways(table: &[Row], vectors: &[Vector]) {
     for_each(table, vectors, |row, vector| {
         assert_eq!(text(row, &vector.bytes).as_ref(), Some(&vector.text));
@@ -150,7 +150,7 @@ pub fn check_both_ways(table: &[Row], vectors: &[Vector]) {
     });
 }
 
-/// A message that lost its end is refused, at every length.
+/// Checks that a truncated message is rejected, at every length.
 pub fn check_cut_off(table: &[Row], vectors: &[Vector]) {
     for_each(table, vectors, |row, vector| {
         for end in 0..vector.bytes.len() {
@@ -160,7 +160,7 @@ pub fn check_cut_off(table: &[Row], vectors: &[Vector]) {
     });
 }
 
-/// A newer sender's longer block and further variable parts do no harm.
+/// Checks that a newer sender's longer block and extra variable-length parts are ignored.
 pub fn check_newer_sender(table: &[Row], vectors: &[Vector]) {
     for_each(table, vectors, |row, vector| {
         let mut newer = vector.bytes.clone();
@@ -177,7 +177,7 @@ pub fn check_newer_sender(table: &[Row], vectors: &[Vector]) {
     });
 }
 
-/// An older sender's version number alone never makes a decoder fail or read past the message.
+/// Checks that each vector still decodes when its header has an older schema version.
 pub fn check_older_version(table: &[Row], vectors: &[Vector]) {
     for_each(table, vectors, |row, vector| {
         for version in 0..row.header.version {
@@ -188,7 +188,7 @@ pub fn check_older_version(table: &[Row], vectors: &[Vector]) {
     });
 }
 
-/// Whatever bit is flipped: the message is refused, or it is one that can be written and read again.
+/// Checks that after any single bit flip, a message is either rejected or survives a round trip.
 pub fn check_bit_flips(table: &[Row], vectors: &[Vector]) {
     for_each(table, vectors, |_, vector| {
         for bit in 0..vector.bytes.len() * 8 {
@@ -199,14 +199,15 @@ pub fn check_bit_flips(table: &[Row], vectors: &[Vector]) {
     });
 }
 
-/// Whatever follows a header that is right: the same.
+/// Checks that random bytes after a valid header are either rejected or survive a round trip.
 pub fn check_noise(table: &[Row]) {
     let mut random = 0x9E37_79B9_7F4A_7C15_u64;
     for row in table {
         for length in 0..300 {
             let mut noise = row.header.to_bytes().to_vec();
             for _ in 0..length {
-                // A xorshift generator: every run has the same noise. Half of it is zeroes, so that lengths are often short.
+                // A xorshift generator makes the bytes reproducible. Half are zero, so that length
+                // fields are often small.
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
@@ -218,7 +219,7 @@ pub fn check_noise(table: &[Row]) {
     }
 }
 
-/// The same for bytes of any kind; also the body of a fuzz target.
+/// Checks that arbitrary bytes are either rejected or survive a round trip. Fuzz targets use this.
 pub fn check_any(table: &[Row], bytes: &[u8]) {
     let Some(row) = row(table, bytes) else { return };
     let Some(read) = text(row, bytes) else { return };
@@ -228,8 +229,8 @@ pub fn check_any(table: &[Row], bytes: &[u8]) {
     assert_eq!(text(row, &again), Some(read));
 }
 
-/// Asks `SbeCodecs.java` for Aeron's encoding of every message: variant 0 has something in every field, in variant 1 all that
-/// is variable is empty.
+/// Requests Aeron's encoding of every message from `SbeCodecs.java`. Variant 0 has a value in every
+/// field, and in variant 1 all variable-length parts are empty.
 pub fn samples(aeron: &mut Peer, variant: u32) -> Result<Vec<Vector>, PeerError> {
     aeron.send(&format!("samples {variant}"))?;
     let mut samples = Vec::new();
@@ -266,14 +267,15 @@ fn with_version_of(message: &[u8], mut vector: Vector) -> Vector {
     vector
 }
 
-/// Changes bytes of each block in turn: Aeron reads from what we write the values that we do, or refuses it as we do.
+/// Mutates the bytes of each vector's block, and checks that Aeron decodes the same values as
+/// Taranis or also rejects the message.
 pub fn check_against(aeron: &mut Peer, table: &[Row], vectors: &[Vector]) -> Result<(), PeerError> {
     for vector in vectors {
         let Some(row) = row(table, &vector.bytes) else {
             panic!("{} is not declared", vector.name);
         };
         let block = usize::from(row.header.block_length);
-        // Steps of 3 reach every field, and within enums the bytes that make them meaningless.
+        // Steps of 3 reach every field, including the bytes that give enums undefined values.
         for at in (MessageHeader::LENGTH..).step_by(3).take(block.div_ceil(3)) {
             let mut changed = vector.bytes.clone();
             changed[at] ^= 0x5A;

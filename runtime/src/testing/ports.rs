@@ -16,20 +16,22 @@ use std::{
 
 use crate::cycle::Rng;
 
-/// Below the range that the system gives out by itself: such a port stays free while whoever has it is away. Peers in Java choose theirs below this.
+/// The ports to choose from. They are below the kernel's ephemeral range, so they stay free while
+/// unbound. Java peers choose theirs below this range.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 
-/// Every process may open it for writing, and nothing of it is left behind.
+/// The file on which ports are reserved with byte locks. Every process may open it for writing, and
+/// it needs no clean-up.
 const LOCKED: &str = "/dev/zero";
 
-/// That many different UDP ports that nobody uses at any address, and that nobody else is given for as long as this process lives: a test may
-/// bind one late, or let go of it for a while.
+/// Returns `count` distinct UDP ports that are unused on every address. They stay reserved until
+/// this process exits, so a test may bind one late or close it for a while.
 ///
-/// They are looked up, not tried: a socket bound for a trial outlives its end here for as long as another thread starts a process, which
-/// has a copy of it until it is a program of its own.
+/// Ports are looked up in `/proc` instead of probed. A probe socket could outlive its `close`,
+/// because a child that another thread is spawning holds a copy until it calls `exec`.
 ///
 /// # Panics
-/// When there are not so many.
+/// If there are not enough free ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static GIVEN: Mutex<Option<Given>> = Mutex::new(None);
     let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -40,7 +42,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     found
 }
 
-/// The ports that a process was given. Others see a lock on the byte of that number.
+/// The ports reserved by this process. Each is a lock on the byte of `LOCKED` at that offset.
 struct Given {
     ports: BTreeSet<u16>,
     locks: Option<File>,
@@ -63,7 +65,7 @@ impl Given {
     }
 }
 
-/// Whether no other process has the port.
+/// Tries to reserve a port. Returns `false` only if another process has reserved it.
 fn lock(file: &File, port: u16) -> bool {
     let byte = libc::flock {
         l_type: libc::F_WRLCK as i16,
@@ -77,7 +79,8 @@ fn lock(file: &File, port: u16) -> bool {
     locked == 0 || io::Error::last_os_error().kind() != io::ErrorKind::WouldBlock
 }
 
-/// As the kernel lists them: `  12: 0100007F:4E20 00000000:0000 07 …`.
+/// Returns the bound UDP ports, parsed from kernel lines such as `12: 0100007F:4E20 00000000:0000
+/// 07 …`.
 fn used_ports() -> BTreeSet<u16> {
     let mut ports = BTreeSet::new();
     for table in ["udp", "udp6"] {

@@ -5,14 +5,15 @@ use std::{fs::OpenOptions, io, os::fd::AsRawFd, path::Path};
 
 /// `FS_IOC_SHUTDOWN`: read, type `X`, number 125, 4 bytes.
 const FS_IOC_SHUTDOWN: u32 = 0x8004_587D;
-/// Not even the journal's last entries are written.
+/// The flag that shuts the file system down without flushing even its journal.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Has a file system write nothing more: what it had not written is lost when it is mounted again. Ext4, XFS and F2FS can do that, and
-/// their own tests of recovery are made with it.
+/// Shuts a file system down, so that unwritten data is lost when it is next mounted. Ext4, XFS and
+/// F2FS support this and use it for their own recovery tests.
 ///
 /// # Errors
-/// As the system reports it: `EPERM` without the right to, `ENOTTY` where the file system can't.
+/// `EPERM` without the privilege, `ENOTTY` if the file system does not support it, or any other I/O
+/// error.
 pub fn cut(mounted_at: &Path) -> io::Result<()> {
     let directory = OpenOptions::new().read(true).open(mounted_at)?;
     let flags = NO_LOG_FLUSH;

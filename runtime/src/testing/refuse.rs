@@ -3,10 +3,10 @@
 
 use std::{io, thread};
 
-/// Runs `test` on a thread of its own, on which `call` fails with `errno`.
+/// Runs `test` on a new thread, on which the system call `call` fails with `errno`.
 ///
 /// # Panics
-/// When the system takes no filter, and when `test` does.
+/// If the seccomp filter cannot be installed, or if `test` panics.
 pub fn refusing<T: Send>(
     call: libc::c_long,
     errno: libc::c_int,
@@ -32,7 +32,7 @@ fn filter(call: libc::c_long, errno: libc::c_int) {
 /// Loads the number of the system call: the first word that a filter sees.
 pub(super) const LOAD_CALL: libc::sock_filter =
     instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0, 0);
-/// Compares it.
+/// The BPF opcode that jumps if the loaded value equals a constant.
 pub(super) const EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
 
 pub(super) const fn instruction(
@@ -49,14 +49,16 @@ pub(super) const fn instruction(
     }
 }
 
-/// Puts the calling thread under a seccomp filter, as a container's runtime does with its process. There is no way back.
+/// Installs a seccomp filter on the calling thread, as a container runtime does for a process. It
+/// cannot be removed.
 pub(super) fn install(program: &mut [libc::sock_filter]) {
     let program = libc::sock_fprog {
         len: program.len() as u16,
         filter: program.as_mut_ptr(),
     };
     let mode = libc::SECCOMP_MODE_FILTER;
-    // SAFETY: the kernel copies the program, which outlives the calls; both concern the calling thread alone.
+    // SAFETY: the kernel copies the program, which outlives the calls. Both calls affect only the
+    // calling thread.
     let installed = unsafe {
         libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
             && libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program) == 0

@@ -7,7 +7,7 @@
 
 use super::refuse::{EQUAL, LOAD_CALL, install, instruction};
 
-/// What the allocator, a lock in the standard library and the end of a process need.
+/// The system calls needed by the allocator, the standard library's locks and process exit.
 const ALLOWED: [i64; 9] = [
     libc::SYS_mmap,
     libc::SYS_munmap,
@@ -20,7 +20,7 @@ const ALLOWED: [i64; 9] = [
     libc::SYS_rt_sigreturn,
 ];
 
-/// Loads the call's number, compares it with each allowed one, and kills the process when none fits.
+/// Builds a seccomp filter that kills the process on any system call that is not in `ALLOWED`.
 fn filter() -> Vec<libc::sock_filter> {
     let answer = libc::BPF_RET | libc::BPF_K;
     let mut program = vec![LOAD_CALL];
@@ -33,12 +33,13 @@ fn filter() -> Vec<libc::sock_filter> {
     program
 }
 
-/// From now on this thread has neither system calls, but for memory, nor a time stamp counter. There is no way back: for a process of its own.
+/// Restricts this thread to memory-related system calls and disables its time stamp counter. This
+/// cannot be undone, so use it in a dedicated process.
 ///
 /// # Panics
-/// Where the system refuses the seal.
+/// If the kernel rejects either restriction.
 pub fn seal() {
-    // SAFETY: a system call with numbers only.
+    // SAFETY: this system call accesses no memory.
     let without_counter = unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
     assert_eq!(without_counter, 0);
     install(&mut filter());

@@ -8,28 +8,30 @@ use std::io::Write as _;
 
 use crate::io::uring::{DormantRing, RingSizes};
 
-/// Says that a test leaves something out for want of another program, and why.
+/// Reports that a test skips something because another program is missing.
 ///
 /// # Panics
-/// If nothing may be left out: `TARANIS_REQUIRE_PEERS` is 1.
+/// If `TARANIS_REQUIRE_PEERS` is 1, which forbids skipping.
 pub fn skipped(why: &str) {
     let required = std::env::var("TARANIS_REQUIRE_PEERS").is_ok_and(|it| it == "1");
     assert!(!required, "{why}");
     say(&format!("skipped, as {why}"));
 }
 
-/// Says that a test leaves something out because this machine, or the container it is in, does not give it.
+/// Reports that a test skips something because this machine or container lacks a feature.
 pub fn left_out(why: &str) {
     say(&format!("left out here, as {why}"));
 }
 
-/// Says something that is seen when the test passes, too: the harness keeps what is printed in the usual way.
+/// Prints to standard error, bypassing the test harness's capture, so that the text appears even if
+/// the test passes.
 pub fn say(text: &str) {
-    // Nobody may be listening.
+    // Standard error may be closed.
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-/// A ring for a test. `None`, as [`left_out`], where the kernel gives none: the default in containers.
+/// Creates an `io_uring` for a test. If the kernel denies it, as containers do by default, this
+/// calls [`left_out`] and returns `None`.
 pub fn ring(sizes: RingSizes) -> Option<DormantRing> {
     DormantRing::create(sizes)
         .inspect_err(|refused| left_out(&format!("there is no ring here: {refused}")))

@@ -14,14 +14,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longer than whatever a test waits for takes on a busy machine.
+/// The timeout for a test's waits, long enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 const LOOK_AGAIN: Duration = Duration::from_micros(200);
 
-/// Waits until the condition gives something.
+/// Polls `condition` until it returns `Some`, and returns that value.
 ///
 /// # Panics
-/// With `what` when it gave nothing for [`TIMEOUT`].
+/// After [`TIMEOUT`], with `what` in the message.
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -43,7 +43,7 @@ pub fn turn() -> MutexGuard<'static, ()> {
 /// Waits until the condition holds.
 ///
 /// # Panics
-/// As [`until`].
+/// After the timeout, like [`until`].
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     until(what, || condition().then_some(()));
 }

@@ -1,4 +1,4 @@
-//! Broadcast (spec 01 §4).
+//! Loom models of the broadcast buffer (spec 01 §4).
 
 use loom::thread;
 use taranis_runtime::mem::{
@@ -8,10 +8,11 @@ use taranis_runtime::mem::{
 
 use crate::explore;
 
-/// More messages than the buffer holds, while a receiver reads: each comes whole and in order, or the receiver is told.
+/// Sends more messages than the buffer holds while a receiver reads. Each arrives intact and in
+/// order, or the receiver gets a `Lapped` error.
 ///
-/// Fails when the intent is stored after the record, without either fence, when the tail is relaxed, and when the copy is
-/// not validated.
+/// Fails if the tail intent is stored after the record, if either fence is removed, if the tail is
+/// relaxed, or if the copy is not validated.
 #[test]
 fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
     explore(3, || {
@@ -48,9 +49,9 @@ fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
     });
 }
 
-/// A receiver that comes late begins with a whole message.
+/// A receiver that opens while messages are being sent starts at a complete message.
 ///
-/// Fails when `latest` is relaxed.
+/// Fails if `latest` is relaxed.
 #[test]
 fn a_late_receiver_begins_with_a_whole_message() {
     explore(3, || {

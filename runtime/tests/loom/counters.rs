@@ -1,4 +1,4 @@
-//! Counters (spec 01 §5).
+//! Loom models of counters (spec 01 §5).
 
 use loom::thread;
 use taranis_runtime::mem::{
@@ -14,9 +14,9 @@ fn manager() -> CountersManager {
     CountersManager::new(values, metadata, 0).unwrap()
 }
 
-/// Whoever sees a counter allocated sees its type, key and label.
+/// A reader that sees a counter as allocated also sees its type, key and label.
 ///
-/// Fails when the state is relaxed, or stored before the label.
+/// Fails if the state is relaxed, or stored before the label.
 #[test]
 fn an_allocated_counter_is_complete() {
     explore(3, || {
@@ -34,10 +34,11 @@ fn an_allocated_counter_is_complete() {
     });
 }
 
-/// Whoever finds a counter by its registration id never finds the last one of that id, and a handle on the last one never
-/// gives the next one's value.
+/// After an id is reused, a search never matches the old registration id, and a handle to the old
+/// counter never returns the new counter's value.
 ///
-/// Fails when the reset of the registration id is left out or comes after the value's, and when the value's is relaxed.
+/// Fails if the registration id is not reset, if it is reset after the value, or if the value's
+/// reset is relaxed.
 #[test]
 fn a_reused_id_is_never_taken_for_its_last_counter() {
     explore(3, || {
@@ -65,9 +66,9 @@ fn a_reused_id_is_never_taken_for_its_last_counter() {
     });
 }
 
-/// A value published by its owner brings what was stored before.
+/// A reader of a counter's value also sees what the owner stored before it.
 ///
-/// Fails when the value is relaxed.
+/// Fails if the value is relaxed.
 #[test]
 fn a_value_brings_what_was_stored_before_it() {
     explore(3, || {
@@ -88,9 +89,9 @@ fn a_value_brings_what_was_stored_before_it() {
     });
 }
 
-/// A label that grows is read as it was or as it is.
+/// During an append, a reader sees either the old or the new label.
 ///
-/// Fails when the length is relaxed, or stored before the bytes.
+/// Fails if the length is relaxed, or stored before the bytes.
 #[test]
 fn an_appended_label_is_read_without_or_with_what_was_appended() {
     explore(3, || {

@@ -8,9 +8,10 @@ use taranis_runtime::mem::{
 
 use crate::explore;
 
-/// A record that is seen is complete, over what an earlier log left too.
+/// A reader sees only complete records, even in a region that held an earlier log.
 ///
-/// Fails when the length is relaxed or stored before the text, and when the next record's length is not zeroed.
+/// Fails if the length is relaxed or stored before the text, or if the next record's length is not
+/// zeroed.
 #[test]
 fn a_record_that_is_seen_is_complete() {
     explore(3, || {
@@ -35,7 +36,7 @@ trait Earlier {
 }
 
 impl Earlier for Region {
-    /// Three records of 32 bytes.
+    /// Writes three stale records of 32 bytes each.
     fn write_text_of_an_earlier_log(&self) {
         for at in [0, 32, 64] {
             self.word32(at).unwrap().store_relaxed(32);

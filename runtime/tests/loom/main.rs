@@ -1,8 +1,10 @@
-//! All interleavings of small scenes, with every value a load may give: `RUSTFLAGS="--cfg loom" cargo test -p taranis-runtime
-//! --release --test loom`.
+//! Loom models, which check small scenarios under all thread interleavings and all values that a
+//! load may return. Run them with `RUSTFLAGS="--cfg loom" cargo test -p taranis-runtime --release
+//! --test loom`.
 //!
-//! What runs here is the product's code over a region made of loom's atomics (`mem/model.rs`). Each model was seen to fail
-//! when an ordering or the order of stores in that code was changed; its comment says which.
+//! The models run the production code over a region of loom's atomics (`mem/model.rs`). Each model
+//! was seen to fail when a memory ordering or the order of stores in that code was changed, and its
+//! comment says which.
 #![cfg(loom)]
 #![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
 
@@ -13,7 +15,7 @@ mod rings;
 mod seqlock;
 mod wakers;
 
-/// Runs a scene in all interleavings in which threads are preempted at most `preemptions` times.
+/// Runs a scenario in all interleavings that have at most `preemptions` preemptions.
 fn explore(preemptions: usize, scene: impl Fn() + Send + Sync + 'static) {
     let mut builder = loom::model::Builder::new();
     builder.preemption_bound = Some(preemptions);

@@ -1,4 +1,4 @@
-//! Rings (spec 01 §3).
+//! Loom models of the ring buffer (spec 01 §3).
 
 use loom::thread;
 use taranis_runtime::mem::{
@@ -16,7 +16,7 @@ fn region(capacity: usize) -> Region {
     Region::heap(capacity + TRAILER_LEN)
 }
 
-/// A message of 8 bytes that begins with a word no length can be.
+/// Returns an 8-byte message whose first word is not a valid record length.
 fn message(number: u8) -> [u8; 8] {
     [0xFF, 0xFF, 0xFF, 0x7F, number, number, number, number]
 }
@@ -28,16 +28,17 @@ fn write_patiently(mut write: impl FnMut() -> Result<(), Refused>) {
     }
 }
 
-/// Two producers and a consumer on a ring with room for two records, so that they wrap, pad and wait.
+/// Two producers and a consumer share a ring buffer with space for two records, so they wrap, pad
+/// and wait.
 ///
-/// Fails when the commit is relaxed, when head is stored before the zeros, when padding is not written, and when a producer
-/// takes the tail without compare-and-set.
+/// Fails if the commit is relaxed, if the head is stored before the space is zeroed, if padding is
+/// not written, or if a producer advances the tail without compare-and-set.
 #[test]
 fn two_producers_lose_and_damage_nothing() {
     explore(2, || {
         let region = region(32);
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
-        // So that the second record does not fit at the end.
+        // Advance the position, so that the second record does not fit before the end.
         let first = mpsc::Producer::open(region.clone()).unwrap();
         first.write(9, b"").unwrap();
         assert_eq!(consumer.read(1, |_, _| ()), Ok(1));
@@ -67,9 +68,9 @@ fn two_producers_lose_and_damage_nothing() {
     });
 }
 
-/// One producer goes round the ring while the consumer gives space back.
+/// One producer wraps around the buffer while the consumer releases space.
 ///
-/// Fails when head is stored before the zeros.
+/// Fails if the head is stored before the space is zeroed.
 #[test]
 fn space_is_zero_when_it_is_claimed_again() {
     explore(3, || {
@@ -95,9 +96,10 @@ fn space_is_zero_when_it_is_claimed_again() {
     });
 }
 
-/// A consumer looks for claims to give up while a producer is between its claim and its message.
+/// The consumer calls `unblock` while a producer has claimed space but not finished its message.
 ///
-/// Fails without the fence behind the negative length, without the scan back, and with either's loads relaxed.
+/// Fails without the fence after the negative length, without the backward scan, or if the loads of
+/// either scan are relaxed.
 #[test]
 fn unblocking_never_takes_a_message_for_a_header() {
     explore(3, || {
@@ -105,7 +107,7 @@ fn unblocking_never_takes_a_message_for_a_header() {
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
         let producer = mpsc::Producer::open(region.clone()).unwrap();
         let writing = thread::spawn(move || {
-            // Lost when it was given up meanwhile.
+            // The write fails if the claim was unblocked meanwhile.
             let _ = producer.write(1, &message(1));
         });
         consumer.unblock();
@@ -115,15 +117,15 @@ fn unblocking_never_takes_a_message_for_a_header() {
     });
 }
 
-/// Two claims, the first of a dead producer.
+/// A dead producer's claim is followed by a live producer's claim.
 ///
-/// Fails without the scan back.
+/// Fails without the backward scan.
 #[test]
 fn unblocking_gives_up_a_dead_claim_up_to_the_next_record() {
     explore(3, || {
         let region = region(64);
         let mut consumer = mpsc::Consumer::open(region.clone()).unwrap();
-        // Died after it had claimed 8 bytes, before its header.
+        // Simulate a producer that claimed 8 bytes and died before writing its header.
         region.word64(64 + TAIL).unwrap().store_release(8);
         let producer = mpsc::Producer::open(region.clone()).unwrap();
         let writing = thread::spawn(move || producer.write(2, &message(2)).unwrap());
@@ -140,14 +142,15 @@ fn unblocking_gives_up_a_dead_claim_up_to_the_next_record() {
     });
 }
 
-/// As above, with a dead claim that was to leave the end as padding and to go on at the start.
+/// A dead producer's claim wraps: it was to pad the end of the buffer and continue at index 0.
 ///
-/// Fails without the look beyond index 0.
+/// Fails if `unblock` does not also scan from index 0.
 #[test]
 fn unblocking_gives_up_a_dead_claim_on_both_sides_of_the_end() {
     explore(3, || {
         let region = region(64);
-        // All was read up to the last 8 bytes; a claim of 16 took them and the first 16.
+        // Everything up to the last 8 bytes was consumed. A 16-byte record then claimed those 8
+        // bytes and the first 16.
         for (offset, position) in [(HEAD, 56), (HEAD_CACHE, 56), (TAIL, 80)] {
             region.word64(64 + offset).unwrap().store_release(position);
         }

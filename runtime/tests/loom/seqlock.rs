@@ -1,4 +1,4 @@
-//! Words that are read together.
+//! A loom model of the sequence lock.
 
 use loom::thread;
 use taranis_runtime::mem::{
@@ -8,7 +8,7 @@ use taranis_runtime::mem::{
 
 use crate::explore;
 
-/// Fails without either fence, when the end is relaxed, and when the beginning is stored after the words.
+/// Fails if either fence is removed, if `end` is relaxed, or if `begin` is stored after the words.
 #[test]
 fn sets_are_never_mixed() {
     explore(3, || {

@@ -1,4 +1,4 @@
-//! Bells: nobody waits while there is work for it.
+//! A loom model of the waker protocol, which must not let a thread sleep while it has work.
 
 use loom::{
     sync::{
@@ -11,10 +11,10 @@ use taranis_runtime::wakers::Waiting;
 
 use crate::explore;
 
-/// The bit of the one that waits.
+/// The bit that identifies the sleeping thread.
 const WAITER: u64 = 1 << 5;
 
-/// An eventfd that nobody reads, as epoll tells of it: once for each time that it was written.
+/// A model of an edge-triggered eventfd that is never read: epoll reports it once after each write.
 #[derive(Default)]
 struct Edge {
     is_new: Mutex<bool>,
@@ -27,7 +27,7 @@ impl Edge {
         self.written.notify_one();
     }
 
-    /// Looks without waiting.
+    /// Polls without blocking, which consumes any pending edge.
     fn look(&self) {
         *self.is_new.lock().unwrap() = false;
     }
@@ -41,8 +41,8 @@ impl Edge {
     }
 }
 
-/// Two threads do something for a third, which looks, finds nothing or one of it, and waits. Whoever waits for ever is a deadlock, which
-/// loom finds.
+/// Two threads publish work while a third polls and goes to sleep. A missed wake-up is a deadlock,
+/// which loom detects.
 #[test]
 fn work_that_is_done_while_a_thread_goes_to_sleep_wakes_it() {
     explore(3, || {

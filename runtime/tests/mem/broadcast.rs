@@ -1,4 +1,4 @@
-//! Broadcast (spec 01 §4, 02 §2.6).
+//! Tests of the broadcast buffer (spec 01 §4, 02 §2.6).
 
 use proptest::prelude::*;
 use taranis_runtime::mem::{
@@ -23,7 +23,7 @@ fn i32_at(region: &Region, offset: usize) -> i32 {
     region.word32(offset).unwrap().load_acquire()
 }
 
-/// Tail intent, tail and latest.
+/// Returns the trailer's tail intent, tail and latest positions.
 fn trailer(region: &Region) -> [i64; 3] {
     let at = region.len() - TRAILER_LEN;
     [0, 8, 16].map(|offset| region.word64(at + offset).unwrap().load_acquire())
@@ -111,8 +111,8 @@ fn a_slow_receiver_is_told_and_goes_on_with_what_comes() {
 
 #[test]
 fn a_receiver_one_lap_behind_to_the_byte_is_not_lapped_until_the_next_intent() {
-    // 01 §4.3: valid while cursor + capacity > tail intent, strictly. With capacity 128, the record at 0 is whole while the
-    // intent is at most 127 bytes on.
+    // 01 §4.3: a record is valid while cursor + capacity > tail intent. With capacity 128, the
+    // record at 0 is intact while the tail intent is at most 127.
     let (region, mut transmitter, mut receiver) = pair(128);
     for n in 1..=7 {
         transmitter.transmit(n, &[n as u8; 8]).unwrap();
@@ -198,7 +198,7 @@ proptest! {
         let mut late = Receiver::open(region.clone()).unwrap();
         let mut transmitter = Transmitter::open(region).unwrap();
         for _ in 0..3 {
-            // Anything may come of these, but they return.
+            // Any result is acceptable, as long as the calls do not panic or hang.
             let _ = next(&mut early);
             let _ = next(&mut late);
             let _ = transmitter.transmit(1, &[1; 8]);

@@ -1,4 +1,4 @@
-//! Counters (spec 01 §5, 02 §7.1).
+//! Tests of counters (spec 01 §5, 02 §7.1).
 
 use proptest::prelude::*;
 use taranis_runtime::mem::{
@@ -199,9 +199,10 @@ fn values_are_changed_as_their_handles_say() {
     assert_eq!((owned.get(), owned.id()), (i64::MIN, id));
 }
 
-/// The slow twin: which id comes next is found by looking at all of them.
+/// A reference model of the id allocator, which finds the next id by linear search.
 struct Twin {
-    /// By id: when it was freed, counted in frees, and when it may be reused; `None` while given out.
+    /// For each id, the sequence number of its free and its earliest reuse time, or `None` while it
+    /// is allocated.
     ids: Vec<Option<(usize, i64)>>,
     frees: usize,
     capacity: usize,

@@ -1,4 +1,4 @@
-//! A directory's owner (design: a kernel lock, which dies with its process).
+//! Tests of the directory lock, a kernel lock that is released when its process dies.
 #![expect(
     clippy::disallowed_methods,
     reason = "a test harness: the second process is this binary, told by its environment what to do"
@@ -46,7 +46,7 @@ fn a_second_owner_is_refused_by_name_until_the_first_lets_go() {
     assert!(lock.previous().iter().eq([OWNER]));
 }
 
-/// A holder that dies before it took the files over leaves them to those before it.
+/// If a holder dies before taking over the files, the earlier holders remain in the lock file.
 #[test]
 #[cfg_attr(miri, ignore = "locks files")]
 fn all_holders_since_the_files_were_taken_over_are_known() {
@@ -104,7 +104,7 @@ fn whatever_the_file_holds_the_lock_is_what_counts() {
 
 const HOLD: &str = "TARANIS_TEST_HOLD_LOCK";
 
-/// Not a test of its own: what the second process runs.
+/// The body of the child process in `dies_with_its_process`.
 #[test]
 #[ignore = "run by dies_with_its_process, in a process of its own"]
 fn holds_a_lock_until_killed() {
@@ -120,7 +120,7 @@ struct KilledAtEnd(Child);
 
 impl Drop for KilledAtEnd {
     fn drop(&mut self) {
-        // It may be dead already.
+        // The child may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -64,7 +64,7 @@ fn an_error_whose_text_extends_a_known_one_of_the_same_code_is_the_same() {
         [
             (2, 1, 2, "bind failed".to_owned()),
             (1, 3, 3, "bind failed: 10.0.0.1".to_owned()),
-            // Searched newest first, so "bind" has taken the last one.
+            // Records are searched newest first, so the last error was counted under "bind".
             (2, 4, 5, "bind".to_owned()),
         ]
     );

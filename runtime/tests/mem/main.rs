@@ -16,7 +16,7 @@ use taranis_runtime::testing::CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Of every property: the same cases in each run, and nothing is written to files.
+/// The configuration of all property tests: a fixed seed and no failure files.
 fn config() -> Config {
     Config {
         failure_persistence: None,

@@ -1,4 +1,4 @@
-//! Mark files (spec 01 §7).
+//! Tests of mark files (spec 01 §7).
 
 use proptest::prelude::*;
 use taranis_runtime::mem::{
@@ -156,7 +156,7 @@ fn a_file_is_taken_over_when_its_timestamp_is_old_or_its_owner_ended() {
 
 #[test]
 fn what_the_last_holder_of_the_lock_left_is_taken_over_at_once() {
-    // design: a directory's owner
+    // This takeover relies on the directory lock, which Aeron does not have.
     let region = region();
     let first = MarkFile::create(region.clone(), Kind::Archive, OWNER, 0).unwrap();
     first.signal_ready(OWNER.start_ms + 500);
@@ -273,7 +273,7 @@ proptest! {
             let reader = MarkFileReader::open(region.clone(), kind).unwrap();
             let _ = (reader.readiness(), reader.error_log(), reader.get64(layout::PID));
             let _ = (reader.get32(cluster::CLUSTER_ID), reader.is_active(0, 10));
-            // Anything may come of it, but it returns.
+            // Any result is acceptable, as long as the call does not panic or hang.
             let _ = MarkFile::activate(region, kind, activation(i64::MIN, None));
         }
     }

@@ -1,6 +1,6 @@
-//! What agents do in every cycle allocates nothing (design: the data path).
+//! Checks that the operations that agents use in every duty cycle do not allocate.
 //!
-//! Not for Miri, which looks for something else: these move megabytes.
+//! These tests move megabytes, so they do not run under Miri.
 #![cfg(not(miri))]
 
 use taranis_runtime::{

@@ -1,4 +1,4 @@
-//! Rings (spec 01 §3, 02 §2.5).
+//! Tests of the ring buffer (spec 01 §3, 02 §2.5).
 
 use proptest::prelude::*;
 use taranis_runtime::mem::{
@@ -20,7 +20,7 @@ fn many(capacity: usize) -> (Region, mpsc::Producer, mpsc::Consumer) {
     (region, producer, consumer)
 }
 
-/// Reads until nothing is left; a read that met only padding moves on without a message.
+/// Reads until the position stops moving. A read that finds only padding returns no message.
 fn read_all(consumer: &mut mpsc::Consumer) -> Vec<(i32, Vec<u8>)> {
     let mut seen = Vec::new();
     loop {
@@ -48,7 +48,7 @@ fn bytes(region: &Region, offset: usize, len: usize) -> Vec<u8> {
 
 #[test]
 fn a_record_has_its_length_type_and_message_at_their_offsets() {
-    // 01 §3.1: the length counts the header, not the fill.
+    // 01 §3.1: the length includes the header but not the alignment padding.
     let (region, producer, _) = many(1024);
     producer.write(7, b"hello").unwrap();
     assert_eq!(i32_at(&region, 0), 13);
@@ -135,7 +135,7 @@ fn a_full_ring_refuses_until_the_consumer_has_read() {
 
 #[test]
 fn a_record_that_would_cross_the_end_begins_at_0_behind_padding() {
-    // 01 §3.2: at any point a consumer meets padding; it is not counted.
+    // 01 §3.2: a consumer may meet padding at any point, and does not count it as a message.
     let (region, producer, mut consumer) = many(128);
     for _ in 0..7 {
         producer.write(1, &[1; 8]).unwrap();
@@ -167,7 +167,8 @@ fn an_exact_fit_at_the_end_needs_no_padding() {
 
 #[test]
 fn the_smallest_rings_move_on() {
-    // 01 §3.2: without room at the start the end is padded, so that an empty ring always takes a message.
+    // 01 §3.2: the end is padded even if there is no space at the start, so that an empty ring
+    // buffer always makes progress.
     for capacity in [16, 32, 64] {
         let (_, producer, mut consumer) = many(capacity);
         producer.write(1, b"").unwrap();
@@ -234,7 +235,7 @@ fn the_handler_decides_what_becomes_of_a_message() {
 
 #[test]
 fn commits_up_to_the_physical_end_stop_there() {
-    // 01 §3.3: after a commit the rest of the block bounds the read.
+    // 01 §3.3: after a commit, the read is still limited by the end of the buffer.
     let (_, producer, mut consumer) = many(64);
     for n in 1..=4 {
         producer.write(n, &[0xEE; 8]).unwrap();
@@ -293,7 +294,7 @@ fn an_unblocked_claim_can_not_be_committed() {
     assert_eq!(read_all(&mut consumer), [(6, b"next".to_vec())]);
 }
 
-/// Claims `len` bytes as a producer does that dies before it writes its header.
+/// Simulates a producer that claims `len` bytes and dies before writing its header.
 fn die_after_claiming(region: &Region, capacity: usize, len: i64) {
     region.word64(capacity + TAIL).unwrap().fetch_add(len);
 }
@@ -320,7 +321,7 @@ fn unblocks_a_claim_whose_header_was_never_written_once_a_later_one_is_seen() {
 
 #[test]
 fn unblocks_a_claim_that_reaches_the_physical_end() {
-    // 01 §3.5; Aeron's own stays blocked here for ever.
+    // 01 §3.5. Aeron's ring buffer stays blocked in this case.
     let (region, producer, mut consumer) = many(64);
     producer.write(1, &[1; 8]).unwrap();
     producer.write(1, &[1; 8]).unwrap();
@@ -335,7 +336,8 @@ fn unblocks_a_claim_that_reaches_the_physical_end() {
 
 #[test]
 fn unblocks_a_claim_that_was_to_go_on_at_the_start() {
-    // 01 §3.5; Aeron's own stays blocked here, too: its producer died before it padded the end.
+    // 01 §3.5. The producer died before padding the end. Aeron's ring buffer stays blocked here
+    // too.
     let (region, producer, mut consumer) = many(128);
     for _ in 0..7 {
         producer.write(1, &[1; 8]).unwrap();
@@ -379,7 +381,7 @@ fn a_corrupt_record_is_an_error_and_reading_goes_on() {
     }
 }
 
-/// Everything accepted comes out, once, whole and in order.
+/// Checks that every accepted message is read exactly once, intact and in order.
 fn is_a_queue(capacity: usize, steps: &[(bool, usize)]) {
     let (_, producer, mut consumer) = many(capacity);
     let mut read = |limit| {
@@ -436,7 +438,7 @@ proptest! {
             region.word64(64 + offset).unwrap().store_release(*position);
         }
         for _ in 0..3 {
-            // Anything may come of these, but they return.
+            // Any result is acceptable, as long as the calls do not panic or hang.
             let _ = producer.write(1, &[1; 8]);
             let _ = producer.ring().size();
             let _ = consumer.unblock();

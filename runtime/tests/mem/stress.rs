@@ -1,5 +1,5 @@
-//! Many threads on one ring, one broadcast buffer, one set of counters. Short here; `TARANIS_STRESS=1000000 cargo test
-//! --release -p taranis-runtime --test mem stress` for long.
+//! Multi-threaded stress tests of the ring buffer, the broadcast buffer and counters. For a long
+//! run, use `TARANIS_STRESS=1000000 cargo test --release -p taranis-runtime --test mem stress`.
 #![expect(
     clippy::disallowed_methods,
     reason = "a test harness: it reads its settings and starts threads itself"
@@ -19,7 +19,8 @@ fn rounds() -> u64 {
     env::var("TARANIS_STRESS").map_or(default, |text| text.parse().expect("a number of messages"))
 }
 
-/// A message that names itself: its number, and as many bytes of it as its length says.
+/// Builds a self-checking message, whose length and content derive from `number`. Returns its
+/// length.
 fn message(number: u64, max: usize, into: &mut [u8; 512]) -> usize {
     let len = 8 + (number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) as usize % (max - 7);
     into[..len].fill(number as u8 | 1);
@@ -48,7 +49,7 @@ fn many_producers_lose_and_damage_nothing() {
                 let mut buffer = [0; 512];
                 for number in 0..rounds {
                     let len = message(number, 512, &mut buffer);
-                    // Every seventh is claimed first, and given up.
+                    // Before every seventh message, make a claim and abort it.
                     if number % 7 == 0
                         && let Ok(claim) = producer.try_claim(9, len)
                     {
@@ -92,7 +93,8 @@ fn receivers_get_whole_messages_in_order_or_are_told() {
                 let mut next = 0;
                 let mut told = false;
                 loop {
-                    // Asked before the receive: what was sent before the end is then received.
+                    // Read the flag before receiving, so that no message sent before the end is
+                    // missed.
                     let ended = done.load_acquire() == 1;
                     let outcome = receiver.receive(|_, bytes| {
                         let number = check(bytes, 512);
@@ -150,7 +152,7 @@ fn a_reused_counter_never_shows_its_last_registration() {
             let Some(readable) = reader.readable(0) else {
                 continue;
             };
-            // 0 while it was not registered; then every value is its own.
+            // The registration id is 0 until it is set. After that, every value must belong to it.
             if readable.registration_id() != 0
                 && let Some(value) = readable.get_if_alive()
             {

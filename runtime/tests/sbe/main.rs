@@ -1,15 +1,16 @@
-//! The message macro: what stands where, who is understood, what is refused (06 §1, 08 §1.1).
+//! Tests of the SBE macros: wire layout, compatibility between versions, and rejection of malformed
+//! messages (06 §1, 08 §1.1).
 
 use taranis_runtime::sbe::{self, Decode as _, Group, Malformed, Message, Schema, TooSmall};
 
 const MUSIC: Schema = Schema { id: 7, version: 3 };
 
 sbe::enums! {
-    /// How to play.
+    /// The playback mode.
     pub enum Mode {
-        /// Once.
+        /// Play once.
         Once = 0,
-        /// For ever.
+        /// Repeat indefinitely.
         Loop = 1,
     }
 }
@@ -30,7 +31,7 @@ sbe::messages! {
         artist: &'a str = since 3,
     }
 
-    /// A table of contents.
+    /// A message with a repeating group.
     Album<'a> = 2 version 9, block 4 {
         year: i32,
         ;
@@ -38,14 +39,14 @@ sbe::messages! {
         label: &'a str,
     }
 
-    /// A header with holes.
+    /// A message with padding in its block.
     Holes = 3, block 32 padded {
         first: i32,
         @16 second: Option<i64> = since 1 or None,
         mode: Option<Mode>,
     }
 
-    /// Nothing but a header.
+    /// A message without fields.
     Silence = 4, block 0 {
     }
 }
@@ -61,7 +62,7 @@ sbe::entries! {
 
 sbe::dispatch! {
     schema MUSIC;
-    /// What a player is sent.
+    /// The messages on a music player's stream.
     pub enum Music<'a> {
         PlayRequest<'a>,
         Silence,

@@ -8,7 +8,7 @@ use crate::story::{Story, settings};
 
 const SEEDS: u64 = 20;
 
-/// A run with faults: keepers are killed at steps drawn by seed, and started again.
+/// Returns the hash of a run in which record stores are killed at random steps and restarted.
 fn hash_of_run(seed: u64, flip: Option<u32>) -> u64 {
     let mut story = Story::new(settings(seed), Durability::Taken, flip);
     let mut rng = fastrand::Rng::with_seed(seed);

@@ -1,4 +1,4 @@
-//! A callback that idles: the world goes on beneath it.
+//! Tests that the rest of the simulation keeps running while an agent's callback idles.
 
 use crossbeam_channel::{Sender, unbounded};
 use taranis_runtime::{
@@ -11,10 +11,11 @@ use taranis_runtime::{
 
 use crate::script::{SECOND_NS, Script, at, bind, ip, start, thread};
 
-/// What the idling agent saw at its end.
+/// How the idling agent's wait ended, and how many nanoseconds it took.
 type Ended = (Result<(), Stopping>, i64);
 
-/// Idles in its first turn until `enough` messages came through a channel from others.
+/// Returns an agent that idles in its first duty cycle until `arrived` has delivered `enough`
+/// messages.
 fn idler(
     enough: usize,
     arrived: crossbeam_channel::Receiver<u8>,
@@ -37,7 +38,7 @@ fn idler(
     })
 }
 
-/// Receives on host 1, on the idler's own thread.
+/// Returns an agent that receives datagrams on host 1. It shares the idling agent's thread.
 fn receiver(tell: Sender<u8>) -> Box<dyn Agent> {
     let mut asked = false;
     Script::agent(move |cycle| {
@@ -125,7 +126,7 @@ fn a_kill_and_a_stop_end_the_callback() {
             .act(Act::KillAfter(world.idling, 10 + steps));
         world.simulation.run_for(3_000_000);
         assert!(!world.simulation.is_alive(world.idling));
-        // Killed while it idled, or before.
+        // The agent was killed either while idling or before it started.
         let ended = world.ended.try_recv().ok().map(|(result, _)| result);
         assert!(matches!(ended, None | Some(Err(Stopping))), "{ended:?}");
     }
@@ -169,7 +170,7 @@ fn an_agent_that_may_idle_has_no_turn_beneath_another() {
     }
 }
 
-/// Says how many of its kind are running, and idles a while.
+/// Returns an agent that reports how many such agents are running at once, and then idles briefly.
 fn counting_idler(running: Word32, tell: Sender<i32>) -> Box<dyn Agent> {
     Script::idler(move |cycle| {
         tell.send(running.fetch_add(1) + 1).unwrap();

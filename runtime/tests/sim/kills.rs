@@ -16,7 +16,8 @@ use crate::{
     story::{COUNTER, Story, settings},
 };
 
-/// Kills a keeper at a drawn step, waits for what is under way, and gives (acknowledged, kept).
+/// Kills a record store after `steps` steps and lets in-flight datagrams arrive. Returns the number
+/// of records that it acknowledged and the number in its file.
 fn kill_and_count(story: &mut Story, keeper: usize, steps: u64) -> (u32, u32) {
     let process = story.keepers[keeper];
     story.simulation.act(Act::KillAfter(process, steps));
@@ -45,7 +46,8 @@ fn a_keeper_killed_at_any_step_has_what_it_acknowledged() {
     }
 }
 
-/// Cuts a keeper's power in the middle of things; returns whether everything acknowledged is there afterwards.
+/// Cuts a record store's power during the transfer. Returns whether all acknowledged records
+/// survive.
 fn survives_a_power_cut(seed: u64, durability: Durability) -> bool {
     let mut story = Story::new(settings(seed), durability, None);
     story.begin();
@@ -60,7 +62,8 @@ fn survives_a_power_cut(seed: u64, durability: Durability) -> bool {
 #[test]
 fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
     for seed in 0..20 {
-        // The file's own name was synced by nobody, so it may be gone with all it held: durable writes need a durable name.
+        // Sync the directory first. Otherwise the power failure could remove the whole file, even
+        // though its writes were durable.
         let mut story = Story::new(settings(seed), Durability::OnDisk, None);
         story.simulation.run_for(1_000_000);
         let host = story.hosts[1];
@@ -104,7 +107,7 @@ fn a_full_disk_has_no_room_for_a_file_until_it_is_mended() {
     }
 }
 
-/// Creating a file with its blocks syncs the directory, as on a real system.
+/// Syncs `/data` by creating a preallocated file in it, as happens with the real backends.
 fn sync_directory(simulation: &mut Simulation, host: HostId) {
     let agent = Script::agent({
         let mut asked = false;
@@ -215,7 +218,7 @@ fn write_once(
                 let write = cycle.files.write(file, span, 0, Durability::Taken);
                 write.map_err(Fault::stop)?;
                 tell.send(()).unwrap();
-                // So that the test has its say before time goes on.
+                // Report work, so that the test can act before virtual time jumps.
                 return Ok(WorkStatus::Worked(1));
             }
         }
@@ -223,7 +226,7 @@ fn write_once(
     }
 }
 
-/// Says which of its methods are called.
+/// An agent that reports which of its methods are called.
 struct Witness(Sender<&'static str>);
 
 impl Agent for Witness {
@@ -287,7 +290,7 @@ fn a_kill_may_come_between_two_operations_of_one_turn() {
         start(&mut simulation, "receiver", hosts[1], vec![receiver]);
         let sender = Script::agent(send_four());
         let sender = start(&mut simulation, "sender", hosts[0], vec![sender]);
-        // So that the receiver's socket is there before anything is sent.
+        // Stall the sender, so that the receiver has bound its socket before anything is sent.
         simulation.act(Act::Stall(sender, 2_000_000));
         simulation.act(Act::KillAfter(sender, steps));
         simulation.run_for(5_000_000);

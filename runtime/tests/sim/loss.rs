@@ -1,4 +1,4 @@
-//! Lost datagrams.
+//! Tests of datagram loss and cut links.
 
 use taranis_runtime::{io::Durability, sim::Act};
 

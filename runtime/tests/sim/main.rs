@@ -1,7 +1,7 @@
-//! The simulated world: what it does to those who live in it, and that a seed replays exactly.
+//! Tests of the simulator: its network, disks and faults, and the exact replay of a seed.
 //!
-//! The agents ([`story`]) are written for any backend: numbered records travel from a source to a keeper, which writes them
-//! to a file and acknowledges what it has.
+//! The test agents in `story` work with any backend. A source sends numbered records to a record
+//! store, which writes them to a file and acknowledges them.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,4 @@
-//! Names lead to machines, which may move; and a name server may be slow.
+//! Tests of simulated name resolution, with hosts that change address and a slow name server.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,8 @@ use taranis_runtime::{
 
 use crate::script::{SECOND_NS, Script, at, bind, ip, start};
 
-/// What comes of chores that are asked for in one turn, in the order it comes, within ten seconds.
+/// Submits blocking operations in one duty cycle. Returns the outcomes that arrive within ten
+/// seconds, in order of completion.
 fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<BlockingOp>) -> Vec<Outcome> {
     let (tell, told) = unbounded();
     let mut chores = Some(chores);
@@ -66,6 +67,6 @@ fn a_machine_that_moved_has_its_new_address_alone_and_its_name_leads_there() {
         }
     }
     assert!(found && refused && bound, "{found} {refused} {bound}");
-    // Another may have what it left.
+    // Another host can take over the old address.
     simulation.move_host(hosts[1], &[ip(1)]);
 }

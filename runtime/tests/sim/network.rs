@@ -1,4 +1,4 @@
-//! The simulated network answers as Linux does.
+//! Tests that the simulated network behaves like Linux.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -21,7 +21,7 @@ enum Seen {
     Failed(i32),
 }
 
-/// Binds a socket, does something with it once, and tells what it sees.
+/// Returns an agent that binds a socket, calls `then` with it once, and reports every event.
 fn endpoint(
     local: SocketAddr,
     options: SocketOptions,
@@ -166,7 +166,7 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
             if !std::mem::replace(&mut asked, true) {
                 cycle.chores.ask(crate::script::bind(at(1, 8))).unwrap();
             }
-            // The token falls.
+            // Dropping the token closes the socket.
             cycle.mail.take_completions().for_each(drop);
             Ok(WorkStatus::Worked(0))
         }
@@ -318,7 +318,7 @@ fn a_group_is_heard_by_its_members_on_all_hosts() {
     assert_eq!(payloads(&stranger), Vec::<Vec<u8>>::new());
 }
 
-/// As on Linux, where each interface has members of its own.
+/// As on Linux, group membership is per interface.
 #[test]
 fn what_is_sent_to_a_group_over_loopback_stays_on_its_host() {
     let mut net = Net::new(|_| {});

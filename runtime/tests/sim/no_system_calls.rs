@@ -1,4 +1,5 @@
-//! A run asks the system for nothing but memory: no socket, no file, no clock. That the seal on it holds is shown by runs that ask for one thing too much.
+//! Checks that a simulation uses no socket, file or clock, by running it under a seccomp filter.
+//! Other runs make one forbidden call each, to show that the filter works.
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 use std::{
@@ -15,7 +16,8 @@ use taranis_runtime::{
 
 use crate::story::{Story, settings};
 
-/// A whole run with kills, power cuts and restarts, sealed from before the first turn.
+/// Runs a whole scenario with kills and restarts, under the filter from before the first duty
+/// cycle.
 fn run_sealed() {
     let mut story = Story::new(settings(8), Durability::OnDisk, None);
     seal();

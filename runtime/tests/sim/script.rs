@@ -1,4 +1,4 @@
-//! An agent whose turns are a closure, and short ways to make processes of it.
+//! An agent whose duty cycle is a closure, and helpers that run such agents as processes.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -10,7 +10,7 @@ use taranis_runtime::{
     sim::{HostId, Place, ProcessId, Simulation},
 };
 
-/// Does in each turn what a closure says.
+/// An agent that calls a closure in each duty cycle.
 pub(crate) struct Script<F> {
     turn: F,
     may_idle: bool,
@@ -52,7 +52,7 @@ where
     }
 }
 
-/// A thread of these agents.
+/// Returns an invoker that runs `agents` as one simulated thread.
 pub(crate) fn thread(place: &mut Place, agents: Vec<Box<dyn Agent>>) -> Invoker {
     Invoker::new(
         agents,

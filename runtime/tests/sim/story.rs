@@ -1,4 +1,4 @@
-//! A source of numbered records and a keeper of them, and a small world of both with kills.
+//! A test scenario in which sources send numbered records to record stores, which may be killed.
 
 use std::{
     collections::BTreeSet,
@@ -19,11 +19,11 @@ use taranis_runtime::{
 
 use crate::script::{SECOND_NS, at, ip, start};
 
-/// Bytes of a record: its number, and a payload that follows from it.
+/// The length of a record, which holds its number and a payload derived from it.
 pub(crate) const RECORD: usize = 32;
-/// Records under way at one time.
+/// The maximum number of unacknowledged records.
 const WINDOW: u32 = 16;
-/// Without news for this long, the source sends again.
+/// How long the source waits for a new acknowledgement before it retransmits.
 const RESEND_NS: i64 = 2_000_000;
 
 fn record(number: u32, flip: bool) -> [u8; RECORD] {
@@ -33,7 +33,7 @@ fn record(number: u32, flip: bool) -> [u8; RECORD] {
     record
 }
 
-/// Records from the front of a file that are whole.
+/// Returns the number of intact records at the start of a file.
 pub(crate) fn whole_records(bytes: &[u8]) -> u32 {
     let records = (0u32..).zip(bytes.chunks(RECORD));
     let whole = records.take_while(|(number, bytes)| {
@@ -42,7 +42,8 @@ pub(crate) fn whole_records(bytes: &[u8]) -> u32 {
     whole.count() as u32
 }
 
-/// Sends records until all are acknowledged, and says in shared memory how many are.
+/// An agent that sends records until all are acknowledged, and publishes that count in shared
+/// memory.
 pub(crate) struct Source {
     total: u32,
     flip: Option<u32>,
@@ -140,16 +141,17 @@ impl Agent for Source {
     }
 }
 
-/// Writes records to a file in order, and acknowledges what is written up to the first gap. Starts from what is there.
+/// An agent that writes records to a file in order, and acknowledges them up to the first gap.
+/// After a restart it resumes from the file's content.
 pub(crate) struct Keeper {
     local: SocketAddr,
     path: PathBuf,
     durability: Durability,
     file: Option<File>,
     socket: Option<Socket>,
-    /// The file's bytes at the start, until they are read.
+    /// The pending read of the file's existing content at start-up.
     reading: Option<(Ticket, Region)>,
-    /// Where a record's bytes stay until its write is complete.
+    /// The buffers that hold records until their writes complete.
     slots: Region,
     writes: Vec<(Ticket, u32)>,
     done: BTreeSet<u32>,
@@ -270,7 +272,7 @@ pub(crate) const LOG: &str = "/data/log";
 pub(crate) const COUNTER: &str = "/shm/acknowledged";
 const TOTAL: u32 = 150;
 
-/// Two sources on one host, a keeper on each of two others.
+/// A simulation with two sources on one host, and a record store on each of two other hosts.
 pub(crate) struct Story {
     pub(crate) simulation: Simulation,
     pub(crate) hosts: [HostId; 3],
@@ -291,7 +293,8 @@ pub(crate) fn settings(seed: u64) -> Settings {
 }
 
 impl Story {
-    /// `flip`: the number of a record with one bit of its payload turned over.
+    /// Builds the scenario. If `flip` is set, one payload bit of the record with that number is
+    /// flipped.
     pub(crate) fn new(settings: Settings, durability: Durability, flip: Option<u32>) -> Self {
         let mut simulation = Simulation::new(settings);
         let hosts =
@@ -329,14 +332,14 @@ impl Story {
         }
     }
 
-    /// What the source of keeper 0 or 1 knows to be kept.
+    /// Returns the number of records acknowledged to the source of record store 0 or 1.
     pub(crate) fn acknowledged(&self, keeper: usize) -> u32 {
         let names = self.simulation.names(self.hosts[0]);
         let counter = names.open(Path::new(&format!("{COUNTER}{}", keeper + 1)));
         counter.map_or(0, |region| region.word64(0).unwrap().load_acquire() as u32)
     }
 
-    /// Runs until both sources know of something that is kept.
+    /// Runs until both sources have received an acknowledgement.
     pub(crate) fn begin(&mut self) {
         while self.acknowledged(0) == 0 || self.acknowledged(1) == 0 {
             assert!(self.simulation.now_ns() < SECOND_NS, "nothing was kept");
@@ -344,7 +347,7 @@ impl Story {
         }
     }
 
-    /// What is in the file of keeper 0 or 1.
+    /// Returns the number of intact records in the file of record store 0 or 1.
     pub(crate) fn kept(&self, keeper: usize) -> u32 {
         let read = self
             .simulation
@@ -357,7 +360,7 @@ impl Story {
         self.keepers[keeper] = start_keeper(&mut self.simulation, host, keeper + 1, durability);
     }
 
-    /// Runs until all sources are content.
+    /// Runs until all records are acknowledged, and checks that both files are complete.
     pub(crate) fn finish(&mut self) {
         let sources = self.sources.clone();
         self.simulation

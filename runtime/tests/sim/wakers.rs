@@ -1,4 +1,4 @@
-//! Threads that wake each other: whoever is not woken though there is work for it stalls.
+//! Tests of wakers in the simulator, where a missed wake-up stalls a thread.
 
 use taranis_runtime::{
     agent::{Agent, WorkStatus},
@@ -8,13 +8,13 @@ use taranis_runtime::{
 
 use crate::script::{SECOND_NS, Script, thread};
 
-/// Times that the ball crosses the net.
+/// The number of moves in a game of ping-pong between two threads.
 const CROSSINGS: i32 = 100;
 
-/// What a player says it has done when it has played the ball.
+/// Returns the work status that a player reports after its move.
 type Says = fn() -> WorkStatus;
 
-/// Plays the ball back whenever it is on its side.
+/// Returns an agent that increments `ball` whenever its parity equals `side`.
 fn player(side: i32, ball: Word32, says: Says) -> Box<dyn Agent> {
     Script::agent(move |_| {
         let crossed = ball.load_acquire();
@@ -26,7 +26,8 @@ fn player(side: i32, ball: Word32, says: Says) -> Box<dyn Agent> {
     })
 }
 
-/// A game between two threads that look by themselves once a second. It may take ten milliseconds.
+/// Plays ping-pong between two threads that poll only once a second unless woken. The game must
+/// finish within 10 ms.
 fn game(seed: u64, says: Says) -> Result<(), NotReached> {
     let mut settings = Settings::seeded(seed);
     settings.bells = true;
@@ -48,7 +49,7 @@ fn whoever_worked_wakes_whoever_waits() {
     }
 }
 
-/// Nobody is woken by somebody who says that he did nothing.
+/// An agent that reports no work does not wake other threads.
 #[test]
 fn a_missed_ring_is_a_stall() {
     for seed in 0..20 {

@@ -7,8 +7,9 @@
 //!                                               +0            +8     +16      +24
 //!                                               tail intent   tail   latest   padding
 //!
-//!  record, at a multiple of 8                   0          4          8
-//!                                               ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
+//!  record, at a multiple of 8
+//!  0          4          8
+//!  ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
 //! ```
 //!
 //! A record's length includes its header but not its alignment padding. Positions are byte counts
@@ -24,9 +25,9 @@
 
 use crate::mem::region::OutOfRegion;
 
-/// Records begin at multiples of this.
+/// The alignment of records, in bytes.
 pub(super) const RECORD_ALIGNMENT: usize = 8;
-/// Length and type.
+/// The length of a record header, which holds the record's length and type.
 pub(super) const HEADER_LEN: usize = 8;
 pub(super) const LENGTH_OFFSET: usize = 0;
 pub(super) const TYPE_OFFSET: usize = LENGTH_OFFSET + 4;
@@ -36,18 +37,19 @@ pub(super) const PADDING_TYPE: i32 = -1;
 pub(super) const TAIL_INTENT_OFFSET: usize = 0;
 pub(super) const TAIL_OFFSET: usize = TAIL_INTENT_OFFSET + 8;
 pub(super) const LATEST_OFFSET: usize = TAIL_OFFSET + 8;
-/// Length of the trailer behind the records, in bytes.
+/// The length of the trailer that follows the records, in bytes.
 pub const TRAILER_LEN: usize = LATEST_OFFSET + 8 + 104;
 
 const _: () = assert!(HEADER_LEN == TYPE_OFFSET + 4 && HEADER_LEN == RECORD_ALIGNMENT);
 const _: () = assert!(TRAILER_LEN == 128);
 
-/// Bytes a record of `record_len` bytes occupies.
+/// Returns the space that a record of `record_len` bytes occupies, including alignment.
 pub(super) fn aligned(record_len: usize) -> usize {
     record_len.next_multiple_of(RECORD_ALIGNMENT)
 }
 
-/// Index of a position: masked and on a record boundary, whatever the shared word said.
+/// Returns the buffer index of a position. It is in bounds and aligned even if the position is
+/// corrupt.
 pub(super) fn index(position: i64, capacity: usize) -> usize {
     position as usize & (capacity - 1) & !(RECORD_ALIGNMENT - 1)
 }
@@ -60,7 +62,7 @@ pub(super) fn max_message_len(capacity: usize) -> usize {
 /// The capacity of a broadcast buffer in a region of `region_len` bytes.
 pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadBroadcast> {
     let fits = |capacity: &usize| {
-        // A record's length is an i32, so no index may pass that.
+        // A record's length is an i32, so the capacity must fit in one.
         capacity.is_power_of_two() && *capacity >= RECORD_ALIGNMENT && *capacity < i32::MAX as usize
     };
     region_len
@@ -69,7 +71,7 @@ pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadBroadcast> {
         .ok_or(BadBroadcast::Length { region_len })
 }
 
-/// A region that can't be a broadcast buffer.
+/// An error for a region that cannot hold a broadcast buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadBroadcast {

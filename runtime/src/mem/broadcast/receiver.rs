@@ -11,10 +11,11 @@ use crate::mem::{
     word::Word64,
 };
 
-/// Scratch for messages up to this length is there from the start; it grows to the longest one, an eighth of the buffer.
+/// The initial length of the scratch buffer. It grows to fit the longest message received, which is
+/// at most an eighth of the capacity.
 const INITIAL_SCRATCH_LEN: usize = 4096;
 
-/// A receiving end of a broadcast buffer: any number, each with its own place.
+/// A receiver of a broadcast buffer. There can be any number, each with its own position.
 #[derive(Debug)]
 pub struct Receiver {
     region: Region,
@@ -28,11 +29,13 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// A receiver of the buffer in `region`, which fills it to its end. It begins with the last message sent before, if
-    /// there was one: whoever waits for an answer ignores correlation ids it does not know.
+    /// Opens a receiver on the buffer that fills `region`.
+    ///
+    /// The receiver starts at the last message already sent, if there is one. A caller that waits
+    /// for a response must therefore ignore unknown correlation ids.
     ///
     /// # Errors
-    /// [`BadBroadcast`] when the region can't be a broadcast buffer.
+    /// [`BadBroadcast`] if the region cannot hold a broadcast buffer.
     pub fn open(region: Region) -> Result<Self, BadBroadcast> {
         let capacity = layout::capacity_of(region.len())?;
         // SYNC broadcast-latest: pairs with `Transmitter::transmit`.
@@ -49,31 +52,34 @@ impl Receiver {
         })
     }
 
-    /// Bytes for records.
+    /// Returns the number of bytes available for records.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// The word that grows with each message: for another thread to see that there is one. Only the transmitter stores to it.
+    /// Returns the tail word, which grows with each message, so that another thread can detect new
+    /// messages. Only the transmitter may store to it.
     pub fn tail(&self) -> Word64 {
         self.tail.clone()
     }
 
-    /// How often messages were lost because this receiver was too slow.
+    /// Returns the number of times that this receiver was too slow and lost messages.
     pub fn lapped_count(&self) -> u64 {
         self.lapped
     }
 
-    /// Hands the next message to `handler` as (type id, message), if there is one; returns whether there was.
+    /// Passes the type id and bytes of the next message, if any, to `handler`. Returns whether
+    /// there was a message.
     ///
-    /// Allocates only where a message is longer than all before and than 4,096 bytes.
+    /// Allocates only if a message is longer than 4,096 bytes and than all earlier messages.
     ///
     /// # Errors
-    /// [`ReceiveError::Lapped`] when messages were lost, [`ReceiveError::Corrupt`] when the buffer holds what can't be a
-    /// record. Either way the receiver goes on with the next message to be sent; a client's view of its driver is then
-    /// stale, so it has to give up.
+    /// [`ReceiveError::Lapped`] if messages were lost, or [`ReceiveError::Corrupt`] if a record is
+    /// invalid. In both cases the receiver continues with the next message to be sent. A client's
+    /// view of its driver is then stale, so the client must close.
     pub fn receive(&mut self, handler: impl FnOnce(i32, &[u8])) -> Result<bool, ReceiveError> {
-        // SYNC broadcast-tail: pairs with `Transmitter::transmit`; records below are whole until they are overwritten.
+        // SYNC broadcast-tail: pairs with `Transmitter::transmit`. Records below the tail are
+        // complete until they are overwritten.
         let tail = self.tail.load_acquire();
         if tail.wrapping_sub(self.next) <= 0 {
             return Ok(false);
@@ -101,7 +107,7 @@ impl Receiver {
         Ok(true)
     }
 
-    /// The header of the record at `begin`, validated to be one.
+    /// Reads and validates the header of the record at `begin`.
     fn header(&mut self, begin: i64) -> Result<Header, ReceiveError> {
         let index = layout::index(begin, self.capacity);
         let length = self.region.load_relaxed32(index + LENGTH_OFFSET);
@@ -120,10 +126,10 @@ impl Receiver {
         }
     }
 
-    /// Whether what was read from the record at `begin` was not being overwritten.
+    /// Returns whether the record at `begin` was still intact when it was read.
     fn is_whole(&self, begin: i64) -> bool {
-        // SYNC broadcast-intent: if a byte read before was of a later record, its intent is seen now; pairs with the fence
-        // in `Transmitter::transmit`.
+        // SYNC broadcast-intent: if any byte just read belongs to a later record, that record's
+        // tail intent is now visible. Pairs with the fence in `Transmitter::transmit`.
         fence(Ordering::Acquire);
         let intent = self.tail_intent.load_acquire();
         intent.wrapping_sub(begin) < self.capacity as i64
@@ -152,14 +158,14 @@ impl Header {
     }
 }
 
-/// Why there is no message, though some were sent.
+/// An error from receiving a broadcast message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
     /// The transmitter overtook this receiver: messages are lost.
     #[error("unable to keep up with broadcast")]
     Lapped,
-    /// A record whose length can't be: some process wrote where it may not.
+    /// A record has an invalid length, because a process corrupted the buffer.
     #[error(
         "the broadcast record at position {position} has length {length}, which is no record's"
     )]

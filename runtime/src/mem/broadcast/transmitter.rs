@@ -10,13 +10,13 @@ use crate::mem::{
     word::Word64,
 };
 
-/// The writing end of a broadcast buffer: one, in one process (the driver's conductor). Never blocks and never fails for
-/// want of room.
+/// The single writer of a broadcast buffer, such as the driver's conductor. It never blocks and
+/// never fails for lack of space.
 #[derive(Debug)]
 pub struct Transmitter {
     region: Region,
     capacity: usize,
-    /// Its own copy of the tail: another process can't mislead it.
+    /// A private copy of the tail, which other processes cannot corrupt.
     position: i64,
     tail_intent: Word64,
     tail: Word64,
@@ -24,10 +24,11 @@ pub struct Transmitter {
 }
 
 impl Transmitter {
-    /// The transmitter of the buffer in `region`, which fills it to its end. Goes on where the last one stopped.
+    /// Opens the transmitter of the buffer that fills `region`. It continues where the previous
+    /// transmitter stopped.
     ///
     /// # Errors
-    /// [`BadBroadcast`] when the region can't be a broadcast buffer.
+    /// [`BadBroadcast`] if the region cannot hold a broadcast buffer.
     pub fn open(region: Region) -> Result<Self, BadBroadcast> {
         let capacity = layout::capacity_of(region.len())?;
         let tail = region.word64(capacity + TAIL_OFFSET)?;
@@ -41,12 +42,12 @@ impl Transmitter {
         })
     }
 
-    /// Bytes for records.
+    /// Returns the number of bytes available for records.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// The longest message, in bytes.
+    /// Returns the maximum message length, in bytes.
     pub fn max_message_len(&self) -> usize {
         layout::max_message_len(self.capacity)
     }
@@ -65,7 +66,8 @@ impl Transmitter {
         let end = begin.wrapping_add(aligned as i64);
 
         self.tail_intent.store_release(end);
-        // SYNC broadcast-intent: whoever sees a byte written below sees the intent too; pairs with `Receiver::is_whole`.
+        // SYNC broadcast-intent: a receiver that sees any byte written below also sees the tail
+        // intent. Pairs with `Receiver::is_whole`.
         fence(Ordering::Release);
 
         if padding > 0 {
@@ -75,7 +77,8 @@ impl Transmitter {
         self.write_header(index, HEADER_LEN + message.len(), type_id);
         self.region.write_words(index + HEADER_LEN, message);
 
-        // SYNC broadcast-latest: a receiver that begins here finds a whole record; pairs with `Receiver::open`.
+        // SYNC broadcast-latest: a receiver that starts here finds a complete record. Pairs with
+        // `Receiver::open`.
         self.latest.store_release(begin);
         // SYNC broadcast-tail: pairs with `Receiver::receive`.
         self.tail.store_release(end);
@@ -105,18 +108,18 @@ impl Transmitter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// Types below 1 are not the user's.
+    /// The type id is below 1. Such ids are reserved.
     #[error("message type id {type_id}: must be at least 1")]
     TypeId {
-        /// The type asked for.
+        /// The requested type id.
         type_id: i32,
     },
-    /// Longer than an eighth of the buffer.
+    /// The message is longer than an eighth of the buffer.
     #[error("a message of {len} bytes: the longest in this buffer has {max}")]
     TooLong {
-        /// Length asked for.
+        /// The length of the message.
         len: usize,
-        /// The limit.
+        /// The maximum message length.
         max: usize,
     },
 }

@@ -10,7 +10,8 @@ use crate::mem::{
     word::{Word32, Word64},
 };
 
-/// The value of a counter with one writer: a position, or what one agent counts. Not `Clone`: whoever holds it is the writer.
+/// A handle to a counter with a single writer, such as a position or one agent's statistic. It is
+/// not `Clone`, so its holder is the only writer.
 #[derive(Debug)]
 pub struct OwnedCounter {
     id: i32,
@@ -28,18 +29,18 @@ impl OwnedCounter {
         self.id
     }
 
-    /// What was stored last.
+    /// Returns the last value stored.
     pub fn get(&self) -> i64 {
         self.value.load_relaxed()
     }
 
-    /// Stores a value. Release: what was written before is visible to whoever reads it.
+    /// Stores a value with release ordering, so a reader of the value also sees earlier writes.
     pub fn set(&self, value: i64) {
         // SYNC counter-value: pairs with `ReadableCounter::get` and `Counter::value`.
         self.value.store_release(value);
     }
 
-    /// Adds, without a read-modify-write; wraps.
+    /// Adds `delta`, wrapping on overflow. This is not an atomic read-modify-write.
     pub fn add(&self, delta: i64) {
         self.value.add_release(delta);
     }
@@ -49,13 +50,13 @@ impl OwnedCounter {
         self.add(1);
     }
 
-    /// Stores the value if it is larger than the last one; returns whether it was.
+    /// Stores `value` if it exceeds the current value. Returns whether it was stored.
     pub fn propose_max(&self, value: i64) -> bool {
         self.value.propose_max_release(value)
     }
 }
 
-/// The value of a counter with several writers, in one process or more.
+/// A handle to a counter with several writers, which may be in different processes.
 #[derive(Clone, Debug)]
 pub struct AtomicCounter {
     id: i32,
@@ -73,38 +74,38 @@ impl AtomicCounter {
         self.id
     }
 
-    /// The value. Acquire.
+    /// Loads the value with acquire ordering.
     pub fn get(&self) -> i64 {
         self.value.load_acquire()
     }
 
-    /// Stores a value, whatever others are adding. Release.
+    /// Stores a value with release ordering, overwriting any concurrent additions.
     pub fn set(&self, value: i64) {
         self.value.store_release(value);
     }
 
-    /// Adds atomically, wrapping; returns the value before.
+    /// Adds `delta` atomically, wrapping on overflow. Returns the previous value.
     pub fn add(&self, delta: i64) -> i64 {
         self.value.fetch_add(delta)
     }
 
-    /// Adds 1 atomically; returns the value before.
+    /// Adds 1 atomically and returns the previous value.
     pub fn increment(&self) -> i64 {
         self.add(1)
     }
 
-    /// Stores a value; returns the one before.
+    /// Stores a value and returns the previous one.
     pub fn get_and_set(&self, value: i64) -> i64 {
         self.value.fetch_set(value)
     }
 
-    /// Stores `update` if the value is `expected`; returns whether it was.
+    /// Stores `update` if the value is `expected`. Returns whether it was stored.
     pub fn compare_and_set(&self, expected: i64, update: i64) -> bool {
         self.value.compare_and_set(expected, update)
     }
 }
 
-/// The value of another's counter, with the registration id it had when this handle was made.
+/// A read-only handle to a counter. It remembers the counter's registration id to detect reuse.
 #[derive(Clone, Debug)]
 pub struct ReadableCounter {
     id: i32,
@@ -136,16 +137,17 @@ impl ReadableCounter {
         self.registered_as
     }
 
-    /// The value now at this id, whoever's it is. Acquire.
+    /// Loads the value with acquire ordering, even if the id now belongs to another counter.
     pub fn get(&self) -> i64 {
         // SYNC counter-value: pairs with `OwnedCounter::set`.
         self.value.load_acquire()
     }
 
-    /// The value, if the counter was not freed, nor its id given to another counter meanwhile.
+    /// Returns the value, or `None` if the counter was freed or its id was reused.
     pub fn get_if_alive(&self) -> Option<i64> {
-        // SYNC counter-reuse: a value of the id's next counter brings that counter's registration id with it; pairs with
-        // the release stores of `CountersManager::reset`.
+        // SYNC counter-reuse: if the value belongs to the next counter with this id, the change of
+        // registration id is visible too. Pairs with the release stores of
+        // `CountersManager::reset`.
         let value = self.value.load_acquire();
         self.is_alive().then_some(value)
     }

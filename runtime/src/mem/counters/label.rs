@@ -3,10 +3,11 @@
 use super::layout::{Arrays, LABEL_LENGTH_OFFSET, LABEL_OFFSET, MAX_LABEL_LEN, Slot};
 use crate::mem::region::Region;
 
-/// The label of one counter: for its reader, and for its one writer at a time (the manager, or the client whose counter
-/// it is).
+/// A handle to a counter's label. There may be only one writer at a time: the manager, or the
+/// client that owns the counter.
 ///
-/// A reader may see bytes of an old and a new label mixed while it is replaced; that is the format's.
+/// While the label is replaced, a reader may see a mix of old and new bytes. The format does not
+/// prevent this.
 #[derive(Clone, Debug)]
 pub struct Label {
     metadata: Region,
@@ -21,12 +22,12 @@ impl Label {
         }
     }
 
-    /// Replaces the text. What is longer than 380 bytes is cut off.
+    /// Replaces the label, truncating it to 380 bytes.
     pub fn set(&self, text: &str) {
         set(&self.metadata, self.at, text);
     }
 
-    /// Appends to the text. What would make it longer than 380 bytes is cut off.
+    /// Appends to the label, truncating the result to 380 bytes.
     pub fn append(&self, text: &str) {
         let len = length(&self.metadata, self.at);
         let bytes = clip(text, MAX_LABEL_LEN - len);
@@ -35,7 +36,8 @@ impl Label {
         publish(&self.metadata, self.at, len + bytes.len());
     }
 
-    /// The text; bytes that are not UTF-8 become U+FFFD. Allocates: for tools.
+    /// Returns the label, with invalid UTF-8 replaced by U+FFFD. Allocates, so it is meant for
+    /// tools.
     pub fn text(&self) -> String {
         text(&self.metadata, self.at)
     }
@@ -55,7 +57,7 @@ pub(super) fn text(metadata: &Region, at: usize) -> String {
 }
 
 fn publish(metadata: &Region, at: usize, len: usize) {
-    // SYNC counter-label: pairs with `length`; the bytes up to here are there.
+    // SYNC counter-label: publishes the label's bytes. Pairs with `length`.
     metadata.store_release32(at + LABEL_LENGTH_OFFSET, len as i32);
 }
 

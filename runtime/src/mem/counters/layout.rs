@@ -2,11 +2,13 @@
 //! metadata, both indexed by counter id.
 //!
 //! ```text
-//!  values, 128 bytes each        0       8                 16         24             32 … 128
-//!                                ├ value ┼ registration id ┼ owner id ┼ reference id ┼ padding
+//!  values, 128 bytes each
+//!  0       8                 16         24             32 … 128
+//!  ├ value ┼ registration id ┼ owner id ┼ reference id ┼ padding
 //!
-//!  metadata, 512 bytes each      0       4         8                     16         128            132          512
-//!                                ├ state ┼ type id ┼ free-for-reuse, ms ┼ key, 112 ┼ label length ┼ label, 380 ┤
+//!  metadata, 512 bytes each
+//!  0       4         8                    16         128            132          512
+//!  ├ state ┼ type id ┼ free-for-reuse, ms ┼ key, 112 ┼ label length ┼ label, 380 ┤
 //! ```
 //!
 //! The state is 0 for unused (neither this id nor any higher one has been used), 1 for allocated
@@ -30,7 +32,7 @@ pub(super) const VALUE_OFFSET: usize = 0;
 pub(super) const REGISTRATION_ID_OFFSET: usize = VALUE_OFFSET + 8;
 pub(super) const OWNER_ID_OFFSET: usize = REGISTRATION_ID_OFFSET + 8;
 pub(super) const REFERENCE_ID_OFFSET: usize = OWNER_ID_OFFSET + 8;
-/// Length of a counter's record among the values, in bytes.
+/// The length of a counter's record in the values array, in bytes.
 pub const VALUE_RECORD_LEN: usize = REFERENCE_ID_OFFSET + 8 + 96;
 
 pub(super) const STATE_OFFSET: usize = 0;
@@ -39,7 +41,7 @@ pub(super) const DEADLINE_OFFSET: usize = TYPE_ID_OFFSET + 4;
 pub(super) const KEY_OFFSET: usize = DEADLINE_OFFSET + 8;
 pub(super) const LABEL_LENGTH_OFFSET: usize = KEY_OFFSET + MAX_KEY_LEN;
 pub(super) const LABEL_OFFSET: usize = LABEL_LENGTH_OFFSET + 4;
-/// Length of a counter's record among the metadata, in bytes.
+/// The length of a counter's record in the metadata array, in bytes.
 pub const METADATA_RECORD_LEN: usize = LABEL_OFFSET + MAX_LABEL_LEN;
 
 /// The longest key, in bytes.
@@ -56,7 +58,7 @@ pub(super) const IN_USE: i64 = i64::MAX;
 const _: () = assert!(VALUE_RECORD_LEN == 128 && METADATA_RECORD_LEN == 512);
 const _: () = assert!(KEY_OFFSET == 16 && LABEL_LENGTH_OFFSET == 128 && LABEL_OFFSET == 132);
 
-/// The two regions, measured.
+/// The values and metadata regions, with their validated capacity.
 #[derive(Clone, Debug)]
 pub(super) struct Arrays {
     pub(super) values: Region,
@@ -84,12 +86,12 @@ impl Arrays {
         })
     }
 
-    /// Number of ids there is room for.
+    /// Returns the maximum number of counters.
     pub(super) fn capacity(&self) -> i32 {
         self.capacity
     }
 
-    /// Where the records of a counter begin, if there is room for that id.
+    /// Returns the offsets of a counter's records, or `None` if the id is out of range.
     pub(super) fn slot(&self, counter_id: i32) -> Option<Slot> {
         if !(0..self.capacity).contains(&counter_id) {
             return None;
@@ -108,11 +110,11 @@ pub(super) struct Slot {
     pub(super) metadata: usize,
 }
 
-/// Two regions that can't hold counters.
+/// An error for a pair of regions that cannot hold counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadCounters {
-    /// No room for one counter, or less metadata than values.
+    /// The values region holds no counter, or the metadata region holds fewer counters than it.
     #[error(
         "{values_len} bytes of counter values with {metadata_len} of metadata: needs at least 128, with 512 of metadata per 128"
     )]

@@ -13,14 +13,16 @@ use super::{
 };
 use crate::mem::region::Region;
 
-/// The one owner of a set of counters: the driver's conductor. Times are epoch ms and passed in.
+/// The single allocator of a set of counters, such as the driver's conductor. The caller passes in
+/// times, in milliseconds since the epoch.
 ///
-/// What it decides by is its own: no process that maps the counters can make it give an id out twice.
+/// The allocation state is kept in private memory, so no process that maps the counters can cause
+/// an id to be allocated twice.
 #[derive(Debug)]
 pub struct CountersManager {
     arrays: Arrays,
     free_to_reuse_timeout_ms: i64,
-    /// By id, as far as ids were ever given out.
+    /// Whether each id is allocated, up to the highest id ever used.
     allocated: Vec<bool>,
     /// Freed ids, the oldest first.
     freed: VecDeque<Freed>,
@@ -33,11 +35,11 @@ struct Freed {
 }
 
 impl CountersManager {
-    /// A manager of no counters yet, over zeroed regions. A freed id rests for the timeout before it is given out again;
-    /// 0 for not at all.
+    /// Creates an empty manager over zeroed regions. A freed id is not reused until
+    /// `free_to_reuse_timeout_ms` has passed; 0 allows immediate reuse.
     ///
     /// # Errors
-    /// [`BadCounters`] when there is no room for one counter, or less metadata than values.
+    /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
     pub fn new(
         values: Region,
         metadata: Region,
@@ -51,11 +53,12 @@ impl CountersManager {
         })
     }
 
-    /// Gives out a counter with value, registration, owner and reference id 0. Of the key the first 112 bytes are taken,
-    /// of the label the first 380; the rest of the key is zero.
+    /// Allocates a counter and returns its id. Its value, registration id, owner id and reference
+    /// id are 0. The key is truncated or zero-padded to 112 bytes, and the label is truncated to
+    /// 380.
     ///
     /// # Errors
-    /// [`CountersFull`] when no id is free.
+    /// [`CountersFull`] if no id is free.
     pub fn allocate(
         &mut self,
         now_ms: i64,
@@ -66,7 +69,8 @@ impl CountersManager {
         let (id, slot) = self.next_id(now_ms)?;
         let metadata = &self.arrays.metadata;
         let at = slot.metadata;
-        // SYNC counter-type: what the id's last counter left is gone; pairs with `Counter::type_id`.
+        // SYNC counter-type: publishes the reset of the previous counter's fields. Pairs with
+        // `Counter::type_id`.
         metadata.store_release32(at + TYPE_ID_OFFSET, type_id);
         metadata.store_relaxed64(at + DEADLINE_OFFSET, IN_USE);
         let mut whole_key = [0; MAX_KEY_LEN];
@@ -74,15 +78,16 @@ impl CountersManager {
         whole_key[..key_len].copy_from_slice(&key[..key_len]);
         metadata.write_words(at + KEY_OFFSET, &whole_key);
         label::set(metadata, at, label);
-        // SYNC counter-state: type, key and label are there; pairs with `CountersReader::state`.
+        // SYNC counter-state: publishes the type, key and label. Pairs with
+        // `CountersReader::state`.
         metadata.store_release32(at + STATE_OFFSET, ALLOCATED);
         Ok(id)
     }
 
-    /// Takes a counter back. Its value, registration id and label stay until its id is given out again.
+    /// Frees a counter. Its value, registration id and label remain until its id is reused.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn free(&mut self, now_ms: i64, counter_id: i32) -> Result<(), NotAllocated> {
         let at = self.slot(counter_id)?.metadata;
         let metadata = &self.arrays.metadata;
@@ -101,7 +106,7 @@ impl CountersManager {
     /// Stores the registration id, by which others find the counter.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn set_registration_id(
         &mut self,
         counter_id: i32,
@@ -113,20 +118,20 @@ impl CountersManager {
         Ok(())
     }
 
-    /// Stores the id of the client the counter belongs to; −1 for nobody.
+    /// Stores the id of the client that owns the counter, or −1 for none.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn set_owner_id(&mut self, counter_id: i32, owner_id: i64) -> Result<(), NotAllocated> {
         let at = self.slot(counter_id)?.value + OWNER_ID_OFFSET;
         self.arrays.values.store_relaxed64(at, owner_id);
         Ok(())
     }
 
-    /// Stores the id of what the counter refers to.
+    /// Stores the reference id, which identifies the resource that the counter refers to.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn set_reference_id(
         &mut self,
         counter_id: i32,
@@ -137,10 +142,10 @@ impl CountersManager {
         Ok(())
     }
 
-    /// The handle of the counter's one writer.
+    /// Returns a handle for the counter's single writer.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn owned(&self, counter_id: i32) -> Result<OwnedCounter, NotAllocated> {
         let slot = self.slot(counter_id)?;
         OwnedCounter::of(&self.arrays, counter_id, slot).map_err(|_| NotAllocated { counter_id })
@@ -149,16 +154,16 @@ impl CountersManager {
     /// A handle for a counter with several writers.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn atomic(&self, counter_id: i32) -> Result<AtomicCounter, NotAllocated> {
         let slot = self.slot(counter_id)?;
         AtomicCounter::of(&self.arrays, counter_id, slot).map_err(|_| NotAllocated { counter_id })
     }
 
-    /// The counter's label, for changing it.
+    /// Returns a handle for changing the counter's label.
     ///
     /// # Errors
-    /// [`NotAllocated`] when it is not given out.
+    /// [`NotAllocated`] if the counter is not allocated.
     pub fn label(&self, counter_id: i32) -> Result<Label, NotAllocated> {
         Ok(Label::of(&self.arrays, self.slot(counter_id)?))
     }
@@ -170,7 +175,7 @@ impl CountersManager {
         never_used + self.freed.iter().filter(rested).count()
     }
 
-    /// The largest id there is room for.
+    /// Returns the largest counter id that fits in the regions.
     pub fn max_counter_id(&self) -> i32 {
         self.arrays.capacity() - 1
     }
@@ -200,14 +205,16 @@ impl CountersManager {
         Ok((id, slot))
     }
 
-    /// Removes what the id's last counter left.
+    /// Clears the values left by the previous counter in this slot.
     fn reset(&self, slot: Slot) {
         let values = &self.arrays.values;
-        // SYNC counter-registration: a searcher never sees a stale one in an allocated counter.
+        // SYNC counter-registration: a search never sees a stale registration id in an allocated
+        // counter.
         values.store_release64(slot.value + REGISTRATION_ID_OFFSET, 0);
         values.store_relaxed64(slot.value + OWNER_ID_OFFSET, 0);
         values.store_relaxed64(slot.value + REFERENCE_ID_OFFSET, 0);
-        // SYNC counter-reuse: after the registration id; pairs with `ReadableCounter::get_if_alive`.
+        // SYNC counter-reuse: the value is reset after the registration id. Pairs with
+        // `ReadableCounter::get_if_alive`.
         values.store_release64(slot.value + VALUE_OFFSET, 0);
     }
 
@@ -227,14 +234,14 @@ impl CountersManager {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unable to allocate counter, buffer is full: maxCounterId={max_counter_id}")]
 pub struct CountersFull {
-    /// The largest id there is room for.
+    /// The largest counter id that fits in the regions.
     pub max_counter_id: i32,
 }
 
-/// A counter id that is not given out.
+/// An error for a counter id that is not allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("counter not allocated: id={counter_id}")]
 pub struct NotAllocated {
-    /// The id.
+    /// The counter id.
     pub counter_id: i32,
 }

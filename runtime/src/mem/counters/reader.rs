@@ -10,17 +10,17 @@ use super::{
 };
 use crate::mem::region::Region;
 
-/// A view on a set of counters, in any process and thread. Cheap to clone.
+/// A reader of a set of counters, usable from any process or thread. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct CountersReader {
     arrays: Arrays,
 }
 
 impl CountersReader {
-    /// A reader over the two regions.
+    /// Opens a reader over the values and metadata regions.
     ///
     /// # Errors
-    /// [`BadCounters`] when there is no room for one counter, or less metadata than values.
+    /// [`BadCounters`] if no counter fits, or the metadata region is too small for the values.
     pub fn open(values: Region, metadata: Region) -> Result<Self, BadCounters> {
         Ok(Self::over(Arrays::new(values, metadata)?))
     }
@@ -29,12 +29,12 @@ impl CountersReader {
         Self { arrays }
     }
 
-    /// The largest id there is room for.
+    /// Returns the largest counter id that fits in the regions.
     pub fn max_counter_id(&self) -> i32 {
         self.arrays.capacity() - 1
     }
 
-    /// What an id is used for; `None` when there is no room for such an id.
+    /// Returns the allocation state of an id, or `None` if the id is out of range.
     pub fn state(&self, counter_id: i32) -> Option<State> {
         let slot = self.arrays.slot(counter_id)?;
         Some(self.state_at(slot))
@@ -50,7 +50,7 @@ impl CountersReader {
         })
     }
 
-    /// All allocated counters, by id.
+    /// Iterates over all allocated counters, in order of id.
     pub fn iter(&self) -> impl Iterator<Item = Counter<'_>> {
         (0..self.arrays.capacity())
             .map_while(|id| {
@@ -61,38 +61,41 @@ impl CountersReader {
             .filter_map(|id| self.get(id))
     }
 
-    /// The first allocated counter of that type and registration id. A counter becomes findable a moment after it was
-    /// allocated: its registration id is stored last.
+    /// Returns the id of the first allocated counter with this type and registration id. A counter
+    /// can be found only shortly after its allocation, because the registration id is stored last.
     pub fn find(&self, type_id: i32, registration_id: i64) -> Option<i32> {
         self.iter()
             .find(|counter| {
-                // In this order: the type of an id's next counter brings its registration id with it, so the two are
-                // never of different counters.
+                // Read the type first. If the id was reused, seeing the new type guarantees that
+                // the old registration id is gone, so the two never come from different counters.
                 counter.type_id() == type_id && counter.registration_id() == registration_id
             })
             .map(|counter| counter.id())
     }
 
-    /// A handle for reading the value of an allocated counter often. One that was found by its key may lack its registration id still, which is stored
-    /// last: with [`ReadableCounter::registration_id`] 0, ask again, or the handle takes its counter for gone once it comes.
+    /// Returns a handle for repeatedly reading the value of an allocated counter.
+    ///
+    /// A counter that was found by its key may not have its registration id yet, because that is
+    /// stored last. If [`ReadableCounter::registration_id`] is 0, get a new handle. Otherwise the
+    /// handle reports the counter as freed once the registration id is stored.
     pub fn readable(&self, counter_id: i32) -> Option<ReadableCounter> {
         let counter = self.get(counter_id)?;
         ReadableCounter::of(&self.arrays, counter_id, counter.slot).ok()
     }
 
-    /// The handle of an allocated counter's one writer: for the client the counter was made for.
+    /// Returns a single-writer handle to an allocated counter, for the client that owns it.
     pub fn owned(&self, counter_id: i32) -> Option<OwnedCounter> {
         let counter = self.get(counter_id)?;
         OwnedCounter::of(&self.arrays, counter_id, counter.slot).ok()
     }
 
-    /// A writer's handle on an allocated counter: for the client the counter was made for.
+    /// Returns a multi-writer handle to an allocated counter, for the client that owns it.
     pub fn atomic(&self, counter_id: i32) -> Option<AtomicCounter> {
         let counter = self.get(counter_id)?;
         AtomicCounter::of(&self.arrays, counter_id, counter.slot).ok()
     }
 
-    /// The label of an allocated counter, also for changing it: for the client the counter was made for.
+    /// Returns a writable handle to an allocated counter's label, for the client that owns it.
     pub fn label(&self, counter_id: i32) -> Option<Label> {
         let counter = self.get(counter_id)?;
         Some(Label::of(&self.arrays, counter.slot))
@@ -112,18 +115,19 @@ impl CountersReader {
     }
 }
 
-/// What a counter id is used for.
+/// The allocation state of a counter id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Nothing yet, nor any larger id.
+    /// Neither this id nor any larger one has been used.
     Unused,
-    /// A counter.
+    /// The id belongs to an allocated counter.
     Allocated,
     /// A counter that was freed.
     Reclaimed,
 }
 
-/// One allocated counter. It may be freed, and its id reused, at any time: compare the registration id afterwards.
+/// A view of an allocated counter. The counter may be freed and its id reused at any time, so check
+/// the registration id after reading.
 #[derive(Clone, Debug)]
 pub struct Counter<'a> {
     arrays: &'a Arrays,
@@ -132,51 +136,51 @@ pub struct Counter<'a> {
 }
 
 impl Counter<'_> {
-    /// Its id.
+    /// Returns the counter's id.
     pub fn id(&self) -> i32 {
         self.id
     }
 
-    /// Its type.
+    /// Returns the counter's type id.
     pub fn type_id(&self) -> i32 {
         // SYNC counter-type: pairs with `CountersManager::allocate`.
         let at = self.slot.metadata + TYPE_ID_OFFSET;
         self.arrays.metadata.load_acquire32(at)
     }
 
-    /// Its value.
+    /// Returns the counter's value.
     pub fn value(&self) -> i64 {
         // SYNC counter-value: pairs with `OwnedCounter::set`.
         let at = self.slot.value + VALUE_OFFSET;
         self.arrays.values.load_acquire64(at)
     }
 
-    /// What it was registered as; 0 when that was not stored yet.
+    /// Returns the counter's registration id, or 0 if it has not been stored yet.
     pub fn registration_id(&self) -> i64 {
         // SYNC counter-registration: pairs with `CountersManager::set_registration_id`.
         let at = self.slot.value + REGISTRATION_ID_OFFSET;
         self.arrays.values.load_acquire64(at)
     }
 
-    /// The client it belongs to.
+    /// Returns the id of the client that owns the counter.
     pub fn owner_id(&self) -> i64 {
         let at = self.slot.value + OWNER_ID_OFFSET;
         self.arrays.values.load_relaxed64(at)
     }
 
-    /// What it refers to.
+    /// Returns the id of the resource that the counter refers to.
     pub fn reference_id(&self) -> i64 {
         let at = self.slot.value + REFERENCE_ID_OFFSET;
         self.arrays.values.load_relaxed64(at)
     }
 
-    /// Says what it refers to: for the client the counter was made for.
+    /// Sets the reference id. Only the client that owns the counter should call this.
     pub fn refer_to(&self, reference_id: i64) {
         let at = self.slot.value + REFERENCE_ID_OFFSET;
         self.arrays.values.store_relaxed64(at, reference_id);
     }
 
-    /// Its key, filled up with zeros.
+    /// Returns the counter's key, padded with zeros.
     pub fn key(&self) -> [u8; MAX_KEY_LEN] {
         let mut key = [0; MAX_KEY_LEN];
         self.arrays
@@ -185,7 +189,7 @@ impl Counter<'_> {
         key
     }
 
-    /// Its label. Allocates: for tools.
+    /// Returns the counter's label. Allocates, so it is meant for tools.
     pub fn label(&self) -> String {
         label::text(&self.arrays.metadata, self.slot.metadata)
     }

@@ -2,9 +2,9 @@
 //! continue until a length of 0 or the end of the buffer.
 //!
 //! ```text
-//!  record, at a multiple of 8
+//!  record, padded to a multiple of 8
 //!  0        4                   8                     16                     24
-//!  ├ length ┼ observation count ┼ last observation ms ┼ first observation ms ┼ text ── … ── to a multiple of 8
+//!  ├ length ┼ observation count ┼ last observation ms ┼ first observation ms ┼ text ── …
 //! ```
 //!
 //! A record's length includes its header but not its alignment padding. Times are in milliseconds
@@ -22,12 +22,12 @@ pub(super) const COUNT_OFFSET: usize = LENGTH_OFFSET + 4;
 pub(super) const LAST_OFFSET: usize = COUNT_OFFSET + 4;
 pub(super) const FIRST_OFFSET: usize = LAST_OFFSET + 8;
 pub(super) const TEXT_OFFSET: usize = FIRST_OFFSET + 8;
-/// Records begin at multiples of this.
+/// The alignment of records, in bytes.
 pub(super) const RECORD_ALIGNMENT: usize = 8;
 
 const _: () = assert!(LAST_OFFSET == 8 && TEXT_OFFSET == 24);
 
-/// Bytes a record of `record_len` bytes occupies.
+/// Returns the space that a record of `record_len` bytes occupies, including alignment.
 pub(super) fn aligned(record_len: usize) -> usize {
     record_len.next_multiple_of(RECORD_ALIGNMENT)
 }

@@ -21,9 +21,10 @@ impl ErrorLogReader {
         self.length_at(0).is_some()
     }
 
-    /// Hands each error seen since `since_ms` (0 for all) to `visit`, the oldest record first; returns how many.
+    /// Passes each error last observed at or after `since_ms` (0 for all) to `visit`, oldest record
+    /// first. Returns the number of errors visited.
     ///
-    /// Allocates for the texts: for tools and start-up.
+    /// This allocates, so it is meant for tools and start-up.
     pub fn read(&self, since_ms: i64, mut visit: impl FnMut(Observation<'_>)) -> usize {
         let mut text = Vec::new();
         let (mut at, mut visited) = (0, 0);
@@ -45,7 +46,7 @@ impl ErrorLogReader {
         visited
     }
 
-    /// Bytes from the log's begin to the end of what it says: the length 0 behind the last record, too.
+    /// Returns the number of bytes in use, including the zero length that terminates the log.
     pub(in crate::mem) fn used_len(&self) -> usize {
         let mut at = 0;
         while let Some(length) = self.length_at(at) {
@@ -54,9 +55,10 @@ impl ErrorLogReader {
         (at + COUNT_OFFSET).min(self.region.len())
     }
 
-    /// Length of the record at `at`, as far as it lies in the log.
+    /// Returns the length of the record at `at`, clamped to the log, or `None` at the end of the
+    /// log.
     fn length_at(&self, at: usize) -> Option<usize> {
-        // Whole words are read, so a region that ends within one ends before it here.
+        // Only whole words are read, so ignore a partial word at the end of the region.
         let len = self.region.len() & !3;
         if at + TEXT_OFFSET > len {
             return None;
@@ -71,13 +73,13 @@ impl ErrorLogReader {
 /// One distinct error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation<'a> {
-    /// How often it was seen.
+    /// The number of times that the error was observed.
     pub count: i32,
-    /// When it was seen first, epoch ms.
+    /// The time of the first observation, in milliseconds since the epoch.
     pub first_ms: i64,
-    /// When it was seen last, epoch ms.
+    /// The time of the last observation, in milliseconds since the epoch.
     pub last_ms: i64,
-    /// What it was: ASCII or UTF-8, in other processes' logs any bytes.
+    /// The error text. It is normally ASCII or UTF-8, but another process may write any bytes.
     pub text: &'a [u8],
 }
 

@@ -4,14 +4,15 @@
 use super::layout::{COUNT_OFFSET, FIRST_OFFSET, LAST_OFFSET, LENGTH_OFFSET, TEXT_OFFSET, aligned};
 use crate::mem::region::{OutOfRegion, Region};
 
-/// The log's one owner. Times are epoch ms and passed in.
+/// The single writer of a distinct error log. The caller passes in times, in milliseconds since the
+/// epoch.
 ///
-/// It remembers what it recorded, so no other process can confuse it.
+/// The writer keeps a private copy of what it recorded, so other processes cannot confuse it.
 #[derive(Debug)]
 pub struct DistinctErrorLog {
     region: Region,
     next: usize,
-    /// The oldest first.
+    /// The errors recorded so far, oldest first.
     known: Vec<Known>,
 }
 
@@ -23,10 +24,10 @@ struct Known {
 }
 
 impl DistinctErrorLog {
-    /// Begins an empty log over the whole region; what was in it is forgotten.
+    /// Starts an empty log over the whole region, discarding any previous content.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the region has not even room for one header.
+    /// [`OutOfRegion`] if the region is too small for one record header.
     pub fn new(region: Region) -> Result<Self, OutOfRegion> {
         region.word64(FIRST_OFFSET)?;
         region.store_release32(LENGTH_OFFSET, 0);
@@ -37,11 +38,12 @@ impl DistinctErrorLog {
         })
     }
 
-    /// Records an error. It is the same as one recorded before if that has the same code and this text begins with that
-    /// one's: "bind failed" and then "bind failed: 10.0.0.1" is one error, seen twice.
+    /// Records an error. It counts as a repeat of an earlier error if the codes are equal and
+    /// `text` starts with the earlier text. For example, "bind failed" followed by "bind failed:
+    /// 10.0.0.1" is one error, observed twice.
     ///
     /// # Errors
-    /// [`ErrorLogFull`] when an error seen for the first time does not fit.
+    /// [`ErrorLogFull`] if a new distinct error does not fit.
     pub fn record(&mut self, now_ms: i64, code: i32, text: &str) -> Result<Recorded, ErrorLogFull> {
         let same = |known: &&Known| known.code == code && text.starts_with(&*known.text);
         if let Some(at) = self.known.iter().rev().find(same).map(|known| known.at) {
@@ -72,18 +74,18 @@ impl DistinctErrorLog {
             free: region.len().saturating_sub(at),
         };
         let length = i32::try_from(record_len).map_err(|_| full)?;
-        // To the multiple of 4 that the text is stored in.
+        // The text is stored in whole words, so round up to a multiple of 4.
         if record_len.next_multiple_of(4) > full.free {
             return Err(full);
         }
         region.write_words(at + TEXT_OFFSET, text.as_bytes());
         region.store_relaxed64(at + FIRST_OFFSET, now_ms);
-        // Before the length, unlike Aeron, whose readers may find a count of 0.
+        // Store these before the length. Aeron does not, so its readers may see a count of 0.
         region.store_relaxed64(at + LAST_OFFSET, now_ms);
         region.store_relaxed32(at + COUNT_OFFSET, 1);
         let next = at + aligned(record_len);
         if next + 4 <= region.len() {
-            // Whatever the region held before: the log ends here.
+            // Terminate the log, because the region may hold older data.
             region.store_relaxed32(next + LENGTH_OFFSET, 0);
         }
         // SYNC error-record: pairs with `ErrorLogReader::read`.
@@ -99,12 +101,12 @@ impl DistinctErrorLog {
     }
 }
 
-/// What became of an error.
+/// The outcome of recording an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recorded {
-    /// It has a new record.
+    /// The error is new and got its own record.
     First,
-    /// It was counted in the record it had.
+    /// The error is a repeat and was counted in its existing record.
     Again,
 }
 
@@ -116,6 +118,6 @@ pub enum Recorded {
 pub struct ErrorLogFull {
     /// Length of the record.
     pub needed: usize,
-    /// Bytes that are left.
+    /// The number of bytes left in the log.
     pub free: usize,
 }

@@ -28,11 +28,11 @@ pub(super) const BLOCK_LEN: usize = 128;
 pub(super) const TEMPLATE_ID: u16 = 200;
 pub(super) const SCHEMA_VERSION: u16 = 2;
 
-/// A field of 32 bits, by its offset in the block behind the SBE header.
+/// A 32-bit header field, identified by its offset in the block after the SBE header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field32(pub(super) usize);
 
-/// A field of 64 bits, by its offset in the block behind the SBE header.
+/// A 64-bit header field, identified by its offset in the block after the SBE header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field64(pub(super) usize);
 
@@ -72,7 +72,7 @@ pub mod cluster {
 
     /// 0 unknown, 1 consensus module, 2 container, 3 backup, 4 standby.
     pub const COMPONENT_TYPE: Field32 = Field32(VERSION.0 + 4);
-    /// The term this member last stood for.
+    /// The last term in which this member was a candidate.
     pub const CANDIDATE_TERM_ID: Field64 = Field64(PID.0 + 8);
     /// Stream of control requests of the member's archive.
     pub const ARCHIVE_STREAM_ID: Field32 = Field32(CANDIDATE_TERM_ID.0 + 8);
@@ -80,7 +80,7 @@ pub mod cluster {
     pub const SERVICE_STREAM_ID: Field32 = Field32(ARCHIVE_STREAM_ID.0 + 4);
     /// Stream from services to the consensus module.
     pub const CONSENSUS_MODULE_STREAM_ID: Field32 = Field32(SERVICE_STREAM_ID.0 + 4);
-    /// Stream of clients' messages.
+    /// The ingress stream id.
     pub const INGRESS_STREAM_ID: Field32 = Field32(CONSENSUS_MODULE_STREAM_ID.0 + 4);
     /// The member's id.
     pub const MEMBER_ID: Field32 = Field32(INGRESS_STREAM_ID.0 + 4);
@@ -99,12 +99,13 @@ const _: () = assert!(cluster::MEMBER_ID.0 + SBE_HEADER_LEN == 64);
 const _: () = assert!(cluster::ERROR_BUFFER_LENGTH.0 + SBE_HEADER_LEN == 76);
 const _: () = assert!(cluster::CLUSTER_ID.0 + SBE_HEADER_LEN == 80);
 
-/// Which component a mark file is of.
+/// The kind of component that owns a mark file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An archive: `archive-mark.dat`.
     Archive,
-    /// A consensus module, a service container or a backup: `cluster-mark.dat`, `cluster-mark-service-<id>.dat`.
+    /// A consensus module, service container or backup: `cluster-mark.dat` or
+    /// `cluster-mark-service-<id>.dat`.
     Cluster,
 }
 
@@ -138,7 +139,8 @@ impl Kind {
         }
     }
 
-    /// Whether a file of that version may be taken over: never ready, failed to start, or of our major version.
+    /// Returns whether a file with this version may be taken over: it never became ready, its owner
+    /// failed to start, or it has our major version.
     pub(super) fn takes_over(self, version: i32) -> bool {
         let major = version >> 16 & 0xFF;
         match self {

@@ -27,7 +27,7 @@ use super::{
 };
 use layout::{Field32, Field64, SBE_HEADER_LEN, TEMPLATE_ID};
 
-/// The words of a mark file, wherever its block begins.
+/// Access to the header fields of a mark file, in either the current or the legacy layout.
 #[derive(Clone, Debug)]
 struct Words {
     region: Region,
@@ -37,7 +37,7 @@ struct Words {
 
 impl Words {
     fn open(region: Region, kind: Kind) -> Result<Self, OutOfRegion> {
-        // The least a file must have: its activity timestamp.
+        // The file must be at least long enough to hold the activity timestamp.
         region.word64(SBE_HEADER_LEN + layout::ACTIVITY_TIMESTAMP.0)?;
         let mut header = [0; SBE_HEADER_LEN];
         region.read_words(0, &mut header);
@@ -72,7 +72,8 @@ impl Words {
         Some((begin, len))
     }
 
-    /// Brings header and errors to a file that is written and not mapped. May block.
+    /// Writes the header and the error log to the file, if the region is an in-memory copy. May
+    /// block.
     fn write_out(&self) -> io::Result<()> {
         let errors = self.error_log().map(ErrorLogReader::new);
         let end = match (self.error_log_place(), errors) {

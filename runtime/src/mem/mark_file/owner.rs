@@ -20,34 +20,35 @@ use crate::{
     },
 };
 
-/// A mark file in the hands of its owner. There is one; dropping it says nothing to others, so end with
-/// [`Self::signal_terminated`].
+/// The owner's handle to a mark file. Dropping it does not notify other processes, so call
+/// [`Self::signal_terminated`] on shutdown.
 #[derive(Debug)]
 pub struct MarkFile {
     words: Words,
     version: Word32,
     activity: Word64,
-    /// Where signs of life go instead, for a [`MarkRelay`].
+    /// If set, heartbeats are stored here, and a [`MarkRelay`] copies them to the file.
     beats: Option<Word64>,
 }
 
-/// What is needed to judge whether a mark file's last owner still lives.
+/// The parameters for deciding whether a mark file's previous owner is still alive.
 #[derive(Clone, Copy, Debug)]
 pub struct Activation {
-    /// The new owner, whose start is taken for the time now.
+    /// The new owner. Its start time is used as the current time.
     pub owner: Owner,
     /// Age from which an activity timestamp is stale, in ms; Aeron's is 10,000.
     pub timeout_ms: i64,
-    /// Who held the directory's lock before the new owner got it. A file that was left by one of them is taken over at once,
-    /// however fresh its timestamp is: the lock died with its holder.
+    /// The previous holders of the directory's lock. They no longer hold it, so a file left by one
+    /// of them is taken over immediately, however recent its timestamp is.
     pub previous: Predecessors,
 }
 
 impl MarkFile {
-    /// A new file over a zeroed region: not ready until [`Self::signal_ready`].
+    /// Initialises a new mark file in a zeroed region. It is not ready until
+    /// [`Self::signal_ready`].
     ///
     /// # Errors
-    /// [`MarkFileError::TooShort`] when the region has not room for the header and the error log.
+    /// [`MarkFileError::TooShort`] if the region cannot hold the header and the error log.
     pub fn create(
         region: Region,
         kind: Kind,
@@ -71,10 +72,12 @@ impl MarkFile {
         Ok(mark)
     }
 
-    /// Takes over a file that exists, unless its last owner lives. The version stays until [`Self::signal_ready`].
+    /// Takes over an existing file, unless its previous owner is alive. The version is unchanged
+    /// until [`Self::signal_ready`].
     ///
     /// # Errors
-    /// [`MarkFileError`]: too short, of another major version, active, or being activated by someone else right now.
+    /// [`MarkFileError`] if the file is too short, has another major version, is active, or is
+    /// being activated by another process.
     pub fn activate(
         region: Region,
         kind: Kind,
@@ -86,7 +89,7 @@ impl MarkFile {
             return Err(MarkFileError::Version { version, kind });
         }
         let timestamp_ms = mark.activity.load_volatile();
-        // Wraps as Java's does: the mark of an activation, i64::MAX, is younger than everything.
+        // Subtract as Java does, with wrapping. `ACTIVATING` is i64::MAX, so it is never stale.
         let age_ms = activation.owner.start_ms.wrapping_sub(timestamp_ms);
         let pid = mark.get64(PID)?;
         if age_ms < activation.timeout_ms && !mark.was_left_by(activation.previous)? {
@@ -96,70 +99,74 @@ impl MarkFile {
             return Err(MarkFileError::ConcurrentActivation);
         }
         mark.sign(activation.owner)?;
-        // Whoever comes at this very moment may find the old owner's mark in a file that is written: a lock on the directory keeps our own
-        // apart.
+        // If the region is a copy, a concurrent activation may still see the old owner in the file.
+        // The directory lock prevents that race between Taranis processes.
         mark.show_last();
         Ok(mark)
     }
 
-    /// Says that the file is complete and its owner at work.
+    /// Signals that the file is complete and its owner is running.
     pub fn signal_ready(&self, now_ms: i64) {
         self.activity.store_release(now_ms);
-        // SYNC mark-ready: everything else in the file is there; pairs with `MarkFileReader::readiness`.
+        // SYNC mark-ready: publishes the rest of the file. Pairs with `MarkFileReader::readiness`.
         self.version.store_release(self.words.kind.version());
         self.show();
     }
 
-    /// Says that the owner lives: every second.
+    /// Updates the heartbeat timestamp. The owner calls this every second.
     pub fn set_activity_ms(&self, now_ms: i64) {
         let word = self.beats.as_ref().unwrap_or(&self.activity);
         word.store_release(now_ms);
         self.show();
     }
 
-    /// Has signs of life go by way of memory: the owner waits for no disk then. What comes out is for a [`MarkAgent`](super::MarkAgent).
+    /// Redirects heartbeats to memory, so that the owner does not block on the disk. Give the
+    /// returned relay to a [`MarkAgent`](super::MarkAgent), which copies them to the file.
     pub fn relay(&mut self) -> MarkRelay {
         let beats = self.beats.insert(Word64::alone(0));
         MarkRelay::new(beats.clone(), self.activity.clone(), self.words.clone())
     }
 
-    /// The same sign of life for whoever gives it while the owner's thread is held up; `None` where it does not go by way of memory.
+    /// Returns a writer with which another thread can send heartbeats while the owner's thread is
+    /// stalled, or `None` if `relay` has not been called.
     pub fn heartbeat_writer(&self) -> Option<Box<dyn HeartbeatWriter>> {
         let beats = self.beats.clone()?;
         Some(Box::new(Beat(beats)))
     }
 
-    /// Says that the owner ended: the file may be taken over at once.
+    /// Signals that the owner has terminated, so the file may be taken over immediately.
     pub fn signal_terminated(&self) {
         self.activity.store_release(TERMINATED);
         self.show_last();
     }
 
-    /// Says that a cluster component could not start.
+    /// Signals that a cluster component failed to start.
     pub fn signal_failed_start(&self) {
         self.activity.store_release(TERMINATED);
         self.version.store_release(FAILED_START);
         self.show_last();
     }
 
-    /// Writes the file to its disk. May block for long: at start and end only.
+    /// Flushes the file to disk. This may block for a long time, so call it only at start-up and
+    /// shutdown.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any I/O error from the operating system.
     pub fn flush(&self) -> io::Result<()> {
         self.words.region.flush()
     }
 
-    /// Has others see what is new, if the file is written, and the relay doesn't do that.
+    /// Writes changes to the file if the region is a copy, unless a relay does that.
     fn show(&self) {
         if self.beats.is_none() {
             self.show_last();
         }
     }
 
-    /// The same at the end, when the relay may be gone.
+    /// Writes changes to the file even if there is a relay, which may have stopped at shutdown.
     fn show_last(&self) {
-        // The next sign of life tries again, and after the last one this one counts as dead a few seconds later.
+        // Errors are ignored. The next heartbeat retries, and if there is none, the owner is
+        // considered dead a few seconds later.
         let _ = self.words.write_out();
     }
 
@@ -173,29 +180,29 @@ impl MarkFile {
         Ok(())
     }
 
-    /// As [`Self::set32`].
+    /// Stores a 64-bit field of the header.
     ///
     /// # Errors
-    /// As [`Self::set32`].
+    /// [`OutOfRegion`] if the file is too short for the field.
     pub fn set64(&self, field: Field64, value: i64) -> Result<(), OutOfRegion> {
         let word = self.words.region.word64(self.words.block + field.0)?;
         word.store_release(value);
         Ok(())
     }
 
-    /// Loads a field of the header: what the last owner left there.
+    /// Loads a 32-bit field of the header, such as one left by the previous owner.
     ///
     /// # Errors
-    /// As [`Self::set32`].
+    /// [`OutOfRegion`] if the file is too short for the field.
     pub fn get32(&self, field: Field32) -> Result<i32, OutOfRegion> {
         let word = self.words.region.word32(self.words.block + field.0)?;
         Ok(word.load_acquire())
     }
 
-    /// As [`Self::get32`].
+    /// Loads a 64-bit field of the header, such as one left by the previous owner.
     ///
     /// # Errors
-    /// As [`Self::set32`].
+    /// [`OutOfRegion`] if the file is too short for the field.
     pub fn get64(&self, field: Field64) -> Result<i64, OutOfRegion> {
         let word = self.words.region.word64(self.words.block + field.0)?;
         Ok(word.load_acquire())
@@ -206,13 +213,13 @@ impl MarkFile {
         self.version.load_acquire()
     }
 
-    /// The region: for the variable data, which begin at [`super::layout::VARIABLE_DATA_OFFSET`] (8 bytes earlier in a
-    /// file of the old form).
+    /// Returns the file's region. The variable data starts at
+    /// [`super::layout::VARIABLE_DATA_OFFSET`], or 8 bytes earlier in the legacy layout.
     pub fn region(&self) -> &Region {
         &self.words.region
     }
 
-    /// Whether the file is of the old form, without an SBE header.
+    /// Returns whether the file has the legacy layout, without an SBE header.
     pub fn is_legacy(&self) -> bool {
         self.words.block == 0
     }
@@ -233,7 +240,7 @@ impl MarkFile {
 
     fn was_left_by(&self, previous: Predecessors) -> Result<bool, OutOfRegion> {
         let (pid, start_ms) = (self.get64(PID)?, self.get64(START_TIMESTAMP)?);
-        // Both, since in containers every process may have the same id.
+        // Compare the start time too, because in containers every process may have the same id.
         let is_theirs = |owner: Owner| i64::from(owner.pid) == pid && owner.start_ms == start_ms;
         Ok(previous.iter().any(is_theirs))
     }
@@ -244,19 +251,19 @@ impl MarkFile {
     }
 }
 
-/// Why a mark file can't be owned.
+/// An error from creating or taking over a mark file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MarkFileError {
     /// Another process uses the directory.
     #[error("active mark file detected: pid {pid}, last active {age_ms} ms ago")]
     Active {
-        /// The owner's process id, as it says.
+        /// The owner's process id, as recorded in the file.
         pid: i64,
-        /// Age of its activity timestamp; far below 0 while it is being activated.
+        /// The age of the activity timestamp. It is very negative during an activation.
         age_ms: i64,
     },
-    /// Another process takes it over at this moment.
+    /// Another process is taking over the file.
     #[error("concurrent mark file activation")]
     ConcurrentActivation,
     /// Written by an incompatible release.
@@ -264,18 +271,18 @@ pub enum MarkFileError {
     Version {
         /// The version found.
         version: i32,
-        /// What the file is of.
+        /// The kind of mark file.
         kind: Kind,
     },
-    /// The file has not even its header.
+    /// The file is too short for its header and error log.
     #[error("a mark file of {len} bytes: needs at least {min}")]
     TooShort {
-        /// Its length.
+        /// The file's length.
         len: usize,
-        /// The least it could have.
+        /// The minimum length.
         min: usize,
     },
-    /// A word of the header does not lie in the file.
+    /// A word of the header is outside the file.
     #[error(transparent)]
     Region(#[from] OutOfRegion),
 }

@@ -6,25 +6,26 @@ use super::{
 };
 use crate::mem::region::{OutOfRegion, Region};
 
-/// A view on a mark file, for tools and for whoever waits for its owner. Never waits itself: ask again later.
+/// A reader of a mark file, for tools and for components that wait for its owner. It never blocks,
+/// so callers poll it.
 #[derive(Clone, Debug)]
 pub struct MarkFileReader {
     words: Words,
 }
 
 impl MarkFileReader {
-    /// A view on the file in `region`. A file whose form was not written yet counts as the old form, so open it anew as
-    /// long as it is not ready.
+    /// Opens a reader on the file in `region`. A file whose SBE header has not been written yet is
+    /// treated as having the legacy layout, so reopen the reader until the file is ready.
     ///
     /// # Errors
-    /// [`OutOfRegion`] when the file is too short to have an activity timestamp.
+    /// [`OutOfRegion`] if the file is too short to have an activity timestamp.
     pub fn open(region: Region, kind: Kind) -> Result<Self, OutOfRegion> {
         Ok(Self {
             words: Words::open(region, kind)?,
         })
     }
 
-    /// How far the owner has come.
+    /// Returns how far the owner has initialised the file.
     pub fn readiness(&self) -> Readiness {
         // SYNC mark-ready: pairs with `MarkFile::signal_ready`.
         let version = self.words.load32(VERSION).unwrap_or(0);
@@ -57,12 +58,12 @@ impl MarkFileReader {
         self.words.load64(field)
     }
 
-    /// The region: for the variable data (see [`super::MarkFile::region`]).
+    /// Returns the file's region, for reading the variable data (see [`super::MarkFile::region`]).
     pub fn region(&self) -> &Region {
         &self.words.region
     }
 
-    /// Whether the file is of the old form, without an SBE header.
+    /// Returns whether the file has the legacy layout, without an SBE header.
     pub fn is_legacy(&self) -> bool {
         self.words.block == 0
     }
@@ -73,14 +74,14 @@ impl MarkFileReader {
     }
 }
 
-/// How far a mark file's owner has come.
+/// The initialisation state of a mark file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// The version is 0.
     NotInitialised,
     /// There is a version but no activity timestamp.
     NoTimestamp,
-    /// All is there.
+    /// The file has both a version and an activity timestamp.
     Ready {
         /// Packed version; −1 for a cluster component that could not start.
         version: i32,

@@ -16,10 +16,10 @@ use crate::{
     mem::word::Word64,
 };
 
-/// Between two looks whether there are new signs of life, which come every second.
+/// The interval between checks for a new heartbeat. Heartbeats arrive every second.
 const LOOK_NS: i64 = 250_000_000;
 
-/// One file's way.
+/// The state for copying one owner's heartbeats from memory to its mark file.
 #[derive(Debug)]
 pub struct MarkRelay {
     from: Word64,
@@ -28,20 +28,21 @@ pub struct MarkRelay {
     file: Words,
     /// The activity timestamp that was written last, where the file is not mapped.
     written: Option<i64>,
-    /// Whether the last write was refused. It is said once.
+    /// Whether the last write failed. Only the first of consecutive failures is reported.
     is_refused: bool,
 }
 
-/// Copies signs of life into mark files. Role `marks`: it belongs where disks are waited for.
+/// The agent, named `marks`, that copies heartbeats into mark files. It must run on a thread that
+/// may block on disk I/O.
 #[derive(Debug)]
 pub struct MarkAgent(Vec<MarkRelay>);
 
-/// A disk that takes no sign of life: others may believe that the owner is dead.
+/// A failure to write a heartbeat. Other processes may conclude that the owner is dead.
 #[derive(Debug, thiserror::Error)]
 #[error("a mark file can't be written, and is tried again: {0}")]
 struct MarkRefused(#[source] io::Error);
 
-/// The owner's end, while its thread is held up.
+/// Stores heartbeats on the owner's behalf while its thread is stalled.
 #[derive(Debug)]
 pub(super) struct Beat(pub(super) Word64);
 
@@ -57,7 +58,8 @@ impl MarkRelay {
         }
     }
 
-    /// Copies what is new, and writes it where the file is not mapped. An error is the first of its kind.
+    /// Copies a new heartbeat, and writes the file if it is not mapped. Only the first of
+    /// consecutive failures returns an error.
     fn turn(&mut self) -> Result<(), MarkRefused> {
         self.copy();
         let activity = self.to.load_acquire();
@@ -78,7 +80,8 @@ impl MarkRelay {
         }
     }
 
-    /// Copies what is new. Nothing replaces the word of an owner that has ended, or is not ready yet.
+    /// Copies a new heartbeat to the activity timestamp, unless the owner has terminated or is not
+    /// ready yet.
     fn copy(&mut self) {
         let beat = self.from.load_acquire();
         if beat == self.copied {
@@ -93,7 +96,7 @@ impl MarkRelay {
 }
 
 impl MarkAgent {
-    /// Of these files.
+    /// Creates an agent that runs the given relays.
     pub fn new(relays: Vec<MarkRelay>) -> Self {
         Self(relays)
     }

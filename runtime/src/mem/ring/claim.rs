@@ -7,7 +7,8 @@ use super::{
 };
 use crate::mem::atomic::{Ordering, fence};
 
-/// Space for one message in a ring, owned until [`Claim::commit`]. Dropping it aborts: the consumer skips the record.
+/// The space claimed for one message in a ring buffer, until [`Claim::commit`]. Dropping the claim
+/// aborts it, and the consumer skips the record.
 #[derive(Debug)]
 #[must_use = "a claim that is not committed is aborted"]
 pub struct Claim<'a> {
@@ -26,8 +27,8 @@ impl<'a> Claim<'a> {
         };
         let region = &ring.region;
         region.store_release32(index + LENGTH_OFFSET, -claim.record_len());
-        // SYNC ring-claimed: no byte of the message may be seen before the negative length; whoever unblocks scans for
-        // words that are not zero, and then looks at this length again.
+        // SYNC ring-claimed: the negative length must be visible before any byte of the message.
+        // `unblock` scans for non-zero words and then rechecks this length.
         fence(Ordering::Release);
         region.store_relaxed32(index + TYPE_OFFSET, type_id);
         claim
@@ -43,10 +44,10 @@ impl<'a> Claim<'a> {
         self.message_len == 0
     }
 
-    /// Copies bytes into the message, from byte `at` on.
+    /// Copies `bytes` into the message at offset `at`.
     ///
     /// # Panics
-    /// When they do not fit: the length was the caller's own.
+    /// If the bytes do not fit in the claimed length.
     pub fn write(&mut self, at: usize, bytes: &[u8]) {
         assert!(
             at <= self.message_len && bytes.len() <= self.message_len - at,
@@ -65,14 +66,14 @@ impl<'a> Claim<'a> {
     /// Publishes the message.
     ///
     /// # Errors
-    /// [`ClaimLost`] when the consumer has given the claim up meanwhile; the message is not delivered.
+    /// [`ClaimLost`] if the consumer has unblocked the claim. The message is then not delivered.
     pub fn commit(self) -> Result<(), ClaimLost> {
         let finished = self.finish();
         std::mem::forget(self);
         finished
     }
 
-    /// Gives the claim up, as dropping it does.
+    /// Aborts the claim. This is equivalent to dropping it.
     pub fn abort(self) {
         drop(self);
     }
@@ -99,7 +100,7 @@ impl Drop for Claim<'_> {
         let type_at = self.index + TYPE_OFFSET;
         if self.ring.region.load_relaxed32(self.index + LENGTH_OFFSET) == -self.record_len() {
             self.ring.region.store_relaxed32(type_at, PADDING_TYPE);
-            // A claim lost in between is given up already.
+            // An error means that the consumer has already turned the claim into padding.
             let _ = self.finish();
         }
     }
@@ -116,7 +117,7 @@ pub(super) fn pad(ring: &Ring, index: usize, len: usize) {
     region.store_release32(index + LENGTH_OFFSET, len as i32);
 }
 
-/// Checks what a caller wants to write, and gives the bytes the record will occupy.
+/// Validates a message's type id and length, and returns the space that its record will occupy.
 pub(super) fn required(ring: &Ring, type_id: i32, message_len: usize) -> Result<usize, Refused> {
     if type_id < 1 {
         return Err(Refused::TypeId { type_id });
@@ -130,33 +131,34 @@ pub(super) fn required(ring: &Ring, type_id: i32, message_len: usize) -> Result<
     Ok(layout::aligned(HEADER_LEN + message_len))
 }
 
-/// Why a message was not taken. Nothing was written.
+/// The reason that a message was not added to the ring buffer. The message is not delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
     /// No room: try again when the consumer has read.
     #[error("the ring is full")]
     Full,
-    /// Types below 1 are not the user's.
+    /// The type id is below 1. Such ids are reserved.
     #[error("message type id {type_id}: must be at least 1")]
     TypeId {
-        /// The type asked for.
+        /// The requested type id.
         type_id: i32,
     },
-    /// Longer than an eighth of the ring.
+    /// The message is longer than an eighth of the ring buffer.
     #[error("a message of {len} bytes: the longest in this ring has {max}")]
     TooLong {
-        /// Length asked for.
+        /// The length of the message.
         len: usize,
-        /// The limit.
+        /// The maximum message length.
         max: usize,
     },
-    /// The claim was given up by the consumer before it was committed.
+    /// The consumer unblocked the claim before it was committed.
     #[error(transparent)]
     Lost(#[from] ClaimLost),
 }
 
-/// The consumer gave up the claim before it was committed: it had stood still for longer than the consumer waits.
+/// An error for a claim that the consumer unblocked, because it remained uncommitted for longer
+/// than the consumer's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the claim was unblocked by the ring's consumer before it was committed")]
 pub struct ClaimLost;

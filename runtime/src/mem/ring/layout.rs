@@ -2,14 +2,15 @@
 //! followed by a trailer. The capacity is a power of two.
 //!
 //! ```text
-//!  0                                            capacity
-//!  ├───────────────── records ─────────────────┤├──────────────── trailer, 768 bytes ───────────────┤
-//!                                               +0     +128   +256         +384   +512          +640
-//!                                               padding tail   head cache   head   correlation   consumer
-//!                                               (zero)                             counter       heartbeat
+//!  0                 capacity
+//!  ├─── records ────┤├──────────────── trailer, 768 bytes ───────────────┤
+//!                    +0      +128   +256         +384   +512          +640
+//!                    padding tail   head cache   head   correlation   consumer
+//!                    (zero)                             counter       heartbeat
 //!
-//!  record, at a multiple of 8                   0          4          8
-//!                                               ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
+//!  record, at a multiple of 8
+//!  0          4          8
+//!  ├─ length ─┼── type ──┼── message ── … ── to a multiple of 8
 //! ```
 //!
 //! A record's length includes its header but not its alignment padding. It is positive once the
@@ -29,18 +30,18 @@
 
 use crate::mem::region::OutOfRegion;
 
-/// Records begin at multiples of this.
+/// The alignment of records, in bytes.
 pub(super) const RECORD_ALIGNMENT: usize = 8;
-/// Length and type.
+/// The length of a record header, which holds the record's length and type.
 pub(super) const HEADER_LEN: usize = 8;
 pub(super) const LENGTH_OFFSET: usize = 0;
 pub(super) const TYPE_OFFSET: usize = LENGTH_OFFSET + 4;
-/// The least capacity: of a ring that carries no message.
+/// The minimum capacity. A ring buffer of this size has a maximum message length of 0.
 const MIN_CAPACITY: usize = 8;
 /// The type of a record that carries no message.
 pub(super) const PADDING_TYPE: i32 = -1;
 
-/// Length of the trailer behind the records, in bytes.
+/// The length of the trailer that follows the records, in bytes.
 pub const TRAILER_LEN: usize = HEARTBEAT_OFFSET + 128;
 pub(super) const TAIL_OFFSET: usize = 128;
 pub(super) const HEAD_CACHE_OFFSET: usize = TAIL_OFFSET + 128;
@@ -52,12 +53,13 @@ const _: () = assert!(HEADER_LEN == TYPE_OFFSET + 4 && HEADER_LEN == RECORD_ALIG
 const _: () = assert!(TRAILER_LEN == 768);
 const _: () = assert!(HEAD_OFFSET == 384 && CORRELATION_OFFSET == 512 && HEARTBEAT_OFFSET == 640);
 
-/// Bytes a record of `record_len` bytes occupies.
+/// Returns the space that a record of `record_len` bytes occupies, including alignment.
 pub(super) fn aligned(record_len: usize) -> usize {
     record_len.next_multiple_of(RECORD_ALIGNMENT)
 }
 
-/// The longest message of a ring: an eighth of the capacity; none in a ring of the least capacity.
+/// Returns the maximum message length: an eighth of the capacity but at least 8, or 0 at the
+/// minimum capacity.
 pub(super) fn max_message_len(capacity: usize) -> usize {
     if capacity == MIN_CAPACITY {
         0
@@ -69,7 +71,7 @@ pub(super) fn max_message_len(capacity: usize) -> usize {
 /// The capacity of a ring in a region of `region_len` bytes.
 pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadRing> {
     let fits = |capacity: &usize| {
-        // A record's length is an i32, so no index may pass that.
+        // A record's length is an i32, so the capacity must fit in one.
         capacity.is_power_of_two() && *capacity >= MIN_CAPACITY && *capacity < i32::MAX as usize
     };
     region_len
@@ -78,7 +80,7 @@ pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadRing> {
         .ok_or(BadRing::Length { region_len })
 }
 
-/// A region that can't be a ring.
+/// An error for a region that cannot hold a ring buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadRing {

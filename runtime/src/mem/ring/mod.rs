@@ -34,7 +34,7 @@ pub use claim::{Claim, ClaimLost, Refused};
 pub use layout::{BadRing, TRAILER_LEN};
 pub use read::{Action, CorruptRecord};
 
-/// A ring as anybody may see it: its measures, positions, heartbeat and correlation counter.
+/// The shared state of a ring buffer: its capacity, positions, heartbeat and correlation counter.
 #[derive(Clone, Debug)]
 pub struct Ring {
     region: Region,
@@ -66,12 +66,12 @@ impl Ring {
         })
     }
 
-    /// Bytes for records.
+    /// Returns the number of bytes available for records.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// The longest message, in bytes.
+    /// Returns the maximum message length, in bytes.
     pub fn max_message_len(&self) -> usize {
         self.max_message_len
     }
@@ -81,14 +81,15 @@ impl Ring {
         self.tail.load_acquire()
     }
 
-    /// Up to where records were consumed.
+    /// Returns the position up to which records have been consumed.
     pub fn consumer_position(&self) -> i64 {
         self.head.load_acquire()
     }
 
     /// Bytes claimed and not yet consumed.
     pub fn size(&self) -> usize {
-        // A few tries for a pair from the same moment: a consumer that never rests is not waited for.
+        // Retry for a consistent head and tail, but only a few times, because a busy consumer may
+        // move the head continuously.
         let mut before = self.head.load_acquire();
         let mut size = 0;
         for _ in 0..8 {
@@ -102,23 +103,25 @@ impl Ring {
         size
     }
 
-    /// A number no other caller on this ring gets.
+    /// Returns a correlation id that is unique among all users of this ring buffer.
     pub fn next_correlation_id(&self) -> i64 {
         self.correlation.fetch_add(1)
     }
 
-    /// When the consumer was last alive, epoch ms: 0 never, −1 closed.
+    /// Returns the consumer's last heartbeat in milliseconds since the epoch, 0 if there has been
+    /// none, or −1 if the consumer is closed.
     pub fn consumer_heartbeat_ms(&self) -> i64 {
         self.heartbeat.load_acquire()
     }
 
-    /// Index of a position: masked and on a record boundary, whatever the shared word said.
+    /// Returns the buffer index of a position. It is in bounds and aligned even if the position is
+    /// corrupt.
     fn index(&self, position: i64) -> usize {
         position as usize & (self.capacity - 1) & !(layout::RECORD_ALIGNMENT - 1)
     }
 
     fn used(&self, tail: i64, head: i64) -> usize {
-        // A head newer than the tail it is compared with makes this negative: nothing is used then.
+        // The difference is negative if the head was read after the tail. Treat that as empty.
         tail.wrapping_sub(head).clamp(0, self.capacity as i64) as usize
     }
 

@@ -8,23 +8,23 @@ use super::{
 };
 use crate::mem::region::Region;
 
-/// A producer's end. Clone it for as many threads as needed; other processes open their own.
+/// A producer on a ring buffer. Clone it for each thread; other processes open their own.
 #[derive(Clone, Debug)]
 pub struct Producer {
     ring: Ring,
 }
 
 impl Producer {
-    /// A producer on the ring in `region`, which fills it to its end.
+    /// Opens a producer on the ring buffer that fills `region`.
     ///
     /// # Errors
-    /// [`BadRing`] when the region can't be a ring.
+    /// [`BadRing`] if the region cannot hold a ring buffer.
     pub fn open(region: Region) -> Result<Self, BadRing> {
         let ring = Ring::open(region)?;
         Ok(Self { ring })
     }
 
-    /// What anybody may see of the ring.
+    /// Returns the ring buffer's shared state.
     pub fn ring(&self) -> &Ring {
         &self.ring
     }
@@ -42,14 +42,16 @@ impl Producer {
     /// Claims space for a message of `len` bytes, to be written in place.
     ///
     /// # Errors
-    /// As [`Self::write`].
+    /// The same as [`Self::write`].
     pub fn try_claim(&self, type_id: i32, len: usize) -> Result<Claim<'_>, Refused> {
         let required = claim::required(&self.ring, type_id, len)?;
         let index = self.claim(required).ok_or(Refused::Full)?;
         Ok(Claim::begin(&self.ring, index, type_id, len))
     }
 
-    /// Moves the tail past `required` bytes in one piece, and past the ring's end where they would cross it.
+    /// Claims `required` contiguous bytes and returns their index, or `None` if there is no space.
+    /// If they would cross the end of the buffer, the end is padded and the claim starts at index
+    /// 0.
     fn claim(&self, required: usize) -> Option<usize> {
         let ring = &self.ring;
         let mut head = ring.head_cache.load_acquire();
@@ -73,7 +75,8 @@ impl Producer {
                     head = ring.head.load_acquire();
                     ring.head_cache.store_release(head);
                 }
-                // Without room at the start the end is padded all the same: a small ring could not move on otherwise.
+                // Pad the end even if there is no space at the start. Otherwise a small ring buffer
+                // could never make progress.
                 (to_end, (required <= ring.index(head)).then_some(0))
             };
             let advance = padding + index.map_or(0, |_| required);
@@ -90,18 +93,18 @@ impl Producer {
     }
 }
 
-/// The consumer's end. There is one per ring, in one process: the driver's conductor.
+/// The single consumer of a ring buffer, such as the driver's conductor.
 #[derive(Debug)]
 pub struct Consumer {
     reader: Reader,
 }
 
 impl Consumer {
-    /// The consumer of the ring in `region`, which fills it to its end. Opening a second one is a bug of the caller:
-    /// messages are then lost or seen twice.
+    /// Opens the consumer of the ring buffer that fills `region`. The caller must not open a second
+    /// one, or messages will be lost or duplicated.
     ///
     /// # Errors
-    /// [`BadRing`] when the region can't be a ring.
+    /// [`BadRing`] if the region cannot hold a ring buffer.
     pub fn open(region: Region) -> Result<Self, BadRing> {
         let ring = Ring::open(region)?;
         Ok(Self {
@@ -109,16 +112,20 @@ impl Consumer {
         })
     }
 
-    /// What anybody may see of the ring.
+    /// Returns the ring buffer's shared state.
     pub fn ring(&self) -> &Ring {
         &self.reader.ring
     }
 
-    /// Hands up to `limit` messages to `handler` as (type id, message); returns how many. Stops at the ring's physical
-    /// end, so a second call may find more. Type ids are as the producer wrote them: any but −1.
+    /// Passes the type id and bytes of up to `limit` messages to `handler`, and returns their
+    /// number.
+    ///
+    /// Reading stops at the end of the buffer, so a second call may find more. Type ids are not
+    /// validated and can be any value except −1.
     ///
     /// # Errors
-    /// [`CorruptRecord`] when another process damaged the ring; the rest was skipped, reading may go on.
+    /// [`CorruptRecord`] if another process corrupted the buffer. The claimed bytes from that
+    /// record on are skipped, and reading may continue.
     pub fn read(
         &mut self,
         limit: usize,
@@ -130,10 +137,11 @@ impl Consumer {
         })
     }
 
-    /// As [`Self::read`], with the handler saying what becomes of each message. An aborted one is not counted.
+    /// Like [`Self::read`], but the handler returns an `Action` for each message. An aborted
+    /// message is not counted.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    /// The same as [`Self::read`].
     pub fn controlled_read(
         &mut self,
         limit: usize,
@@ -142,15 +150,16 @@ impl Consumer {
         self.reader.read(limit, handler)
     }
 
-    /// Stores when the consumer was last alive, epoch ms; −1 says that it is closed.
+    /// Stores the consumer's heartbeat in milliseconds since the epoch, or −1 to mark it closed.
     pub fn set_heartbeat_ms(&self, epoch_ms: i64) {
         self.ring().heartbeat.store_release(epoch_ms);
     }
 
-    /// Turns the claim that stands at the head into padding, if its producer got stuck; returns whether.
+    /// Turns an uncommitted claim at the head into padding. Returns whether there was one.
     ///
-    /// To be called when the consumer position has not moved for longer than a client may take, though something is
-    /// claimed. A claim whose length was never written is given up once anything after it was.
+    /// Call this when bytes are claimed but the consumer position has not moved for longer than the
+    /// client timeout. A claim whose length was never written is unblocked only once a later claim
+    /// has been written.
     pub fn unblock(&mut self) -> bool {
         let ring = self.ring();
         let head = ring.head.load_acquire();
@@ -161,7 +170,7 @@ impl Consumer {
         let index = ring.index(head);
         let length = ring.region.load_acquire32(index + LENGTH_OFFSET);
         if length < 0 {
-            // The length is another process's word, so it may be i32::MIN or beyond the ring.
+            // Another process wrote the length, so it may be i32::MIN or exceed the capacity.
             let len = length.unsigned_abs() as usize;
             self.pad(index, len.min(ring.capacity - index));
             return true;
@@ -176,7 +185,8 @@ impl Consumer {
         true
     }
 
-    /// Where the zeros that begin at `index` end, if a claim after them was written to.
+    /// Returns the end of the zeroed range that starts at `index`, if a later claim has been
+    /// written.
     fn first_written(&self, index: usize, tail_index: usize) -> Option<usize> {
         let wrapped = tail_index <= index;
         let capacity = self.ring().capacity;
@@ -187,12 +197,14 @@ impl Consumer {
         };
         let end = match written_in(index + RECORD_ALIGNMENT, limit) {
             Some(end) => end,
-            // The stuck claim reaches the physical end, and may have been to go on at index 0. (Aeron stays blocked here.)
+            // The blocked claim extends to the end of the buffer, and may have been meant to
+            // continue at index 0. Aeron stays blocked in this case.
             None if wrapped && written_in(0, tail_index).is_some() => capacity,
             None => return None,
         };
-        // A producer writes its negative length before any byte of its message, so if what was found is the message of
-        // a claim at `index` or later, the length of that claim is seen now.
+        // A producer writes its negative length before any byte of its message. If the word found
+        // belongs to the message of a claim at `index` or later, that claim's length is now
+        // visible.
         let still_zero = (index..end)
             .step_by(RECORD_ALIGNMENT)
             .rev()
@@ -208,7 +220,7 @@ impl Consumer {
     fn pad(&self, index: usize, len: usize) {
         let region = &self.ring().region;
         region.store_relaxed32(index + TYPE_OFFSET, PADDING_TYPE);
-        // Its reader is this consumer; release all the same, for a tool that looks on.
+        // Only this consumer needs the length, but use release ordering for tools that inspect it.
         region.store_release32(index + LENGTH_OFFSET, len.max(HEADER_LEN) as i32);
     }
 }

@@ -6,20 +6,21 @@ use super::{
     layout::{self, HEADER_LEN, LENGTH_OFFSET, PADDING_TYPE, TYPE_OFFSET},
 };
 
-/// What becomes of a message after its handler saw it.
+/// The action to take after a handler has processed a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Leave it in the ring and stop: the next read begins with it.
+    /// Leave the message in the buffer and stop. The next read starts with it.
     Abort,
-    /// It is consumed; stop.
+    /// Consume the message and stop.
     Break,
-    /// It is consumed, and producers get its space at once; go on.
+    /// Consume the message, release its space to producers immediately, and continue.
     Commit,
-    /// It is consumed; go on.
+    /// Consume the message and continue.
     Continue,
 }
 
-/// The consumer's end of a ring, with the scratch its messages are copied to: another process may change them any time.
+/// The reading side of a ring buffer. Messages are copied to a scratch buffer, because another
+/// process could change them in place at any time.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) ring: Ring,
@@ -34,7 +35,8 @@ impl Reader {
         }
     }
 
-    /// Hands up to `limit` messages to `handler`, up to the ring's physical end; returns how many it took.
+    /// Passes up to `limit` messages to `handler`, stopping at the end of the buffer. Returns the
+    /// number consumed.
     pub(super) fn read(
         &mut self,
         limit: usize,
@@ -45,7 +47,8 @@ impl Reader {
         let mut taken = 0;
         while batch.room() > 0 && taken < limit {
             let at = batch.end();
-            // SYNC ring-committed: pairs with the stores in `claim.rs`; type and message are whole from here on.
+            // SYNC ring-committed: pairs with the stores in `claim.rs`. The type and message are
+            // complete once the length is positive.
             let length = ring.region.load_acquire32(at + LENGTH_OFFSET);
             if length <= 0 {
                 break;
@@ -84,14 +87,15 @@ impl Reader {
     }
 }
 
-/// Length of the message in a record, if the record can be one.
+/// Returns the length of a record's message, or `None` if the record length is invalid.
 fn message_len(type_id: i32, length: i32, room: usize, max: usize) -> Option<usize> {
     let length = usize::try_from(length).ok().filter(|len| *len <= room)?;
     let message_len = length.checked_sub(HEADER_LEN)?;
     (type_id == PADDING_TYPE || message_len <= max).then_some(message_len)
 }
 
-/// Records read and not yet given back; given back when dropped, so that a handler that panics consumes its message too.
+/// The records that have been read but not yet released to producers. They are released on drop, so
+/// a message is consumed even if its handler panics.
 struct Batch<'a> {
     ring: &'a Ring,
     head: i64,
@@ -115,7 +119,7 @@ impl<'a> Batch<'a> {
         self.index + self.len
     }
 
-    /// Bytes up to the physical end: one read never crosses it.
+    /// Returns the number of bytes up to the end of the buffer, which a single read never crosses.
     fn room(&self) -> usize {
         self.ring.capacity - self.end()
     }
@@ -126,13 +130,15 @@ impl<'a> Batch<'a> {
         }
         self.ring.region.zero_words(self.index, self.len);
         self.head = self.head.wrapping_add(self.len as i64);
-        // SYNC ring-consumed: pairs with the producers' loads of head; the zeros are there before they may claim.
+        // SYNC ring-consumed: pairs with the producers' loads of the head, so the space is zeroed
+        // before they can claim it.
         self.ring.head.store_release(self.head);
         self.index += self.len;
         self.len = 0;
     }
 
-    /// Skips what can't be a record. Where the next one begins is unknown, so everything claimed up to here goes.
+    /// Skips a corrupt record. The start of the next record is unknown, so this discards everything
+    /// claimed so far, up to the end of the buffer.
     fn skip_corrupt(&mut self, length: i32) -> CorruptRecord {
         let position = self.head.wrapping_add(self.len as i64);
         let claimed = self.ring.used(self.ring.tail.load_acquire(), position);
@@ -152,7 +158,8 @@ impl Drop for Batch<'_> {
     }
 }
 
-/// A record whose length can't be: some process wrote where it may not. What was claimed up to then was skipped.
+/// An error for a record with an invalid length, caused by a process that corrupted the buffer. The
+/// bytes claimed from that record on were skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the ring record at position {position} has length {length}, which is no record's; {skipped} bytes were skipped"

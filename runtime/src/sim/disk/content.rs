@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, ops::Range, rc::Rc};
 
-/// Bytes of a page.
+/// The size of a page, in bytes.
 pub(in crate::sim) const PAGE_BYTES: usize = 4096;
-/// Bytes that a device writes whole or not at all.
+/// The size of a sector, which a device writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 pub(super) type Page = [u8; PAGE_BYTES];
 
-/// Pages shared copy-on-write, so that the synced content costs no second copy.
+/// The bytes of a file. Pages are copy-on-write, so the synced content needs no second copy.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     pages: BTreeMap<u64, Rc<Page>>,
@@ -28,7 +28,7 @@ impl Content {
         self.len = self.len.max(at + bytes.len() as u64);
     }
 
-    /// Reads what there is from `at`; returns how much.
+    /// Reads from offset `at` up to the end of the file, and returns the number of bytes read.
     pub(super) fn read(&self, at: u64, into: &mut [u8]) -> usize {
         let there = self.len.saturating_sub(at).min(into.len() as u64) as usize;
         for (page, within, part) in parts(at, there) {
@@ -45,7 +45,7 @@ impl Content {
         self.pages.get(&page)
     }
 
-    /// Gives a page its bytes, or makes it one that was never written.
+    /// Replaces a page's bytes. `None` turns the page into a hole.
     pub(super) fn set_page(&mut self, page: u64, bytes: Option<Rc<Page>>) {
         match bytes {
             Some(bytes) => self.pages.insert(page, bytes),
@@ -53,12 +53,12 @@ impl Content {
         };
     }
 
-    /// The written pages from one on.
+    /// Returns the indices of all written pages from `page` on.
     pub(super) fn pages_from(&self, page: u64) -> Vec<u64> {
         self.pages.range(page..).map(|(page, _)| *page).collect()
     }
 
-    /// The next bytes from `at` on, before the end, that were never written.
+    /// Returns the next hole between offset `at` and the end of the file.
     pub(super) fn unwritten(&self, at: u64) -> Option<Range<u64>> {
         let mut first = at / PAGE_BYTES as u64;
         while self.pages.contains_key(&first) {
@@ -70,7 +70,7 @@ impl Content {
         (begin < end.min(self.len)).then_some(begin..end.min(self.len))
     }
 
-    /// Ends the content there; what was behind is gone also for one that grows again.
+    /// Truncates the content to `len`. The discarded bytes read as zeros if it grows again.
     pub(super) fn truncate(&mut self, len: u64) {
         self.len = len;
         let within = (len % PAGE_BYTES as u64) as usize;
@@ -81,14 +81,15 @@ impl Content {
         }
     }
 
-    /// A page that may be written.
+    /// Returns a page for writing, allocating or copying it if necessary.
     pub(super) fn page_mut(&mut self, page: u64) -> &mut Page {
         let there = self.pages.entry(page);
         Rc::make_mut(there.or_insert_with(|| Rc::new([0; PAGE_BYTES])))
     }
 }
 
-/// The pages that a range touches: page, offset in it, range of the bytes.
+/// Splits a file range by page. Yields each page index, the offset within that page, and the
+/// corresponding range of the caller's buffer.
 pub(super) fn parts(at: u64, len: usize) -> impl Iterator<Item = (u64, usize, Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {

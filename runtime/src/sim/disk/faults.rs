@@ -5,25 +5,27 @@ use fastrand::Rng;
 
 use crate::sim::random::MILLION;
 
-/// What becomes of written pages before, and when, the power of a host fails. Chances are in parts per million.
+/// The model of what happens to written pages before and during a power failure. Probabilities are
+/// in parts per million.
 ///
-/// By default nothing is on the disk before it is synced, and whatever is not is torn.
+/// By default no write is durable until it is synced, and every unsynced overwrite is torn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskFaults {
-    /// For how long the system may keep a written page to itself, in nanoseconds (30 s with Linux): what was written before is
-    /// on the disk. That is so for every page by itself, wherever in a file it lies.
+    /// The time in nanoseconds after which the kernel writes a dirty page to disk without a sync
+    /// (30 s on Linux). It applies to each page independently.
     pub writeback_ns: u64,
-    /// Pages written in place of which some sectors are old and others new; of all others all of them are one or the other.
+    /// The probability that a power failure tears an overwritten page into old and new sectors.
+    /// Otherwise the page is entirely old or entirely new.
     pub torn_ppm: u32,
-    /// Syncs, and writes that are complete only on disk, that fail and leave their pages clean in memory: the next sync says that
-    /// all is well, and the disk has the old ones.
+    /// The probability that an fsync or durable write fails and marks its pages clean. The next
+    /// fsync then succeeds, although the disk still has the old pages.
     pub failed_syncs_ppm: u32,
-    /// Whether mapped files that lie on the disk, and not in `/dev/shm`, are there after a power cut: as they were, or all zeros.
+    /// Whether mapped files outside `/dev/shm` survive a power failure, either intact or zeroed.
     pub keeps_mapped: bool,
 }
 
 impl DiskFaults {
-    /// A disk as Linux has them. The seed says how it tears.
+    /// Returns a Linux-like fault model whose parameters are chosen by `seed`.
     pub fn seeded(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed ^ FAULTS);
         Self {
@@ -35,7 +37,7 @@ impl DiskFaults {
     }
 }
 
-/// Sets what is drawn here apart from what else is drawn from the seed.
+/// A salt that separates these random numbers from others derived from the same seed.
 const FAULTS: u64 = 0x5EED_D15C;
 
 impl Default for DiskFaults {
@@ -49,18 +51,19 @@ impl Default for DiskFaults {
     }
 }
 
-/// How the disk of a host is at present.
+/// The current fault state of a host's disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::sim) struct Device {
-    /// It does nothing before.
+    /// The virtual time until which the disk completes nothing.
     pub(in crate::sim) stalled_until_ns: u64,
-    /// Somebody else takes all room that there is.
+    /// Whether the disk is full, as if another process used all free space.
     pub(in crate::sim) is_full: bool,
-    /// It says that it has synced, and has not.
+    /// Whether the disk acknowledges fsyncs without performing them.
     pub(in crate::sim) lies: bool,
 }
 
-/// A moment in the life of a disk.
+/// The current virtual time and the disk's writeback delay, which decide whether a dirty page has
+/// been written back.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct Moment {
     pub(super) now_ns: u64,
@@ -68,7 +71,7 @@ pub(in crate::sim) struct Moment {
 }
 
 impl Moment {
-    /// Of a disk that nothing gets to by itself.
+    /// Returns the given time on a disk without background writeback.
     #[cfg(test)]
     pub(super) const fn at(now_ns: u64) -> Self {
         Self {
@@ -84,7 +87,7 @@ impl Moment {
         }
     }
 
-    /// Whether the system has written by itself what is unwritten since then.
+    /// Returns whether the kernel has written back a page that has been dirty since `since_ns`.
     pub(super) fn has_written(self, since_ns: u64) -> bool {
         self.now_ns.saturating_sub(since_ns) >= self.writeback_ns
     }

@@ -14,7 +14,8 @@ use crate::{
     sim::{one_thread::OneThread, random::happens},
 };
 
-/// A file, whatever its name: held by names, tokens, open files and operations under way.
+/// A shared handle to a simulated file, held by directory entries, tokens, open files and in-flight
+/// operations.
 #[derive(Clone)]
 pub(crate) struct SimFile {
     inode: Arc<OneThread<Inode>>,
@@ -42,12 +43,13 @@ impl fmt::Debug for SimFile {
     }
 }
 
-/// The bytes of a file, twice: as processes see them (page cache), and as the device has them for certain.
+/// The two versions of a file's bytes: those that processes see (the page cache), and those that
+/// are certain to be on the device.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Inode {
     seen: Content,
     synced: Content,
-    /// Pages in which the two may differ, and since when.
+    /// The dirty pages, each with the time at which it became dirty.
     dirty: BTreeMap<u64, u64>,
     /// When the file last became longer.
     grown_ns: u64,
@@ -66,7 +68,7 @@ impl Inode {
         self.seen.len
     }
 
-    /// Reads what there is from `at`; returns how much.
+    /// Reads from offset `at` up to the end of the file, and returns the number of bytes read.
     pub(in crate::sim) fn read(&self, at: u64, into: &mut [u8]) -> usize {
         self.seen.read(at, into)
     }
@@ -76,7 +78,7 @@ impl Inode {
         self.seen.unwritten(at)
     }
 
-    /// A write that a power cut may undo or tear until it is synced.
+    /// Performs a buffered write, which a power failure may undo or tear until it is synced.
     pub(in crate::sim) fn write(&mut self, at: u64, bytes: &[u8], moment: Moment) {
         for (page, _, _) in parts(at, bytes.len()) {
             self.soil(page, moment);
@@ -87,7 +89,7 @@ impl Inode {
         self.seen.write(at, bytes);
     }
 
-    /// A write that survives a power cut, with all of its pages.
+    /// Performs a durable write. Every page that it touches survives a power failure.
     pub(in crate::sim) fn write_through(&mut self, at: u64, bytes: &[u8]) {
         self.seen.write(at, bytes);
         for (page, _, _) in parts(at, bytes.len()) {
@@ -96,7 +98,7 @@ impl Inode {
         self.synced.len = self.synced.len.max(at + bytes.len() as u64);
     }
 
-    /// Makes everything from `at` on zero, and whole pages such that were never written.
+    /// Zeroes the file from offset `at` on, turning whole pages into holes.
     pub(in crate::sim) fn zero_from(&mut self, at: u64, moment: Moment) {
         let next = at.next_multiple_of(PAGE_BYTES as u64).min(self.seen.len);
         if at < next && self.seen.page(at / PAGE_BYTES as u64).is_some() {
@@ -120,12 +122,12 @@ impl Inode {
         }
     }
 
-    /// The pages that a sync which begins now makes safe.
+    /// Returns the dirty pages, which an fsync that starts now makes durable.
     pub(in crate::sim) fn dirty(&self) -> Vec<u64> {
         self.dirty.keys().copied().collect()
     }
 
-    /// A sync that began when `pages` were dirty, and the length was `len`, took place.
+    /// Completes an fsync that started when `pages` were dirty and the length was `len`.
     pub(in crate::sim) fn synced(&mut self, pages: &[u64], len: u64) {
         for page in pages {
             self.settle(*page);
@@ -133,21 +135,23 @@ impl Inode {
         self.synced.len = self.synced.len.max(len);
     }
 
-    /// A sync of these pages has failed: they are taken for clean, and the device does not have them.
+    /// Models a failed fsync by marking `pages` clean without writing them to the device.
     pub(in crate::sim) fn forget(&mut self, pages: &[u64]) {
         for page in pages {
             self.dirty.remove(page);
         }
     }
 
-    /// The pages of a range.
+    /// Returns the indices of the pages that a byte range touches.
     pub(in crate::sim) fn pages_of(at: u64, len: usize) -> Vec<u64> {
         parts(at, len).map(|(page, _, _)| page).collect()
     }
 
-    /// The power fails. What was written for long, and not synced, is there; of the rest each page is the old or the new one, or torn
-    /// by sector, by seed. One that the device never had is there whole or not at all: a file system says that it has a block
-    /// once that is written. The length is the old or the new one.
+    /// Applies a power failure. Pages that were dirty for longer than the writeback delay survive.
+    /// The seed decides whether each other dirty page is old, new, or torn by sector.
+    ///
+    /// A newly allocated page is never torn, because a file system records a block only after
+    /// writing it. The length is either the old or the new one.
     pub(in crate::sim) fn lose_power(&mut self, rng: &mut Rng, moment: Moment, torn_ppm: u32) {
         for (page, since_ns) in std::mem::take(&mut self.dirty) {
             let new = self.seen.page(page).cloned();
@@ -167,7 +171,8 @@ impl Inode {
         self.seen = self.synced.clone();
     }
 
-    /// A page is about to change. What it was for long the device has.
+    /// Marks a page dirty before it changes. If it was already due for writeback, its current
+    /// content reaches the device first.
     fn soil(&mut self, page: u64, moment: Moment) {
         let since_ns = self.dirty.get(&page);
         if since_ns.is_some_and(|since_ns| moment.has_written(*since_ns)) {
@@ -176,14 +181,14 @@ impl Inode {
         self.dirty.entry(page).or_insert(moment.now_ns);
     }
 
-    /// The device has the page as it is.
+    /// Writes a page to the device and marks it clean.
     fn settle(&mut self, page: u64) {
         self.synced.set_page(page, self.seen.page(page).cloned());
         self.dirty.remove(&page);
     }
 }
 
-/// Some sectors are new.
+/// Copies a random subset of the new page's sectors over the old page.
 fn tear(old: &mut Page, new: &Page, rng: &mut Rng) {
     for at in (0..PAGE_BYTES).step_by(SECTOR_BYTES) {
         if rng.bool() {
@@ -233,7 +238,7 @@ mod tests {
         assert!(kept > 100 && lost > 100, "{kept} kept, {lost} lost");
     }
 
-    /// A page in the middle may be the one that is missing, and for certain only for as long as the system keeps it.
+    /// Any new page can become a hole, even one in the middle, but only until it is written back.
     #[test]
     fn a_new_page_is_there_or_a_hole_until_the_system_has_written_it() {
         let faults = DiskFaults {

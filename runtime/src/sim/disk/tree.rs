@@ -18,22 +18,23 @@ use crate::{
     sim::errno,
 };
 
-/// What a name leads to.
+/// An entry in the directory tree.
 #[derive(Clone, Debug)]
 enum Node {
     Directory,
     File(SimFile),
-    /// A heap block; holders keep it when the name goes.
+    /// A shared-memory file. Existing mappings keep its heap block after it is unlinked.
     Shared(Region),
 }
 
-/// A host's names. The root, and the empty path as the working directory, always exist.
+/// A host's directory tree. The root and the working directory (the empty path) always exist.
 ///
-/// Names of durable files survive a power cut when their directory was synced; directories always do; shared memory never.
+/// A durable file's entry survives a power failure if its directory was synced. Directories always
+/// survive. Shared-memory files do not, except as `DiskFaults::keeps_mapped` allows.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Tree {
     nodes: BTreeMap<PathBuf, Node>,
-    /// The names of durable files as the device has them.
+    /// The directory entries of durable files as they are on the device.
     synced: BTreeMap<PathBuf, SimFile>,
     pub(in crate::sim) faults: DiskFaults,
 }
@@ -74,7 +75,7 @@ impl Tree {
         Ok(entries)
     }
 
-    /// Opens a durable file; a new one of some length needs that much of `room`.
+    /// Opens a durable file. Creating one longer than `room`, the free space, fails with `ENOSPC`.
     pub(in crate::sim) fn open_file(
         &mut self,
         path: &Path,
@@ -106,7 +107,7 @@ impl Tree {
         }
     }
 
-    /// Renames, replacing a target that is no directory, and syncs the directory.
+    /// Renames a file, replacing any target that is not a directory, and syncs the directory.
     pub(in crate::sim) fn rename(&mut self, from: &Path, to: &Path) -> Result<(), IoFailure> {
         self.must_have_directory(to)?;
         match (self.nodes.get(from), self.nodes.get(to)) {
@@ -133,7 +134,7 @@ impl Tree {
         }
     }
 
-    /// A heap block under a name, in place of what had it.
+    /// Creates a shared-memory file as a heap block, replacing any file at `path`.
     pub(in crate::sim) fn create_shared(
         &mut self,
         path: &Path,
@@ -156,13 +157,13 @@ impl Tree {
         match self.nodes.get(path) {
             Some(Node::Shared(region)) => Ok(region.clone()),
             Some(Node::Directory) => Err(errno(libc::EISDIR)),
-            // Durable files are never mapped by us.
+            // Taranis never maps durable files.
             Some(Node::File(_)) => Err(errno(libc::ENODEV)),
             None => Err(errno(libc::ENOENT)),
         }
     }
 
-    /// Bytes that its durable files take.
+    /// Returns the total length of all durable files.
     pub(in crate::sim) fn used_bytes(&self) -> u64 {
         let files = self.nodes.values().filter_map(|node| match node {
             Node::File(file) => Some(file.with(|inode| inode.len())),
@@ -171,13 +172,13 @@ impl Tree {
         files.sum()
     }
 
-    /// The moment for what is written now.
+    /// Returns the current time together with this disk's writeback delay.
     pub(in crate::sim) fn moment(&self, now_ns: u64) -> Moment {
         Moment::of(now_ns, &self.faults)
     }
 
-    /// The power fails: shared memory is gone, files are torn, and of each name whose directory was not synced the old or
-    /// the new state is there, by seed.
+    /// Applies a power failure. Shared memory is lost, and files may be torn. The seed decides
+    /// whether each unsynced directory entry has its old or new state.
     pub(in crate::sim) fn lose_power(&mut self, rng: &mut Rng, now_ns: u64) {
         let keeps_mapped = self.faults.keeps_mapped;
         self.nodes.retain(|path, node| match node {
@@ -266,7 +267,8 @@ impl Node {
     }
 }
 
-/// What a power cut leaves of a mapped file on a disk: whoever held it is gone.
+/// Returns a mapped on-disk file as it is after a power failure: a new region that is either a full
+/// copy or all zeros.
 fn left_of(region: &Region, rng: &mut Rng) -> Region {
     let left = Region::heap(region.len());
     if rng.bool() {
@@ -279,10 +281,10 @@ fn left_of(region: &Region, rng: &mut Rng) -> Region {
     left
 }
 
-/// Where shared memory is that lies on no disk.
+/// The directory of shared-memory files that are not backed by a disk.
 const MEMORY: &str = "/dev/shm";
 
-/// The root of absolute names, or of relative ones.
+/// Returns whether `path` is `/` or the empty path.
 fn is_root(path: &Path) -> bool {
     path.parent().is_none()
 }

@@ -8,19 +8,21 @@ use fastrand::Rng;
 use super::{Due, Fate, Leaving, Network, OnWire, Packet, SocketId};
 use crate::sim::{HostId, random::happens, settings::Link};
 
-/// How a datagram's way ended.
+/// The result of a datagram's arrival at its destination host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Arrival {
-    /// In the buffers of this many sockets.
+    /// The datagram was queued at this many sockets.
     Queued(usize),
-    /// At a socket whose buffer was full.
+    /// The datagram was dropped, because the socket's receive buffer was full.
     Overflowed,
-    /// Where no socket was; the sender if it is connected, and how long the way back is.
+    /// No socket matched. If the sender is connected and reachable, this holds its socket and the
+    /// delay of the port unreachable error.
     NoSocket(Option<(SocketId, u64)>),
 }
 
 impl Network {
-    /// Puts one datagram onto each link it takes: one, or one per host with a member of its group.
+    /// Sends a datagram over the link to its destination host or, for multicast, to each host with
+    /// a member of the group.
     pub(super) fn launch(
         &mut self,
         leaving: &Leaving<'_>,
@@ -58,7 +60,7 @@ impl Network {
         }
     }
 
-    /// A datagram at the end of its way.
+    /// Delivers a datagram to the matching sockets on its destination host.
     pub(in crate::sim) fn arrive(&mut self, packet: Packet) -> Arrival {
         self.close_dropped();
         if packet.to.ip().is_multicast() {

@@ -26,13 +26,13 @@ use crate::io::{InterfaceAddress, IoFailure, SocketOptions};
 
 /// The longest payload of a UDP datagram.
 const LONGEST_DATAGRAM: usize = 65_507;
-/// Datagrams joined in one receive at most, and their bytes.
+/// The maximum number of datagrams, and of bytes, that `UDP_GRO` coalesces into one receive.
 const JOINED: usize = 64;
 const JOINED_BYTES: usize = 65_535;
-/// Ports given out for port 0: Linux's range.
+/// Linux's ephemeral port range, used for binds to port 0.
 const EPHEMERAL: std::ops::Range<u16> = 32_768..61_000;
 
-/// All sockets of all hosts, and the links between these.
+/// The sockets of all hosts, and the links between the hosts.
 pub(super) struct Network {
     sockets: BTreeMap<SocketId, SimSocket>,
     ports: BTreeMap<(HostId, u16), Vec<SocketId>>,
@@ -50,7 +50,7 @@ pub(super) struct Network {
     dropped: (Sender<SocketId>, Receiver<SocketId>),
 }
 
-/// Sees each datagram as it leaves its host, may change its bytes, and says whether it goes on.
+/// A hook that sees each datagram as it leaves its host, and may modify or drop it.
 pub type Wire = Box<dyn FnMut(&mut OnWire<'_>) -> Fate>;
 
 /// A datagram as it leaves its host.
@@ -58,32 +58,32 @@ pub type Wire = Box<dyn FnMut(&mut OnWire<'_>) -> Fate>;
 pub struct OnWire<'a> {
     /// The sender's address.
     pub from: SocketAddr,
-    /// Where it goes.
+    /// The destination address.
     pub to: SocketAddr,
-    /// Its bytes.
+    /// The payload, which the hook may modify.
     pub bytes: &'a mut [u8],
 }
 
-/// What becomes of a datagram on the wire.
+/// A `Wire` hook's decision about a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It goes on (and may still be lost on its link).
+    /// Forward the datagram. Its link may still lose it.
     Pass,
-    /// It is lost.
+    /// Drop the datagram.
     Lose,
 }
 
-/// What a network may get wrong about a link that is cut.
+/// A deliberate bug in how the simulated network cuts links, for testing checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CutBug {
-    /// It carries on.
+    /// A cut link still carries datagrams.
     Leaks,
-    /// It stays cut when it is healed.
+    /// A link stays cut after it is restored.
     Lasts,
 }
 
-/// A datagram under way.
+/// A datagram in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Packet {
     pub(super) from: SocketAddr,
@@ -110,7 +110,7 @@ struct Leaving<'a> {
     bytes: &'a [u8],
 }
 
-/// A datagram's arrival: when, and what.
+/// A datagram with its arrival time.
 pub(super) type Due = (u64, Packet);
 
 impl Network {
@@ -141,7 +141,7 @@ impl Network {
         self.addresses.retain(|_, owner| *owner != host);
     }
 
-    /// The addresses of a host's interfaces: `lo`, and `eth0` with all that lead to the host.
+    /// Returns a host's interface addresses: the loopback ones on `lo`, and all others on `eth0`.
     pub(super) fn interfaces_of(&self, host: HostId) -> Vec<InterfaceAddress> {
         let own = self.addresses.iter().filter(|(_, owner)| **owner == host);
         let own = own.map(|(ip, _)| InterfaceAddress {
@@ -231,8 +231,8 @@ impl Network {
         local.port() != 0 && self.conflicts(host, local, options.reuse_address)
     }
 
-    /// Takes a send: what arrives when goes to `due`. Order, errors and partial sends are those of `sendmsg` with
-    /// `MSG_DONTWAIT`.
+    /// Sends datagrams and appends them to `due` with their arrival times. Ordering, errors and
+    /// partial sends match `sendmsg` with `MSG_DONTWAIT`.
     pub(super) fn send(
         &mut self,
         sending: &Sending<'_>,
@@ -272,7 +272,7 @@ impl Network {
             _ => self.source_ip(host, local.ip(), to.ip())?,
         };
         let from = SocketAddr::new(ip, local.port());
-        // A datagram without bytes is one, too; chunks would make none of it.
+        // An empty datagram is valid, but `chunks` would yield nothing for it.
         let empty = (len == 0).then_some(&[][..]);
         for bytes in empty.into_iter().chain(sending.bytes[..taken].chunks(step)) {
             let leaving = Leaving {
@@ -287,8 +287,9 @@ impl Network {
         Ok(taken)
     }
 
-    /// The next datagram in a socket's buffer, by seed with those behind it that the system may join to it (`UDP_GRO`):
-    /// of one sender, and all of one length but the last, which may be shorter.
+    /// Takes the next datagram from a socket's buffer. Depending on the seed, it also takes those
+    /// that `UDP_GRO` could coalesce with it: from the same sender and of the same length, except
+    /// that the last may be shorter.
     pub(super) fn receive(&mut self, socket: SocketId, rng: &mut Rng) -> Option<Vec<Packet>> {
         let joins = happens(rng, self.settings.joined_ppm);
         let socket = self.sockets.get_mut(&socket)?;
@@ -318,7 +319,8 @@ impl Network {
         self.sockets.get(&socket).is_some_and(SimSocket::has_mail)
     }
 
-    /// An earlier datagram of a connected socket found no socket: its next send says so.
+    /// Records a port unreachable error on a connected socket, so that its next send fails with
+    /// `ECONNREFUSED`.
     pub(super) fn refuse(&mut self, socket: SocketId) {
         if let Some(socket) = self.sockets.get_mut(&socket) {
             socket.refused = true;
@@ -355,7 +357,7 @@ impl Network {
         }
     }
 
-    /// The host an address leads to, seen from `host`.
+    /// Returns the host that `ip` refers to when `host` uses it.
     fn host_of(&self, host: HostId, ip: IpAddr) -> Option<HostId> {
         if ip.is_loopback() {
             return Some(host);

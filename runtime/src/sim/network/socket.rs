@@ -13,15 +13,15 @@ use crate::{
     sim::{HostId, ProcessId},
 };
 
-/// Names a socket of the world; never used twice.
+/// The id of a simulated socket. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SocketId(pub(super) u64);
 
-/// What a token holds: dropping it closes the socket.
+/// The owning handle inside a socket token. Dropping it closes the socket.
 #[derive(Debug)]
 pub(crate) struct SocketHandle {
     id: SocketId,
-    /// `None` once it was adopted.
+    /// The channel that closes the socket on drop, or `None` once an agent has adopted it.
     close: Option<Sender<SocketId>>,
 }
 
@@ -33,7 +33,7 @@ impl SocketHandle {
         }
     }
 
-    /// The socket, which the caller closes from now on.
+    /// Returns the socket's id and makes the caller responsible for closing it.
     pub(crate) fn into_id(mut self) -> SocketId {
         self.close = None;
         self.id
@@ -59,7 +59,7 @@ pub(in crate::sim) struct SimSocket {
     pub(super) local: SocketAddr,
     pub(super) peer: Option<SocketAddr>,
     pub(super) group: Option<IpAddr>,
-    /// Address of the interface that it hears groups on and sends to them over, if it chose one.
+    /// The address of the interface for sending and receiving multicast, if one was chosen.
     pub(super) interface: Option<IpAddr>,
     pub(super) reuses_address: bool,
     pub(super) takes_segments: bool,
@@ -67,13 +67,13 @@ pub(in crate::sim) struct SimSocket {
     pub(super) refused: bool,
     send_buffer_bytes: usize,
     receive_buffer_bytes: usize,
-    /// Until when the device is busy with what was sent, in picoseconds.
+    /// The time until which the network device is busy with earlier sends, in picoseconds.
     busy_until_ps: u128,
     queue: VecDeque<Packet>,
     queued_bytes: usize,
 }
 
-/// What the system charges a receive buffer for a datagram beyond its bytes.
+/// The bytes of receive buffer that the kernel charges per datagram in addition to the payload.
 const OVERHEAD_BYTES: usize = 256;
 
 impl SimSocket {
@@ -108,7 +108,8 @@ impl SimSocket {
         }
     }
 
-    /// Whether it has joined a group, on the interface that leads to a sender: what was sent over loopback stays on its host.
+    /// Returns whether this socket receives `group` from the given sender. It must have joined the
+    /// group on the matching interface, and loopback traffic stays on its host.
     pub(super) fn hears(&self, group: IpAddr, (host, from): (HostId, IpAddr)) -> bool {
         let is_on_loopback = self.interface.is_some_and(|ip| ip.is_loopback());
         self.group == Some(group)
@@ -116,8 +117,8 @@ impl SimSocket {
             && (!is_on_loopback || self.host == host)
     }
 
-    /// Puts up to `len` bytes into the send buffer, `step` at a time; returns how many it had room for. A datagram longer
-    /// than the whole buffer has room when the buffer is empty.
+    /// Puts up to `len` bytes into the send buffer, `step` at a time, and returns how many fit. An
+    /// empty buffer accepts even a datagram that is larger than the buffer.
     pub(super) fn occupy(&mut self, len: usize, step: usize, now_ns: u64, byte_ps: u64) -> usize {
         let now_ps = u128::from(now_ns) * 1_000;
         let byte_ps = u128::from(byte_ps);
@@ -151,7 +152,7 @@ impl SimSocket {
         !self.queue.is_empty()
     }
 
-    /// The next datagram, if it fits.
+    /// Takes the next datagram if `fits` accepts it.
     pub(super) fn take_if(&mut self, fits: impl FnOnce(&Packet) -> bool) -> Option<Packet> {
         if fits(self.queue.front()?) {
             self.take()

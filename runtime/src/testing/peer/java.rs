@@ -21,7 +21,7 @@ pub struct Java {
 }
 
 impl Java {
-    /// A program in the file `program`; a test's working directory is its crate's folder.
+    /// Creates a command for the source file `program`. A test's working directory is its crate.
     pub fn new(program: impl AsRef<Path>) -> Self {
         Self {
             program: program.as_ref().to_owned(),
@@ -31,8 +31,8 @@ impl Java {
         }
     }
 
-    /// Compiles the program now, into a directory of the caller's choice. Returns `None` in the same
-    /// cases as [`Self::start`].
+    /// Compiles the program now, into a directory of the caller's choice. Returns `None` in the
+    /// same cases as [`Self::start`].
     ///
     /// # Panics
     /// If something is missing although `TARANIS_REQUIRE_PEERS` is 1, or if it does not compile.

@@ -10,7 +10,7 @@
 //! use taranis_runtime::testing::peer::Peer;
 //!
 //! let Some(mut driver) = Peer::java("tests/peers/Driver.java", &["/dev/shm/taranis-test"]) else {
-//!     return Ok(()); // no Java here: said on standard error
+//!     return Ok(()); // Java is missing, as reported on standard error
 //! };
 //! driver.ready(Duration::from_secs(30))?;
 //! driver.send("counters")?;
@@ -42,16 +42,16 @@ use std::time::{Duration, Instant};
 pub use installation::{AERON_VERSION, aeron_is_at_least, needs_aeron};
 pub use java::Java;
 
-/// The line that says that a program can be talked to begins with this word.
+/// The prefix of the line that a peer prints once it accepts commands.
 pub const READY: &str = "READY";
 
-/// How long a program may take to end after its standard output has.
+/// How long to wait for a program to exit after its standard output closes.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 
 /// How many lines of standard error are kept.
 const COMPLAINTS_MAX: usize = 200;
 
-/// A running program. Dropping it kills it and waits for its end.
+/// A running peer process. Dropping this kills the process and waits for it to exit.
 #[derive(Debug)]
 pub struct Peer {
     name: String,
@@ -66,46 +66,46 @@ pub struct Peer {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeerError {
-    /// Nothing came in time.
+    /// The peer printed no line before the timeout.
     #[error("{name} said nothing for {waited:?}; its last line was {last_line:?}\n{complaints}")]
     Silent {
-        /// The program.
+        /// The name of the program.
         name: String,
-        /// The deadline it was given.
+        /// The timeout.
         waited: Duration,
         /// The last line it printed.
         last_line: String,
         /// Its standard error.
         complaints: String,
     },
-    /// It ended.
+    /// The peer exited or closed its output.
     #[error("{name} ended ({status}); its last line was {last_line:?}\n{complaints}")]
     Ended {
-        /// The program.
+        /// The name of the program.
         name: String,
-        /// How it ended.
+        /// Its exit status.
         status: String,
         /// The last line it printed.
         last_line: String,
         /// Its standard error.
         complaints: String,
     },
-    /// Its first line was not `READY …`.
+    /// The peer's first line was not `READY …`.
     #[error("{name}: expected a line that begins with {READY}, got {line:?}\n{complaints}")]
     NotReady {
-        /// The program.
+        /// The name of the program.
         name: String,
         /// The line that came instead.
         line: String,
         /// Its standard error.
         complaints: String,
     },
-    /// The operating system refused to read, write, wait or start.
+    /// Starting, reading from, writing to or waiting for the peer failed.
     #[error("{name}: {error}")]
     Io {
-        /// The program.
+        /// The name of the program.
         name: String,
-        /// What the system said.
+        /// The underlying I/O error.
         error: io::Error,
     },
 }
@@ -117,7 +117,7 @@ enum Event {
 }
 
 impl Peer {
-    /// Starts a Java program with arguments: [`Java`] in short.
+    /// Starts a Java program with arguments. This is a shorthand for [`Java`].
     pub fn java(program: impl AsRef<Path>, arguments: &[&str]) -> Option<Self> {
         arguments
             .iter()
@@ -144,7 +144,7 @@ impl Peer {
             let sender = sender.clone();
             thread::spawn(move || {
                 forward(output, &sender, Event::Line);
-                // Nobody listens any more once the peer has been dropped.
+                // The receiver is gone if the peer has been dropped.
                 let _ = sender.send(Event::LinesEnded);
             });
         }
@@ -161,7 +161,7 @@ impl Peer {
         })
     }
 
-    /// Waits for the line that begins with `READY`, which must be the first, and returns the rest of it.
+    /// Waits for the first line, which must begin with `READY`, and returns the rest of it.
     pub fn ready(&mut self, within: Duration) -> Result<String, PeerError> {
         let line = self.line(within)?;
         match line.strip_prefix(READY) {
@@ -212,7 +212,7 @@ impl Peer {
         })
     }
 
-    /// Ends its standard input, which asks it to end, and waits until it has.
+    /// Closes the peer's standard input, which asks it to exit, and waits until it has.
     pub fn finish(mut self, within: Duration) -> Result<ExitStatus, PeerError> {
         self.input = None;
         let started = Instant::now();
@@ -223,14 +223,14 @@ impl Peer {
                 Err(error) => return Err(error),
             }
         }
-        // It has closed its output, which a Java program does only by ending.
+        // The peer has closed its output, which a Java program does only by exiting.
         self.child.wait().map_err(|error| PeerError::Io {
             name: self.name.clone(),
             error,
         })
     }
 
-    /// Kills it as a crash would (SIGKILL), and waits for its end.
+    /// Kills the peer with SIGKILL, as in a crash, and waits for it to exit.
     pub fn kill(mut self) -> Result<ExitStatus, PeerError> {
         let killed = self.child.kill().and_then(|()| self.child.wait());
         killed.map_err(|error| PeerError::Io {
@@ -245,7 +245,8 @@ impl Peer {
     }
 
     fn ended(&mut self) -> PeerError {
-        // Its output has ended, so it is about to end: what it complained of and its status are on their way.
+        // The peer's output has closed, so it is about to exit. Wait for the rest of its standard
+        // error and for its exit status.
         let started = Instant::now();
         while let Ok(event) = self.events.recv_timeout(LAST_WORDS) {
             if let Event::Complaint(line) = event {
@@ -282,7 +283,7 @@ impl Peer {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        // It may have ended already, which is as good.
+        // Errors are ignored, because the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
