@@ -155,7 +155,7 @@ impl DirectoryLock {
                 huge_page,
             });
         }
-        let source = io::Error::other("the file was replaced again and again while being locked");
+        let source = io::Error::other("the file was replaced repeatedly while being locked");
         Err(LockError::Io { path, source })
     }
 

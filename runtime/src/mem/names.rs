@@ -228,7 +228,7 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<Region>) -> io:
 
 #[expect(
     clippy::disallowed_types,
-    reason = "for chores and start-up, which open files of the system"
+    reason = "blocking operations and start-up code open real files"
 )]
 fn create_new(path: &Path) -> io::Result<fs::File> {
     match fs::remove_file(path) {

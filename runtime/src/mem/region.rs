@@ -78,10 +78,7 @@ impl Region {
 
     /// Reads a file into a heap region. Other processes see only the changes that
     /// [`Self::write_out`] has written back.
-    #[expect(
-        clippy::disallowed_types,
-        reason = "for start-up, which opens files of the system"
-    )]
+    #[expect(clippy::disallowed_types, reason = "start-up code opens real files")]
     pub(crate) fn copy_of(file: fs::File, len: usize) -> io::Result<Self> {
         let mut bytes = vec![0; len];
         file.read_exact_at(&mut bytes, 0)?;
@@ -328,7 +325,7 @@ unsafe impl<A: Sync> Sync for Pinned<A> {}
 
 #[expect(
     clippy::disallowed_types,
-    reason = "a region keeps what its bytes come from"
+    reason = "a copied region keeps its file open"
 )]
 enum Keeper {
     Mapped {

@@ -88,7 +88,7 @@ pub(crate) fn keep_in_place(file: &impl AsRawFd) {
 /// length is set, and a warning is logged once.
 #[expect(
     clippy::disallowed_types,
-    reason = "for chores and start-up, which open files of the system"
+    reason = "blocking operations and start-up code open real files"
 )]
 pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
     static SAID: Once = Once::new();
@@ -106,7 +106,7 @@ pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
         return Err(error);
     }
     SAID.call_once(|| {
-        tracing::warn!("fallocate: {error}; files get their blocks as they are written, so a full disk is met only then");
+        tracing::warn!("fallocate: {error}; files are not preallocated, so a full disk is detected only when they are written");
     });
     file.set_len(len)
 }

@@ -76,7 +76,7 @@ impl Span {
 /// An error for an access to a region that is out of bounds or misaligned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{len} bytes at offset {offset} (aligned to {alignment}) do not lie inside a region of {region_len} bytes"
+    "{len} bytes at offset {offset} (required alignment {alignment}) are misaligned or outside a region of {region_len} bytes"
 )]
 pub struct OutOfRegion {
     /// The offset of the access.

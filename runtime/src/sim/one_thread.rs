@@ -28,7 +28,7 @@ impl<T> OneThread<T> {
     pub(crate) fn with<R>(&self, use_it: impl FnOnce(&mut T) -> R) -> R {
         let Some(value) = self.value.peek() else {
             panic!(
-                "a simulated world belongs to the thread that made it ({:?}); it was used from another",
+                "a simulation may be used only on the thread that created it ({:?})",
                 self.value.owner().id()
             );
         };

@@ -68,7 +68,7 @@ impl Delay {
     pub const fn between(least_ns: u64, most_ns: u64) -> Self {
         assert!(
             least_ns <= most_ns,
-            "a delay's least_ns is not above its most_ns"
+            "a delay's least_ns must not exceed its most_ns"
         );
         Self { least_ns, most_ns }
     }

@@ -159,7 +159,7 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
             thread.idle_turns = if is_idle { thread.idle_turns + 1 } else { 0 };
             assert!(
                 thread.idle_turns < IDLE_TURNS_MAX,
-                "a thread of {} asks for turn after turn, and does nothing",
+                "a thread of {} keeps requesting duty cycles without doing work",
                 world.with(|world| world.process(process).name.clone())
             );
         }

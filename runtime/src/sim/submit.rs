@@ -125,7 +125,7 @@ impl Inner {
 
     fn thread(&mut self, thread: u32) -> &mut ThreadIo {
         let io = self.threads.get_mut(&thread);
-        io.expect("a thread that goes on is in the table")
+        io.expect("a running thread is in the table")
     }
 
     fn receive(&mut self, io: &mut ThreadIo, at: usize) {
@@ -184,7 +184,7 @@ impl Inner {
                 interest,
             } => {
                 let SocketSource::Simulated(handle) = token.source else {
-                    panic!("a socket of the system was adopted in a simulated world");
+                    panic!("a real socket was adopted in a simulation");
                 };
                 let open = OpenSocket {
                     handle: socket,
@@ -422,7 +422,7 @@ impl Inner {
 impl OpenFile {
     fn of(handle: File, token: FileToken) -> Self {
         let FileSource::Simulated(file) = token.source else {
-            panic!("a file of the system was adopted in a simulated world");
+            panic!("a real file was adopted in a simulation");
         };
         Self {
             handle,

@@ -120,12 +120,12 @@ impl AgentIo {
     pub(super) fn socket(&self, handle: Socket) -> OpenSocket {
         let open = self.sockets[usize::from(handle.slot)];
         open.filter(|open| open.handle == handle)
-            .expect("the desk hands out handles of adopted sockets only")
+            .expect("the I/O queues issue handles only for adopted sockets")
     }
 
     pub(super) fn file(&mut self, handle: File) -> &mut OpenFile {
         let open = self.files[usize::from(handle.slot)].as_mut();
         open.filter(|open| open.handle == handle)
-            .expect("the desk hands out handles of adopted files only")
+            .expect("the I/O queues issue handles only for adopted files")
     }
 }

@@ -65,7 +65,7 @@ pub fn bytes(hex: &str) -> Vec<u8> {
                 .try_fold(0, |value, byte| Some(value * 16 + digit(byte)?));
             match value.map(u8::try_from) {
                 Some(Ok(byte)) => byte,
-                _ => panic!("{hex:?} is not a row of hexadecimal bytes"),
+                _ => panic!("{hex:?} is not a hexadecimal string"),
             }
         })
         .collect()

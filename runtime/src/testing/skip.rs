@@ -1,7 +1,7 @@
 //! Reports that a test skips something because a program or a feature of the machine is missing.
 #![expect(
     clippy::disallowed_methods,
-    reason = "a test is told by its environment what it may leave out"
+    reason = "an environment variable decides whether tests may be skipped"
 )]
 
 use std::io::Write as _;

@@ -4,7 +4,7 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "other threads and processes live in real time, and take turns"
+    reason = "tests wait in real time for other threads and processes, and share a lock"
 )]
 
 pub use crate::compat::waiting::*;
@@ -28,7 +28,7 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting: {what}");
         thread::sleep(LOOK_AGAIN);
     }
 }

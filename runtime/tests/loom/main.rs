@@ -6,7 +6,7 @@
 //! was seen to fail when a memory ordering or the order of stores in that code was changed, and its
 //! comment says which.
 #![cfg(loom)]
-#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod broadcast;
 mod counters;

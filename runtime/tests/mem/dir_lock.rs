@@ -1,7 +1,7 @@
 //! Tests of the directory lock, a kernel lock that is released when its process dies.
 #![expect(
     clippy::disallowed_methods,
-    reason = "a test harness: the second process is this binary, told by its environment what to do"
+    reason = "the test runs this binary as a child process, configured by an environment variable"
 )]
 
 use std::{

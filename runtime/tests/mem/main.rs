@@ -1,5 +1,5 @@
 //! Agrona's primitives over shared memory (spec 01 §3–§7).
-#![expect(clippy::unwrap_used, reason = "a test that can't go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod broadcast;
 mod counters;

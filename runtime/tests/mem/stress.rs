@@ -99,7 +99,7 @@ fn receivers_get_whole_messages_in_order_or_are_told() {
                     let outcome = receiver.receive(|_, bytes| {
                         let number = check(bytes, 512);
                         assert!(number >= next, "{number} after {next}");
-                        assert!(number == next || told, "{next} is lost without a word");
+                        assert!(number == next || told, "{next} was lost without an error");
                         next = number + 1;
                         told = false;
                     });

@@ -77,7 +77,7 @@ pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadBroadcast> {
 pub enum BadBroadcast {
     /// The capacity is not a power of two, or out of range.
     #[error(
-        "a region of {region_len} bytes is no broadcast buffer: its length less 128 is a power of two from 8 to 1073741824"
+        "a region of {region_len} bytes cannot hold a broadcast buffer: its length minus 128 must be a power of two from 8 to 1073741824"
     )]
     Length {
         /// Length of the region.

@@ -167,7 +167,7 @@ pub enum ReceiveError {
     Lapped,
     /// A record has an invalid length, because a process corrupted the buffer.
     #[error(
-        "the broadcast record at position {position} has length {length}, which is no record's"
+        "the broadcast record at position {position} is corrupt: its length {length} is invalid"
     )]
     Corrupt {
         /// Position of the record.

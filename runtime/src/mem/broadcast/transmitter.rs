@@ -115,7 +115,7 @@ pub enum Refused {
         type_id: i32,
     },
     /// The message is longer than an eighth of the buffer.
-    #[error("a message of {len} bytes: the longest in this buffer has {max}")]
+    #[error("a message of {len} bytes exceeds this buffer's maximum of {max}")]
     TooLong {
         /// The length of the message.
         len: usize,

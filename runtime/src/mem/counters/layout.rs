@@ -116,7 +116,7 @@ pub(super) struct Slot {
 pub enum BadCounters {
     /// The values region holds no counter, or the metadata region holds fewer counters than it.
     #[error(
-        "{values_len} bytes of counter values with {metadata_len} of metadata: needs at least 128, with 512 of metadata per 128"
+        "{values_len} bytes of counter values with {metadata_len} bytes of metadata: at least 128 bytes of values are required, and 512 bytes of metadata for every 128"
     )]
     Lengths {
         /// Length of the values.

@@ -275,7 +275,7 @@ pub enum MarkFileError {
         kind: Kind,
     },
     /// The file is too short for its header and error log.
-    #[error("a mark file of {len} bytes: needs at least {min}")]
+    #[error("a mark file of {len} bytes is too short: the minimum is {min}")]
     TooShort {
         /// The file's length.
         len: usize,

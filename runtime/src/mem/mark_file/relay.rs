@@ -39,7 +39,7 @@ pub struct MarkAgent(Vec<MarkRelay>);
 
 /// A failure to write a heartbeat. Other processes may conclude that the owner is dead.
 #[derive(Debug, thiserror::Error)]
-#[error("a mark file can't be written, and is tried again: {0}")]
+#[error("failed to write a mark file, will retry: {0}")]
 struct MarkRefused(#[source] io::Error);
 
 /// Stores heartbeats on the owner's behalf while its thread is stalled.

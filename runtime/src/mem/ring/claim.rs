@@ -145,7 +145,7 @@ pub enum Refused {
         type_id: i32,
     },
     /// The message is longer than an eighth of the ring buffer.
-    #[error("a message of {len} bytes: the longest in this ring has {max}")]
+    #[error("a message of {len} bytes exceeds this ring buffer's maximum of {max}")]
     TooLong {
         /// The length of the message.
         len: usize,

@@ -86,7 +86,7 @@ pub(super) fn capacity_of(region_len: usize) -> Result<usize, BadRing> {
 pub enum BadRing {
     /// The capacity is not a power of two, or out of range.
     #[error(
-        "a region of {region_len} bytes is no ring: its length less 768 is a power of two from 8 to 1073741824"
+        "a region of {region_len} bytes cannot hold a ring buffer: its length minus 768 must be a power of two from 8 to 1073741824"
     )]
     Length {
         /// Length of the region.

@@ -162,7 +162,7 @@ impl Drop for Batch<'_> {
 /// bytes claimed from that record on were skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the ring record at position {position} has length {length}, which is no record's; {skipped} bytes were skipped"
+    "the ring record at position {position} is corrupt: its length {length} is invalid; {skipped} bytes were skipped"
 )]
 pub struct CorruptRecord {
     /// Position of the record.

@@ -276,7 +276,7 @@ fn left_of(region: &Region, rng: &mut Rng) -> Region {
         let copied = region
             .read(0, &mut bytes)
             .and_then(|()| left.write(0, &bytes));
-        copied.expect("both are as long");
+        copied.expect("both regions have the same length");
     }
     left
 }

@@ -24,7 +24,7 @@
 //! reason; with `TARANIS_REQUIRE_PEERS=1` it fails instead.
 #![expect(
     clippy::disallowed_methods,
-    reason = "a test's peers live in real time, in real processes, and are found through the environment"
+    reason = "test peers are real processes, use real time and are located by environment variables"
 )]
 
 mod classes;
@@ -67,7 +67,7 @@ pub struct Peer {
 #[non_exhaustive]
 pub enum PeerError {
     /// The peer printed no line before the timeout.
-    #[error("{name} said nothing for {waited:?}; its last line was {last_line:?}\n{complaints}")]
+    #[error("{name} printed nothing for {waited:?}; its last line was {last_line:?}\n{complaints}")]
     Silent {
         /// The name of the program.
         name: String,
