@@ -25,12 +25,14 @@ use crate::{
     counters::{KEY_LENGTH, LABEL_MAX, SystemCounter, type_id},
 };
 
-/// First control protocol that knows of asking for session ids.
+/// The first control protocol version that supports requests for a session id.
 const SESSION_ID_PROTOCOL: SemanticVersion = SemanticVersion::new(1, 0, 0);
 
-/// An attempt to connect, polled until there is a driver or the driver timeout is over.
+/// A connection attempt, which the caller polls until it finds a driver or the driver timeout
+/// expires.
 ///
-/// What comes out is a handle for asking, and the conductor that does the work: an agent to be given a thread.
+/// It yields a handle for submitting requests and the client conductor that processes them. The
+/// conductor is an agent, and the caller must run it.
 #[derive(Debug)]
 pub struct Connect {
     attach: Attach,
@@ -38,10 +40,10 @@ pub struct Connect {
 }
 
 impl Connect {
-    /// Begins now.
+    /// Starts a connection attempt at `now`.
     ///
     /// # Errors
-    /// [`ClientError::Config`] when the settings can't be used.
+    /// [`ClientError::Config`] if the settings are invalid.
     pub fn new(context: Context, handlers: Handlers, now: Now) -> Result<Self, ClientError> {
         context.check()?;
         Ok(Self {
@@ -54,11 +56,12 @@ impl Connect {
         })
     }
 
-    /// Looks for the driver, if it is time to; `None`: not yet.
+    /// Checks for a driver if the next check is due. Returns `None` until the client is connected.
     ///
     /// # Errors
-    /// [`ClientError::Attach`] when there is no driver that can be used, [`ClientError::Config`] when its settings and the
-    /// client's exclude each other, [`ClientError::Closed`] after it has succeeded.
+    /// [`ClientError::Attach`] if there is no usable driver, [`ClientError::Config`] if the
+    /// driver's settings conflict with the client's, and [`ClientError::Closed`] if an earlier call
+    /// has already succeeded.
     pub fn poll(
         &mut self,
         now: Now,
@@ -77,16 +80,16 @@ impl Connect {
         Ok(Some((Aeron(Arc::new(Owner(link))), conductor)))
     }
 
-    /// When the next look is due, in monotonic nanoseconds.
+    /// Returns the time of the next check for a driver, in monotonic nanoseconds.
     pub fn next_look_ns(&self) -> i64 {
         self.attach.next_look_ns()
     }
 }
 
-/// A client, for asking: from any thread, through any number of clones. When the last clone is dropped the client closes, and
-/// with it everything it gave out.
+/// A non-blocking client handle, which can be cloned and used from any thread. Dropping the last
+/// clone closes the client and all its publications, subscriptions and counters.
 ///
-/// Nothing here waits: what is asked for comes through a [`Pending`], polled once per turn.
+/// No method blocks. A request returns a [`Pending`], which the caller polls once per duty cycle.
 #[derive(Clone, Debug)]
 pub struct Aeron(Arc<Owner>);
 
@@ -100,10 +103,12 @@ impl Drop for Owner {
 }
 
 impl Aeron {
-    /// Asks for a publication that may be shared: the driver's other publications of this channel and stream are the same.
+    /// Requests a concurrent publication, which shares its log buffer with the driver's other
+    /// concurrent publications of this channel and stream.
     ///
     /// # Errors
-    /// When the channel is none, the client closed, or the conductor's queue full.
+    /// Fails if the channel is empty or not ASCII, the client is closed, or the conductor's queue
+    /// is full.
     pub fn async_add_publication(
         &self,
         channel: &str,
@@ -114,7 +119,7 @@ impl Aeron {
             .ask(|reply| Ask::AddPublication { stream, reply })
     }
 
-    /// Asks for a publication of its own stream, for one writer.
+    /// Requests an exclusive publication, which has its own session and a single writer.
     ///
     /// # Errors
     /// As [`Aeron::async_add_publication`].
@@ -128,7 +133,8 @@ impl Aeron {
             .ask(|reply| Ask::AddExclusivePublication { stream, reply })
     }
 
-    /// Asks for a subscription; its images come to it, and to the handlers, from then on.
+    /// Requests a subscription. The `handlers` are called when its images become available or
+    /// unavailable.
     ///
     /// # Errors
     /// As [`Aeron::async_add_publication`].
@@ -146,11 +152,12 @@ impl Aeron {
         })
     }
 
-    /// Asks for a counter that lives as long as its handle and this client. Keys have at most 112 bytes, labels 380; types of
-    /// applications begin at 1,000.
+    /// Requests a counter, which exists until its handle or this client is closed. The key may have
+    /// at most 112 bytes and the label 380. Application type ids start at 1,000.
     ///
     /// # Errors
-    /// When key or label is too long, the client closed, or the conductor's queue full.
+    /// Fails if the key or label is too long, the client is closed, or the conductor's queue is
+    /// full.
     pub fn async_add_counter(
         &self,
         type_id: i32,
@@ -161,7 +168,8 @@ impl Aeron {
         self.link().ask(|reply| Ask::AddCounter { spec, reply })
     }
 
-    /// Asks for a counter that outlives this client; one of that type and registration id that is there already is given.
+    /// Requests a static counter, which outlives this client. If a counter with this type id and
+    /// registration id already exists, the request yields that counter.
     ///
     /// # Errors
     /// As [`Aeron::async_add_counter`].
@@ -180,10 +188,11 @@ impl Aeron {
         })
     }
 
-    /// Asks for a session id that no publication of that stream uses. It is not reserved.
+    /// Requests a session id that no publication of the stream uses. The id is not reserved.
     ///
     /// # Errors
-    /// [`ClientError::DriverTooOld`] when the driver can't be asked: choose one at random then.
+    /// [`ClientError::DriverTooOld`] if the driver does not support the request. Choose a random id
+    /// in that case.
     pub fn async_next_session_id(&self, stream_id: i32) -> Result<Pending<i32>, ClientError> {
         let has = self.control_protocol_version();
         if has < SESSION_ID_PROTOCOL {
@@ -198,17 +207,18 @@ impl Aeron {
             .ask(|reply| Ask::NextSessionId { stream_id, reply })
     }
 
-    /// Has a listener told of all counters of the driver that come and go; returns the id to remove it by.
+    /// Registers a listener that is called when any of the driver's counters becomes available or
+    /// unavailable. Returns an id for removing the listener.
     ///
     /// # Errors
-    /// When the client is closed, or the conductor's queue full.
+    /// Fails if the client is closed or the conductor's queue is full.
     pub fn add_counter_listener(&self, listener: CounterListener) -> Result<i64, ClientError> {
         let id = self.next_correlation_id();
         self.link().tell(Ask::AddCounterListener { id, listener })?;
         Ok(id)
     }
 
-    /// Removes a listener, if it is there.
+    /// Removes the counter listener with this id, if there is one.
     ///
     /// # Errors
     /// As [`Aeron::add_counter_listener`].
@@ -216,27 +226,28 @@ impl Aeron {
         self.link().tell(Ask::RemoveCounterListener { id })
     }
 
-    /// All counters of the driver.
+    /// Returns a reader for all of the driver's counters.
     pub fn counters(&self) -> &CountersReader {
         &self.link().counters
     }
 
-    /// Names this client in the driver.
+    /// Returns the id that identifies this client to the driver.
     pub fn client_id(&self) -> i64 {
         self.link().client_id
     }
 
-    /// Takes an id from the driver's counter of ids.
+    /// Allocates a correlation id from the driver's shared id counter.
     pub fn next_correlation_id(&self) -> i64 {
         self.link().cnc.next_correlation_id()
     }
 
-    /// Page size of the driver's files.
+    /// Returns the page size of the driver's files, in bytes.
     pub fn file_page_size(&self) -> usize {
         self.link().cnc.lengths().page_size
     }
 
-    /// What the driver's commands are, by version; 0.0.0 when it does not say.
+    /// Returns the version of the driver's control protocol, or 0.0.0 if the driver does not
+    /// publish one.
     pub fn control_protocol_version(&self) -> SemanticVersion {
         let id = SystemCounter::ControlProtocolVersion.id();
         let counter = self.counters().get(id).filter(|counter| {
@@ -246,29 +257,33 @@ impl Aeron {
         SemanticVersion::from_wire(version.unwrap_or(0))
     }
 
-    /// Whether something was asked that the driver has not answered: an add, a change, or a close.
+    /// Returns whether any request (to add, change or close a resource) still awaits the driver's
+    /// response.
     pub fn has_active_commands(&self) -> bool {
         !self.is_closed() && self.link().signals.outstanding() > 0
     }
 
-    /// Whether the client is closed, or being closed.
+    /// Returns whether the client is closed or closing.
     pub fn is_closed(&self) -> bool {
         self.link().signals.is_closed()
     }
 
-    /// Whether the conductor has closed everything.
+    /// Returns whether the conductor has carried out the close, as opposed to the close only having
+    /// been requested.
     pub fn is_at_end(&self) -> bool {
         self.link().signals.is_at_end()
     }
 
-    /// Asks the conductor to close the client, and with it everything it gave out. It needs a few turns for it.
+    /// Asks the conductor to close the client and all its resources. This takes a few of the
+    /// conductor's duty cycles.
     pub fn close(&self) {
         self.link().signals.ask_to_close();
         self.link().wake();
     }
 
-    /// Wakes the conductor if it sleeps on the thread of [`Client::launch`](super::Client::launch) and the driver has said something new:
-    /// for loops that wait for an image. Two loads otherwise.
+    /// Wakes the conductor if it is sleeping on the thread started by
+    /// [`Client::launch`](super::Client::launch) and the driver has broadcast new events. Call this
+    /// in loops that wait for an image. It costs two loads when there are no new events.
     #[inline]
     pub fn wake_for_events(&self) {
         if let Some(alarm) = self.link().alarm.get() {

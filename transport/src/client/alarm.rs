@@ -9,7 +9,8 @@ use taranis_runtime::{mem::Word64, wakers::Wakers};
 #[derive(Debug)]
 pub(super) struct Alarm {
     wakers: Wakers,
-    /// How far the driver's events go, and how far they went at the last ring for them.
+    /// The tail position of the driver's broadcast. `rung_at` is its value when new events last
+    /// caused a wake-up.
     tail: Word64,
     rung_at: Word64,
 }
@@ -28,11 +29,11 @@ impl Alarm {
         self.wakers.wake();
     }
 
-    /// Two loads, unless there are new events.
+    /// Wakes the conductor if the driver has broadcast new events. Otherwise it costs two loads.
     #[inline]
     pub(super) fn ring_for_events(&self) {
         let tail = self.tail.load_acquire();
-        // Relaxed: of two threads that both ring, one does so in vain.
+        // Relaxed ordering suffices: a race between two threads only causes a redundant wake-up.
         if tail != self.rung_at.load_relaxed() {
             self.rung_at.store_relaxed(tail);
             self.wake();

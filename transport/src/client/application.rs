@@ -20,15 +20,19 @@ use super::{
     subscription::Subscription,
 };
 
-/// Between two looks for an answer.
+/// The sleep between polls while a blocking call waits for the driver.
 const AWAIT_SLEEP: Duration = Duration::from_millis(1);
 
-/// A client whose calls wait for the driver's answers, for applications that own their thread. Dropping it closes the client
-/// and everything it gave out; in one of its own handlers that happens as soon as the handler is through.
+/// A blocking client for applications that own their thread. Its calls wait for the driver's
+/// response.
 ///
-/// After a fatal error (see [`ClientError::is_fatal`]: the driver died, the client was suspended too long) everything it gave
-/// out reports that it is closed. Drop it, and launch another with a clone of the same [`Context`]; nothing has to be dropped
-/// first, nor in any order.
+/// Dropping it closes the client and all its publications, subscriptions and counters. If it is
+/// dropped inside one of its own handlers, it closes as soon as the handler returns.
+///
+/// After a fatal error (see [`ClientError::is_fatal`]), for example when the driver has died or the
+/// process was suspended for too long, all of those resources report that they are closed. To
+/// recover, drop the client and launch another with a clone of the same [`Context`]. The old
+/// handles may be dropped at any time and in any order.
 ///
 /// ```no_run
 /// use taranis_transport::client::{Client, Context, Handlers};
@@ -48,7 +52,7 @@ pub struct Client {
     turns: Turns,
 }
 
-/// Who gives the conductor its turns.
+/// How the client conductor is run: on its own thread, or invoked by the client's owner.
 #[derive(Debug)]
 enum Turns {
     Thread { _kept: SharedClient },
@@ -62,16 +66,18 @@ struct Owned {
 }
 
 impl Client {
-    /// Connects, waiting for a driver up to the driver timeout, and starts a thread for the conductor. It looks for work
-    /// every [`Context::idle_sleep`], and at once for who asks for something or waits for an answer.
+    /// Connects to the driver, waiting up to the driver timeout, and starts a thread for the client
+    /// conductor. The conductor polls for work every [`Context::idle_sleep`], and is woken
+    /// immediately when a caller submits a request or waits for a response.
     ///
     /// # Errors
-    /// When there is no driver, the settings can't be used, or the system refuses the thread.
+    /// Fails if there is no driver, the settings are invalid, or the thread cannot be started.
     pub fn launch(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
         SharedClient::launch(context, handlers).map(Self::from)
     }
 
-    /// As [`Client::launch`], on a thread of that name, core and idle strategy.
+    /// Like [`Client::launch`], but `plan` sets the name, CPU core and idle strategy of the
+    /// conductor's thread.
     ///
     /// # Errors
     /// As [`Client::launch`].
@@ -83,11 +89,11 @@ impl Client {
         SharedClient::launch_on(plan, context, handlers).map(Self::from)
     }
 
-    /// Connects as [`Client::launch`] does, but starts no thread: the conductor gets its turns from [`Client::invoke`] and
-    /// from the calls that wait.
+    /// Connects like [`Client::launch`], but starts no thread. The conductor runs only inside
+    /// [`Client::invoke`] and the blocking calls.
     ///
     /// # Errors
-    /// When there is no driver, or the settings can't be used.
+    /// Fails if there is no driver or the settings are invalid.
     pub fn invoked(context: Context, handlers: Handlers) -> Result<Self, ClientError> {
         let names = RegionMapper::of_files();
         let (aeron, conductor) = connect(context, handlers, &names)?;
@@ -97,13 +103,14 @@ impl Client {
         })
     }
 
-    /// For asking without waiting, and for other threads.
+    /// Returns the non-blocking handle, which can also be cloned for other threads.
     pub fn aeron(&self) -> &Aeron {
         &self.aeron
     }
 
-    /// One turn of the conductor, where it has no thread of its own: at least once per client liveness timeout of the
-    /// driver. Returns the work done.
+    /// Runs one duty cycle of the conductor and returns its work count. Does nothing if the
+    /// conductor has its own thread. Otherwise it must be called at least once per client liveness
+    /// timeout of the driver.
     pub fn invoke(&mut self) -> usize {
         match &mut self.turns {
             Turns::Thread { .. } => 0,
@@ -111,10 +118,12 @@ impl Client {
         }
     }
 
-    /// Waits for an answer, and gives the conductor its turns meanwhile where it has no thread.
+    /// Blocks until `pending` completes. If the conductor has no thread of its own, this runs its
+    /// duty cycles in the meantime.
     ///
     /// # Errors
-    /// The answer's own; [`ClientError::Reentrant`] in one of the client's handlers.
+    /// The request's error, or [`ClientError::Reentrant`] if called from one of the client's
+    /// handlers.
     pub fn wait<T>(&mut self, pending: Pending<T>) -> Result<T, ClientError> {
         pending.wait(|| {
             if self.invoke() == 0 {
@@ -124,10 +133,11 @@ impl Client {
         })
     }
 
-    /// Adds a publication that may be shared.
+    /// Adds a concurrent publication, which several threads may share.
     ///
     /// # Errors
-    /// What the driver refuses, and [`ClientError::NoResponse`].
+    /// Fails if the driver rejects the request, or with [`ClientError::NoResponse`] if it does not
+    /// respond in time.
     pub fn add_publication(
         &mut self,
         channel: &str,
@@ -137,7 +147,7 @@ impl Client {
         self.wait(pending)
     }
 
-    /// Adds a publication for one writer.
+    /// Adds an exclusive publication, which has a single writer.
     ///
     /// # Errors
     /// As [`Client::add_publication`].
@@ -183,7 +193,7 @@ impl Client {
     /// Adds a counter.
     ///
     /// # Errors
-    /// As [`Client::add_publication`], and when key or label is too long.
+    /// As [`Client::add_publication`]. Also fails if the key or label is too long.
     pub fn add_counter(
         &mut self,
         type_id: i32,
@@ -194,8 +204,9 @@ impl Client {
         self.wait(pending)
     }
 
-    /// Closes the client, and waits until the conductor has, unless it is the conductor that calls (in a handler).
-    /// One that was made of a [`SharedClient`] only gives up its share.
+    /// Closes the client and waits for the conductor to finish, unless it is called from a handler
+    /// on the conductor's thread. A client created from a [`SharedClient`] only releases its
+    /// reference to the shared client.
     pub fn close(self) {
         drop(self);
     }

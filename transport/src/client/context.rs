@@ -13,24 +13,24 @@ use taranis_runtime::{
 
 use super::error::ConfigError;
 
-/// Most bytes of a client's name.
+/// The maximum length of a client's name, in bytes.
 pub const CLIENT_NAME_MAX: usize = 100;
 
 const NS_PER_MS: i64 = 1_000_000;
 const NS_PER_S: i64 = 1_000_000_000;
 
-/// A duration that Aeron's variables give as a plain number of milliseconds.
+/// A duration in milliseconds, for settings that Aeron expresses as a plain number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Millis(pub i64);
 
 impl Millis {
-    /// In nanoseconds; saturates.
+    /// Returns the duration in nanoseconds, saturating on overflow.
     pub const fn as_ns(self) -> i64 {
         self.0.saturating_mul(NS_PER_MS)
     }
 }
 
-/// Rounds up, so that no time-out becomes none.
+/// Rounds up, so that a short timeout does not become zero.
 impl From<Duration> for Millis {
     fn from(duration: Duration) -> Self {
         let ms = duration.as_nanos().div_ceil(NS_PER_MS as u128);
@@ -38,7 +38,7 @@ impl From<Duration> for Millis {
     }
 }
 
-/// Also with a unit, as other durations.
+/// Parses a plain number of milliseconds, or a duration with a unit such as `10s`.
 impl Setting for Millis {
     fn parse(text: &str) -> Option<Self> {
         if let Ok(bare) = text.trim().parse() {
@@ -54,40 +54,49 @@ impl Setting for Millis {
 }
 
 settings! {
-    /// Settings of a client. Its handlers are apart, in [`Handlers`](super::Handlers).
+    /// The settings of a client. Callbacks are configured separately, in
+    /// [`Handlers`](super::Handlers).
     ///
     /// ```
     /// use taranis_transport::client::Context;
     ///
-    /// let context = Context { client_name: "prices".into(), ..Context::new("/dev/shm/aeron-trading") };
+    /// let context = Context {
+    ///     client_name: "prices".into(),
+    ///     ..Context::new("/dev/shm/aeron-trading")
+    /// };
     /// assert!(context.check().is_ok());
     /// ```
     pub struct Context {
-        /// The driver's directory. [`Context::from_env`] puts the user's name in place of `default`.
+        /// The media driver's directory. [`Context::from_env`] replaces `default` with the user's
+        /// name.
         pub aeron_dir: PathBuf = "/dev/shm/aeron-default", env "AERON_DIR", allowed "a path";
-        /// How long to wait for a driver, for its answers, and for its signs of life, in milliseconds.
+        /// How long to wait for a driver to start, to respond or to update its heartbeat, in
+        /// milliseconds.
         pub driver_timeout: Millis = "10000", env "AERON_DRIVER_TIMEOUT",
             allowed "a whole number of milliseconds, at least 1" if |timeout: &Millis| timeout.0 >= 1;
-        /// Shown in the label of the client's heartbeat counter.
+        /// The client's name, shown in the label of its heartbeat counter.
         pub client_name: String = "", env "AERON_CLIENT_NAME",
             allowed "at most 100 bytes" if |name: &String| name.len() <= CLIENT_NAME_MAX;
-        /// Between two looks at time-outs; less than the driver's client liveness timeout.
+        /// The interval between timeout checks. Must be less than the driver's client liveness
+        /// timeout.
         pub idle_sleep: Nanos = "16ms", env "AERON_CLIENT_IDLE_SLEEP_DURATION",
             allowed "0 to 1s" if |sleep: &Nanos| (0..=NS_PER_S).contains(&sleep.0);
-        /// Between two heartbeats; less than the driver's client liveness timeout.
+        /// The interval between the client's heartbeats. Must be less than the driver's client
+        /// liveness timeout.
         pub keep_alive_interval: Nanos = "500ms", env none,
             allowed "at least 1ns" if |interval: &Nanos| interval.0 >= 1;
-        /// How long a log buffer stays mapped after its last use. Memory in use is never unmapped; this keeps the unmapping
-        /// off the threads that poll.
+        /// How long a log buffer stays mapped after its last use. Memory in use is never unmapped;
+        /// the delay only keeps unmapping off the polling threads.
         pub resource_linger: Nanos = "3s", env "AERON_CLIENT_RESOURCE_LINGER_DURATION",
             allowed "a duration" if |linger: &Nanos| linger.0 >= 0;
-        /// Whether to touch every page of a log buffer when it is mapped, so that the data path meets no page fault.
+        /// Whether to touch every page of a log buffer when it is mapped, to avoid page faults on
+        /// the data path.
         pub pre_touch_mapped_memory: bool = "false", env "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY", allowed "true or false";
     }
 }
 
 impl Context {
-    /// The defaults, for the driver in that directory.
+    /// Returns the default settings for the driver in `aeron_dir`.
     pub fn new(aeron_dir: impl AsRef<Path>) -> Self {
         Self {
             aeron_dir: aeron_dir.as_ref().to_owned(),
@@ -95,11 +104,11 @@ impl Context {
         }
     }
 
-    /// The defaults, and over them what the environment says: `lookup` is
-    /// [`system_environment`](taranis_runtime::config::system_environment), outside tests.
+    /// Returns the default settings, overridden by environment variables. Outside tests, pass
+    /// [`system_environment`](taranis_runtime::config::system_environment) as `lookup`.
     ///
     /// # Errors
-    /// [`ConfigError`] naming every variable that can't be taken.
+    /// [`ConfigError`], which lists every invalid variable.
     pub fn from_env(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigError> {
         let mut context = Self::new(default_aeron_dir(&lookup));
         let faults = config::apply_env(&mut context, lookup);
@@ -107,10 +116,10 @@ impl Context {
         Ok(context)
     }
 
-    /// Checks every setting against what is allowed.
+    /// Checks that every setting has an allowed value.
     ///
     /// # Errors
-    /// [`ConfigError`] naming every fault.
+    /// [`ConfigError`], which lists every invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         let mut taken = self.clone();
         let faults = Self::rows().iter().filter_map(|row| {
@@ -121,8 +130,9 @@ impl Context {
         ConfigError::unless_empty(faults.collect())
     }
 
-    /// Checks against what the driver says in its CnC file: a client that beats more rarely than the driver looks would
-    /// be given up while it works, and one that looks as rarely would give itself up.
+    /// Checks the intervals against the client liveness timeout in the driver's CnC file. With too
+    /// long a keep-alive interval the driver would time out a healthy client, and with too long an
+    /// idle sleep the client would time itself out.
     pub(super) fn check_against(&self, client_liveness_timeout_ns: i64) -> Result<(), ConfigError> {
         let timeout = Nanos(client_liveness_timeout_ns);
         let durations = [
@@ -142,7 +152,7 @@ impl Context {
         ConfigError::unless_empty(faults.collect())
     }
 
-    /// Path of the driver's CnC file.
+    /// Returns the path of the driver's CnC file.
     pub fn cnc_path(&self) -> PathBuf {
         self.aeron_dir.join(crate::cnc::CNC_FILE)
     }
@@ -208,7 +218,7 @@ mod tests {
         assert!(context.check_against(500 * NS_PER_MS).is_err());
     }
 
-    /// It would end itself at its first look.
+    /// Such a client would time itself out at its first liveness check.
     #[test]
     fn looks_as_rare_as_the_drivers_timeout_are_refused() {
         let context = Context {

@@ -7,9 +7,10 @@ use taranis_runtime::mem::counters::AtomicCounter;
 
 use super::{lifeline::Lifeline, link::Link};
 
-/// A counter of this client. Dropping it gives it back to the driver, unless it is static.
+/// A counter that this client owns. Dropping it frees it in the driver, unless it is static.
 ///
-/// May be shared between threads. Once closed it is no longer written: its id may then be another counter's.
+/// It may be shared between threads. Writes to a closed counter are ignored, because its id may
+/// have been reused.
 #[derive(Debug)]
 pub struct Counter {
     pub(super) link: Arc<Link>,
@@ -20,35 +21,35 @@ pub struct Counter {
 }
 
 impl Counter {
-    /// Its id: where its value lies.
+    /// Returns the counter id, which is its index in the counters buffer.
     pub fn id(&self) -> i32 {
         self.value.id()
     }
 
-    /// Names it in the driver; of a static counter, the one it was added with.
+    /// Returns the registration id. For a static counter this is the id that it was added with.
     pub fn registration_id(&self) -> i64 {
         self.registration_id
     }
 
-    /// Whether it outlives its client.
+    /// Returns whether the counter is static, which means that it outlives its client.
     pub fn is_static(&self) -> bool {
         self.is_static
     }
 
-    /// Its value; 0 once it is closed.
+    /// Returns the value, or 0 if the counter is closed.
     pub fn get(&self) -> i64 {
         let value = self.value.get();
         if self.is_closed() { 0 } else { value }
     }
 
-    /// Stores a value. Release.
+    /// Sets the value, with release ordering.
     pub fn set(&self, value: i64) {
         if !self.is_closed() {
             self.value.set(value);
         }
     }
 
-    /// Adds atomically; returns the value before (0 once it is closed).
+    /// Adds `delta` atomically. Returns the previous value, or 0 if the counter is closed.
     pub fn add(&self, delta: i64) -> i64 {
         if self.is_closed() {
             0
@@ -57,22 +58,22 @@ impl Counter {
         }
     }
 
-    /// Adds 1 atomically; returns the value before (0 once it is closed).
+    /// Adds 1 atomically. Returns the previous value, or 0 if the counter is closed.
     pub fn increment(&self) -> i64 {
         self.add(1)
     }
 
-    /// Stores `update` if the value is `expected`; returns whether it was.
+    /// Sets the value to `update` if it equals `expected`, and returns whether it did so.
     pub fn compare_and_set(&self, expected: i64, update: i64) -> bool {
         !self.is_closed() && self.value.compare_and_set(expected, update)
     }
 
-    /// Whether it was closed, by its owner or with its client.
+    /// Returns whether the counter or its client has been closed.
     pub fn is_closed(&self) -> bool {
         self.lifeline.is_closed()
     }
 
-    /// Gives it back now. Dropping does the same.
+    /// Closes the counter, as dropping it does.
     pub fn close(&self) {
         if self.is_static {
             self.lifeline.latch().close();
@@ -88,24 +89,25 @@ impl Drop for Counter {
     }
 }
 
-/// What happened to a counter of the driver, whoever's it is.
+/// A change in the availability of a counter, which may belong to any client or to the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CounterEvent {
-    /// It is there.
+    /// The counter has been allocated.
     Available {
-        /// Its registration id; a client's id for its heartbeat counter.
+        /// The counter's registration id. For a heartbeat counter this is the client id.
         registration_id: i64,
-        /// Its id.
+        /// The counter id.
         counter_id: i32,
     },
-    /// It is about to be freed.
+    /// The counter is about to be freed.
     Unavailable {
-        /// Its registration id; a client's id for its heartbeat counter.
+        /// The counter's registration id. For a heartbeat counter this is the client id.
         registration_id: i64,
-        /// Its id.
+        /// The counter id.
         counter_id: i32,
     },
 }
 
-/// Is told, on the conductor's thread, of all counters that come and go. As for an image handler: it must not block.
+/// A callback for counters that become available or unavailable. It runs on the conductor's thread
+/// and must not block.
 pub type CounterListener = Box<dyn FnMut(CounterEvent) + Send>;

@@ -16,10 +16,12 @@ use super::{
 macro_rules! publication_destinations {
     ($handle:ident, $id:ident) => {
         impl $handle {
-            /// Adds a destination. Its id is the registration id of the result.
+            /// Adds a destination. The destination's id is the registration id of the returned
+            /// `Pending`.
             ///
             /// # Errors
-            /// When this is closed, the channel is none, or the conductor's queue is full.
+            /// Fails if the publication is closed, the channel is empty or not ASCII, or the
+            /// conductor's queue is full.
             pub fn async_add_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
                 self.ensure_open()?;
                 checked_channel(channel)?;
@@ -30,10 +32,10 @@ macro_rules! publication_destinations {
                 )
             }
 
-            /// Removes a destination. One that is not there counts as removed.
+            /// Removes a destination. Removing an unknown destination succeeds.
             ///
             /// # Errors
-            /// As for adding one.
+            /// As `async_add_destination`.
             pub fn async_remove_destination(
                 &self,
                 channel: &str,
@@ -47,10 +49,10 @@ macro_rules! publication_destinations {
                 )
             }
 
-            /// Removes a destination by its id. One that is not there counts as removed.
+            /// Removes a destination by its id. Removing an unknown destination succeeds.
             ///
             /// # Errors
-            /// As for adding one.
+            /// As `async_add_destination`.
             pub fn async_remove_destination_by_id(
                 &self,
                 destination_id: i64,
@@ -66,15 +68,16 @@ macro_rules! publication_destinations {
     };
 }
 
-// Drivers look a shared stream up by its first registration only.
+// Drivers look up a concurrent publication only by its original registration id.
 publication_destinations!(Publication, original_registration_id);
 publication_destinations!(ExclusivePublication, registration_id);
 
 impl Subscription {
-    /// Adds a destination: one more place to receive from.
+    /// Adds a destination, which is an additional endpoint to receive from.
     ///
     /// # Errors
-    /// When this is closed, the channel is none, or the conductor's queue is full.
+    /// Fails if the subscription is closed, the channel is empty or not ASCII, or the conductor's
+    /// queue is full.
     pub fn async_add_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
         self.ensure_open()?;
         checked_channel(channel)?;
@@ -88,7 +91,7 @@ impl Subscription {
     /// Removes a destination.
     ///
     /// # Errors
-    /// As for adding one.
+    /// As `async_add_destination`.
     pub fn async_remove_destination(&self, channel: &str) -> Result<Pending<()>, ClientError> {
         self.ensure_open()?;
         checked_channel(channel)?;

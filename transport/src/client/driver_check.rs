@@ -14,23 +14,24 @@ use crate::{
     command::{Command, CommandBody, commands::NULL_ID},
 };
 
-/// What one look at an Aeron directory says of a driver.
+/// The state of a driver, as found by one check of its Aeron directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverState {
-    /// There is none, and nothing of one.
+    /// There is no readable CnC file.
     Absent,
-    /// One is about to start, or died while it did: look again for a while.
+    /// The CnC file is incomplete, because a driver is starting or died while starting. Retry for a
+    /// while.
     Starting,
-    /// One lives, or lived until less than the driver timeout ago.
+    /// The driver has updated its heartbeat within the driver timeout.
     Active,
-    /// One has closed, or gave no sign of life for longer than the driver timeout.
+    /// The driver has shut down, or its heartbeat is older than the driver timeout.
     Inactive,
 }
 
-/// Looks whether a driver uses the directory.
+/// Checks whether a driver is using `aeron_dir`.
 ///
 /// # Errors
-/// [`AttachError`] when its CnC file can't be read or is of another version.
+/// [`AttachError`] if the CnC file cannot be read or has an incompatible version.
 pub fn driver_state(
     names: &RegionMapper,
     aeron_dir: &Path,
@@ -51,12 +52,13 @@ pub fn driver_state(
     })
 }
 
-/// Asks the driver of the directory to end. Whether it does is up to its validator of tokens; it does not answer. Returns
-/// whether the command was sent: there may be no driver, or no room in its ring.
+/// Asks the driver in `aeron_dir` to terminate. The driver's termination validator decides whether
+/// to accept `token`, and there is no response. Returns `false` if the command was not sent,
+/// because there is no driver or its ring buffer is full.
 ///
 /// # Errors
-/// [`ClientError::Attach`] when the CnC file can't be read or is of another version, [`ClientError::CommandTooLong`] for such
-/// a token.
+/// [`ClientError::Attach`] if the CnC file cannot be read or has an incompatible version, and
+/// [`ClientError::CommandTooLong`] if the token is too long.
 pub fn request_driver_termination(
     names: &RegionMapper,
     aeron_dir: &Path,
@@ -80,7 +82,7 @@ pub fn request_driver_termination(
         return Err(ClientError::CommandTooLong { len, max });
     }
     let mut message = vec![0; len];
-    // The buffer is as long as the command.
+    // Encoding cannot fail, because the buffer was sized for the command.
     let _ = command.encode(&mut message);
     Ok(ring.write(command.body.code().to_wire(), &message).is_ok())
 }

@@ -10,7 +10,7 @@ use crate::{
     log::LogError,
 };
 
-/// Why a call of a client failed, or what its error handler is told.
+/// An error that a client call returns or that is passed to the client's error handler.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -20,155 +20,157 @@ pub enum ClientError {
     /// The publication, subscription, image or counter was closed.
     #[error("ERROR - {0} is closed")]
     HandleClosed(&'static str),
-    /// A blocking call from one of the client's own handlers: its answer could never come.
+    /// A handler made a blocking call, whose response could never arrive.
     #[error("ERROR - reentrant calls not permitted during callbacks")]
     Reentrant,
-    /// Settings that can't be used.
+    /// The client's settings are invalid.
     #[error("ERROR - {0}")]
     Config(#[from] ConfigError),
-    /// No driver to attach to.
+    /// The client could not attach to a driver.
     #[error("FATAL - {0}")]
     Attach(#[from] AttachError),
-    /// The driver refused a command.
+    /// The driver rejected a command.
     #[error("{}{text}, errorCodeValue={}", registration_category(*.code), code.to_wire())]
     Registration {
-        /// Names the command.
+        /// The correlation id of the command.
         correlation_id: i64,
-        /// Why.
+        /// The driver's error code.
         code: ErrorCode,
-        /// Why, in the driver's words, without a leading category.
+        /// The driver's error message, without a category prefix such as `ERROR - `.
         text: String,
     },
-    /// A channel's socket failed in the driver (old drivers only).
+    /// A channel's socket failed in the driver. Only old drivers report this.
     #[error("ERROR - {text}, statusIndicatorId={status_id}")]
     ChannelEndpoint {
-        /// Counter of the channel's status.
+        /// The id of the channel status counter.
         status_id: i32,
-        /// Why, in the driver's words.
+        /// The driver's error message.
         text: String,
     },
-    /// The driver did not answer a command in time.
+    /// The driver did not respond to a command in time.
     #[error("FATAL - no response from MediaDriver within {timeout_ms}ms")]
     NoResponse {
-        /// Names the command.
+        /// The correlation id of the command.
         correlation_id: i64,
-        /// How long was waited.
+        /// The timeout that expired, in milliseconds.
         timeout_ms: i64,
     },
-    /// The driver gave no sign of life.
+    /// The driver's heartbeat has timed out.
     #[error("FATAL - MediaDriver ({}) keepalive: age={age_ms}ms > timeout={timeout_ms}ms", dir.display())]
     DriverTimeout {
         /// The driver's directory.
         dir: PathBuf,
-        /// Time since its last sign of life.
+        /// The time since the driver's last heartbeat, in milliseconds.
         age_ms: i64,
-        /// How long that may be.
+        /// The driver timeout, in milliseconds.
         timeout_ms: i64,
     },
-    /// The driver has closed.
+    /// The driver has shut down.
     #[error("FATAL - MediaDriver ({}) has been shutdown", dir.display())]
     DriverShutdown {
         /// The driver's directory.
         dir: PathBuf,
     },
-    /// The driver gave this client up.
+    /// The driver has timed this client out.
     #[error("FATAL - client timeout from driver")]
     ClientTimeout,
-    /// This client's conductor had no turn for so long that the driver has given it up.
+    /// The client conductor did not run for so long that the driver has timed the client out.
     #[error("FATAL - service interval exceeded: timeout={timeout_ns}ns, interval={interval_ns}ns")]
     ServiceTimeout {
-        /// How long it may be without a turn.
+        /// The longest allowed gap between duty cycles, in nanoseconds.
         timeout_ns: i64,
-        /// How long it was.
+        /// The actual gap, in nanoseconds.
         interval_ns: i64,
     },
-    /// The driver took this client's heartbeat counter away.
+    /// The driver has freed this client's heartbeat counter.
     #[error("ERROR - unexpected close of heartbeat timestamp counter: {counter_id}")]
     HeartbeatCounterGone {
-        /// The counter.
+        /// The id of the heartbeat counter.
         counter_id: i32,
     },
     /// Events were lost, because this client's conductor read them too slowly.
     #[error("ERROR - unable to keep up with broadcast")]
     BroadcastLapped,
-    /// The broadcast of events holds what no driver writes: what this client knows of its driver is no longer true.
+    /// The driver's broadcast buffer is corrupt, so the client's view of the driver can no longer
+    /// be trusted.
     #[error("ERROR - {0}")]
     BroadcastCorrupt(#[source] ReceiveError),
-    /// Something of the driver's is not what a driver writes.
+    /// The driver's shared memory or one of its events is malformed.
     #[error("ERROR - malformed {what} from the driver: {why}")]
     Malformed {
-        /// Where.
+        /// The malformed item, such as `event` or `ring`.
         what: &'static str,
-        /// What is wrong with it.
+        /// A description of the defect.
         why: String,
     },
-    /// The queue to the conductor is full: give it a turn, then try again.
+    /// The conductor's request queue is full. Let the conductor run, then retry.
     #[error(
         "ERROR - {capacity} commands are waiting for the client's conductor: give it a turn, then try again"
     )]
     Busy {
-        /// How many fit.
+        /// The capacity of the queue.
         capacity: usize,
     },
-    /// A command longer than the driver's ring takes.
+    /// A command is too long for the to-driver ring buffer.
     #[error("ERROR - a command of {len} bytes: the driver's ring takes at most {max}")]
     CommandTooLong {
-        /// Length of the command in bytes.
+        /// The length of the command, in bytes.
         len: usize,
-        /// Longest in bytes.
+        /// The maximum length, in bytes.
         max: usize,
     },
-    /// An argument outside its range.
+    /// An argument is invalid.
     #[error("ERROR - {what}={value}: {rule}")]
     InvalidArgument {
-        /// What it is.
+        /// The name of the argument.
         what: &'static str,
-        /// The value, or its length.
+        /// The argument's value, or its length.
         value: String,
-        /// What it must be.
+        /// The rule that the value must satisfy.
         rule: &'static str,
     },
-    /// The system refuses a thread for the conductor.
+    /// The conductor's thread could not be started.
     #[error("ERROR - no thread for the client's conductor: {0}")]
     Thread(#[source] io::Error),
-    /// A log buffer that the driver announced can't be opened.
+    /// A log buffer that the driver announced cannot be opened.
     #[error("ERROR - cannot open log buffer {}: {source}", path.display())]
     OpenLog {
-        /// The file.
+        /// The path of the log buffer file.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A log buffer that the driver announced can't be used.
+    /// A log buffer that the driver announced is invalid.
     #[error("ERROR - log buffer {}: {source}", path.display())]
     Log {
-        /// The file.
+        /// The path of the log buffer file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the log buffer is invalid.
         source: LogError,
     },
-    /// The driver does not know such a command.
+    /// The driver is too old to support the command.
     #[error("ERROR - {what} need control protocol {needs}; the driver has {has}")]
     DriverTooOld {
-        /// What was asked for.
+        /// The requested feature.
         what: &'static str,
-        /// The driver's control protocol.
+        /// The driver's control protocol version.
         has: SemanticVersion,
-        /// The first that knows of it.
+        /// The first control protocol version that supports the feature.
         needs: SemanticVersion,
     },
-    /// The driver speaks of a counter that does not exist.
+    /// The driver sent a counter id that is out of range.
     #[error("ERROR - counter id {counter_id} from the driver: ids go from 0 to {max}")]
     NoSuchCounter {
-        /// The id.
+        /// The id that the driver sent.
         counter_id: i32,
-        /// Largest id.
+        /// The largest valid id.
         max: i32,
     },
 }
 
 impl ClientError {
-    /// Whether the client can't go on: it must be dropped and another one connected.
+    /// Returns whether the client is unusable after this error. If so, drop it and connect a new
+    /// one.
     pub fn is_fatal(&self) -> bool {
         matches!(
             self,
@@ -184,7 +186,7 @@ impl ClientError {
         )
     }
 
-    /// The driver's code, when it refused a command.
+    /// Returns the driver's error code if the driver rejected a command.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Registration { code, .. } => Some(*code),
@@ -192,13 +194,15 @@ impl ClientError {
         }
     }
 
-    /// Whether asking again helps: a queue is full, or the driver refused a command only because something is still closing.
+    /// Returns whether a retry may succeed: the request queue is full, or the driver rejected the
+    /// command only because a resource is still closing.
     pub fn is_temporary(&self) -> bool {
         matches!(self, Self::Busy { .. })
             || self.code() == Some(ErrorCode::ResourceTemporarilyUnavailable)
     }
 
-    /// What the driver's ON_ERROR says. Its text may begin with a category, which this type prints itself.
+    /// Converts the driver's `ON_ERROR` event. A category prefix is stripped from the text, because
+    /// `Display` adds one.
     pub(super) fn registration(correlation_id: i64, code: ErrorCode, text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let bare = ["FATAL - ", "ERROR - ", "WARN - "]
@@ -213,7 +217,7 @@ impl ClientError {
     }
 }
 
-/// An error of the kind Java calls WARN is worth another try.
+/// Returns the category prefix of a driver error. As in Java, retryable errors are `WARN`.
 fn registration_category(code: ErrorCode) -> &'static str {
     if code == ErrorCode::ResourceTemporarilyUnavailable {
         "WARN - "
@@ -222,10 +226,10 @@ fn registration_category(code: ErrorCode) -> &'static str {
     }
 }
 
-/// Settings of a client that can't be used: all of them at once.
+/// An error that lists all invalid settings of a client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
-    /// One line each: `name=value: rule`.
+    /// One message per invalid setting, in the form `name=value: rule`.
     pub faults: Vec<String>,
 }
 

@@ -10,8 +10,8 @@ use crate::log::{
     load::{FirstHeader, Loaded, NoFrame},
 };
 
-/// A publication of its own stream, written by the one thread that holds it: faster than one that may be shared, and able to
-/// do more. Dropping it gives it back to the driver.
+/// A publication with its own session and a single writer. It is faster than a concurrent
+/// `Publication` and supports more operations. Dropping it removes it from the driver.
 #[derive(Debug)]
 pub struct ExclusivePublication {
     appender: Appender,
@@ -23,11 +23,12 @@ impl ExclusivePublication {
         Self { appender, facts }
     }
 
-    /// Appends a message. Returns the position behind it.
+    /// Appends a message and returns the stream position after it.
     ///
     /// # Errors
-    /// [`Refused`]: nothing was appended; [`Refused::is_temporary`] says whether trying again may help.
-    // As a call it costs a tenth more.
+    /// [`Refused`] if nothing was appended. [`Refused::is_temporary`] tells whether a retry may
+    /// succeed.
+    // Without inlining, an offer costs about 10% more.
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
@@ -36,7 +37,8 @@ impl ExclusivePublication {
         offered
     }
 
-    /// As [`ExclusivePublication::offer`]; the supplier gives each frame its reserved value.
+    /// Like [`ExclusivePublication::offer`], but `supplier` provides the reserved value of each
+    /// frame.
     ///
     /// # Errors
     /// As [`ExclusivePublication::offer`].
@@ -64,7 +66,8 @@ impl ExclusivePublication {
         offered
     }
 
-    /// Claims room for a message of one frame, to be written in place. Dropping the claim gives the room up.
+    /// Claims space for a single-frame message, to be written in place. Dropping the claim without
+    /// committing aborts it.
     ///
     /// # Errors
     /// As [`ExclusivePublication::offer`].
@@ -75,7 +78,7 @@ impl ExclusivePublication {
         Ok(claim.telling(self.facts.news()))
     }
 
-    /// Appends one padding frame with `length` bytes behind its header, which readers skip.
+    /// Appends a padding frame with `length` bytes after its header. Subscribers skip padding.
     ///
     /// # Errors
     /// As [`ExclusivePublication::offer`].
@@ -86,10 +89,11 @@ impl ExclusivePublication {
         appended
     }
 
-    /// Appends whole frames that were made elsewhere for exactly this place of this stream.
+    /// Appends a block of complete frames, whose headers must already match this stream and its
+    /// current position.
     ///
     /// # Errors
-    /// As [`ExclusivePublication::offer`], and for what is no such block.
+    /// As [`ExclusivePublication::offer`]. Also fails if the block is malformed or does not match.
     pub fn offer_block(&mut self, block: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_block(block, limit);
@@ -97,13 +101,14 @@ impl ExclusivePublication {
         offered
     }
 
-    /// For a [`Loader`](super::Loader), which lets nothing else append.
+    /// Returns the term space to load frames into. Only a [`Loader`](super::Loader) calls this, and
+    /// it prevents other appends.
     pub(super) fn room_to_load(&mut self, length: usize) -> Result<Span, Refused> {
         let limit = self.facts.open_limit()?;
         self.appender.room_to_load(length, limit)
     }
 
-    /// For a [`Loader`](super::Loader).
+    /// Publishes the frames that a [`Loader`](super::Loader) has loaded.
     pub(super) fn publish_loaded(
         &mut self,
         first: &FirstHeader,
@@ -115,8 +120,9 @@ impl ExclusivePublication {
         loaded
     }
 
-    /// Gives the messages that were appended behind `position` to the handler, for whoever has to send them elsewhere; says whether those were
-    /// all. Over UDP a term's length of them is kept, until the publication is closed; by IPC none.
+    /// Passes the messages appended after `position` to the handler, so that the caller can resend
+    /// them elsewhere. Returns whether all of them were still available. A UDP publication retains
+    /// one term length of data until it is closed. An IPC publication retains none.
     pub fn read_back(&self, position: i64, handler: impl FnMut(Fragment<'_>)) -> bool {
         if self.facts.is_ipc() || self.is_closed() {
             return position == self.position();
@@ -124,46 +130,48 @@ impl ExclusivePublication {
         self.appender.read_back(position, handler)
     }
 
-    /// Position behind everything appended so far; also once it is closed.
+    /// Returns the position after the last append. It remains valid after the publication is
+    /// closed.
     #[inline]
     pub fn position(&self) -> i64 {
         self.appender.position()
     }
 
-    /// How far the limit is away, possibly negative; `None` once it is closed.
+    /// Returns the number of bytes left before the position limit, which may be negative, or `None`
+    /// if the publication is closed.
     #[inline]
     pub fn available_window(&self) -> Option<i64> {
         Some(self.position_limit()?.saturating_sub(self.position()))
     }
 
-    /// Longest message.
+    /// Returns the maximum message length, in bytes.
     #[inline]
     pub fn max_message_length(&self) -> usize {
         self.appender.max_message_length()
     }
 
-    /// Longest message that is one frame.
+    /// Returns the maximum length of a message that fits in one frame, in bytes.
     #[inline]
     pub fn max_payload_length(&self) -> usize {
         self.appender.max_payload_length()
     }
 
-    /// Id of the term being written.
+    /// Returns the id of the active term.
     pub fn term_id(&self) -> i32 {
         self.appender.term_id()
     }
 
-    /// Offset in the term being written.
+    /// Returns the write offset in the active term.
     pub fn term_offset(&self) -> i32 {
         self.appender.term_offset()
     }
 
-    /// Gives it back now. Dropping does the same.
+    /// Closes the publication, as dropping it does.
     pub fn close(&mut self) {
         self.facts.give_back(false);
     }
 
-    /// Gives it back now, and drops what was not sent yet: subscribers lose their images at once.
+    /// Closes the publication and discards unsent data. Subscribers lose their images immediately.
     pub fn revoke(self) {
         self.facts.give_back(true);
     }

@@ -20,16 +20,18 @@ use crate::log::{
     Action, Block, Fragment, Frames, ImageAssembler, Latch, Reader, Shape, Status, Tails,
 };
 
-/// What is called, on the conductor's thread, when a subscription gets or loses an image. It must not block: the client's
-/// heartbeat waits for it. It may ask for things, but it can't wait for them there.
+/// A callback for an image that becomes available or unavailable. It runs on the conductor's thread
+/// and must not block, because that delays the client's heartbeat. It may submit requests but
+/// cannot wait for their responses.
 pub type ImageHandler = Box<dyn FnMut(&ImageInfo) + Send>;
 
-/// Handlers of one subscription; where there is none, the client's is called.
+/// The image callbacks of one subscription. If one is not set, the client's handler is called
+/// instead.
 #[derive(Default)]
 pub struct ImageHandlers {
-    /// An image is there. It may be polled before this is called.
+    /// Called when an image becomes available. The image may already have been polled by then.
     pub available: Option<ImageHandler>,
-    /// An image is gone; what it says are its last values.
+    /// Called when an image becomes unavailable. The `ImageInfo` reports its final values.
     pub unavailable: Option<ImageHandler>,
 }
 
@@ -42,17 +44,19 @@ impl fmt::Debug for ImageHandlers {
     }
 }
 
-/// One image of a subscription, as its poller holds it.
+/// One image of a subscription, owned by the thread that polls it.
 ///
-/// Whole messages come from [`Image::poll`] and [`Image::controlled_poll`]; what is named after fragments or blocks gives
-/// what stands in the log. Looking ([`Image::frames`], [`Image::block`]) and moving on ([`Image::commit`]) are apart, so that
-/// several blocks can be in flight. Use one kind on an image, not several in turn.
+/// [`Image::poll`] and [`Image::controlled_poll`] deliver reassembled messages. The fragment and
+/// block methods deliver frames as they are stored in the log buffer. Reading ([`Image::frames`],
+/// [`Image::block`]) is separate from advancing the position ([`Image::commit`]), so that several
+/// blocks can be in flight. Do not mix these styles on one image.
 #[derive(Debug)]
 pub struct Image {
     reader: Reader,
     assembler: ImageAssembler,
     info: ImageInfo,
-    /// Where the log is its publisher's own.
+    /// The publisher's tail counters, if the image reads the publisher's own log buffer (IPC and
+    /// spies).
     tails: Option<Tails>,
 }
 
@@ -66,35 +70,39 @@ impl Image {
         }
     }
 
-    /// What it is an image of; may be kept and shared.
+    /// Returns the image's identity and status, which may be cloned and shared between threads.
     #[inline]
     pub fn info(&self) -> &ImageInfo {
         &self.info
     }
 
-    /// Whether it can bring nothing more.
+    /// Returns whether the image is closed and will deliver nothing more.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.info.is_closed()
     }
 
-    /// Everything before is consumed; the last position once it is closed.
+    /// Returns the position up to which the image is consumed, or its final position if it is
+    /// closed.
     #[inline]
     pub fn position(&self) -> i64 {
         self.info.position()
     }
 
-    /// Position behind everything appended or claimed so far, for IPC and spies; `None` over UDP, and once it is closed.
+    /// Returns the position after everything that the publisher has appended or claimed, for IPC
+    /// and spy images. Returns `None` for a UDP image or a closed image.
     ///
-    /// A poll that takes nothing does not say that nothing is left: it stops at a claim that is not committed yet, and at the end of a term.
+    /// An empty poll does not prove that the image is drained, because a poll stops at an
+    /// uncommitted claim and at the end of a term.
     pub fn publisher_position(&self) -> Option<i64> {
         let tails = self.tails.as_ref().filter(|_| !self.is_closed());
         tails.map(Tails::producer_position)
     }
 
-    /// Gives whole messages to the handler, from at most `fragment_limit` fragments; returns how many fragments it took.
+    /// Reads at most `fragment_limit` fragments and passes complete messages to the handler.
+    /// Returns the number of fragments read.
     ///
-    /// A panic of the handler leaves its message consumed.
+    /// If the handler panics, its message counts as consumed.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
         let Self {
@@ -105,7 +113,8 @@ impl Image {
         })
     }
 
-    /// As [`Image::poll`]; the handler says how to go on. An aborted message comes again, whole.
+    /// Like [`Image::poll`], but the handler returns an `Action` that controls the poll. An aborted
+    /// message is delivered again in full.
     #[inline]
     pub fn controlled_poll(
         &mut self,
@@ -115,7 +124,8 @@ impl Image {
         self.bounded_controlled_poll(i64::MAX, fragment_limit, &mut handler)
     }
 
-    /// As [`Image::controlled_poll`], of fragments that begin before `limit_position`.
+    /// Like [`Image::controlled_poll`], but reads only fragments that start before
+    /// `limit_position`.
     #[inline]
     pub fn bounded_controlled_poll(
         &mut self,
@@ -131,8 +141,8 @@ impl Image {
         })
     }
 
-    /// Gives raw fragments to the handler, as they stand in the log: a message longer than a frame comes in pieces, told by
-    /// their flags.
+    /// Passes fragments to the handler without reassembly. A message longer than one frame arrives
+    /// in several fragments, marked by their begin and end flags.
     #[inline]
     pub fn poll_fragments(
         &mut self,
@@ -142,7 +152,7 @@ impl Image {
         self.reader.poll(fragment_limit, handler)
     }
 
-    /// As [`Image::poll_fragments`], of fragments that begin before `limit_position`.
+    /// Like [`Image::poll_fragments`], but reads only fragments that start before `limit_position`.
     #[inline]
     pub fn bounded_poll_fragments(
         &mut self,
@@ -154,7 +164,7 @@ impl Image {
             .bounded_poll(limit_position, fragment_limit, handler)
     }
 
-    /// As [`Image::poll_fragments`]; the handler says how to go on.
+    /// Like [`Image::poll_fragments`], but the handler returns an `Action` that controls the poll.
     #[inline]
     pub fn controlled_poll_fragments(
         &mut self,
@@ -164,7 +174,8 @@ impl Image {
         self.reader.controlled_poll(fragment_limit, handler)
     }
 
-    /// As [`Image::controlled_poll_fragments`], of fragments that begin before `limit_position`.
+    /// Like [`Image::controlled_poll_fragments`], but reads only fragments that start before
+    /// `limit_position`.
     #[inline]
     pub fn bounded_controlled_poll_fragments(
         &mut self,
@@ -176,40 +187,43 @@ impl Image {
             .bounded_controlled_poll(limit_position, fragment_limit, handler)
     }
 
-    /// Gives one run of whole frames, headers included, to the handler, and moves past it; returns its length in bytes.
+    /// Passes one block of complete frames, including their headers, to the handler and advances
+    /// past it. Returns the block's length in bytes.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         self.reader.block_poll(limit_bytes, handler)
     }
 
-    /// Looks at the fragments from the position on; moves nothing.
+    /// Returns an iterator over the fragments from the current position, without consuming them.
     #[inline]
     pub fn frames(&self) -> Frames<'_> {
         self.reader.frames()
     }
 
-    /// Looks at a run of whole frames from `position` on, at most `limit_bytes` long; moves nothing.
+    /// Returns a block of complete frames that starts at `position` and is at most `limit_bytes`
+    /// long, without consuming it.
     #[inline]
     pub fn block(&self, position: i64, limit_bytes: usize) -> Option<Block<'_>> {
         self.reader.block(position, limit_bytes)
     }
 
-    /// Moves the position up to there: what lies before may be overwritten from now on.
+    /// Advances the image to `position`. Data before that position may then be overwritten.
     #[inline]
     pub fn commit(&mut self, position: i64) {
         self.reader.commit(position);
     }
 }
 
-/// What an image is, and how far it got: for any thread, also after the image is gone. A clone that is kept does not keep the
-/// image's log mapped.
+/// The identity and status of an image. It can be used from any thread, even after the image has
+/// closed. A clone does not keep the image's log buffer mapped.
 pub struct ImageInfo(Arc<Shared>, Sight);
 
-/// Of the log's metadata.
+/// A reference to the status fields in the log buffer's metadata.
 enum Sight {
-    /// The conductor's, up to the end of the image, and the poller's, which has the log anyway.
+    /// A strong reference. The conductor holds one until the image closes, and so does the `Image`,
+    /// which keeps the log buffer mapped anyway.
     Holding(Arc<Status>),
-    /// Everybody else's.
+    /// A weak reference, which all other clones hold.
     Passing(Weak<Status>),
 }
 
@@ -224,7 +238,7 @@ struct Shared {
     link: Arc<Link>,
 }
 
-/// What the driver said of an image.
+/// The details of an image, as announced by the driver.
 #[derive(Clone, Debug)]
 pub(super) struct ImageFacts {
     pub(super) correlation_id: i64,
@@ -236,8 +250,9 @@ pub(super) struct ImageFacts {
     pub(super) channel: Arc<str>,
 }
 
-/// Taken when the image closes: its counter and log may serve others afterwards. Written by the conductor before the latch
-/// closes, read after it is seen closed.
+/// The values captured when the image closes, after which its counter and log buffer may be reused.
+/// The conductor writes them before it closes the latch, and readers load them after they see it
+/// closed.
 struct LastValues {
     position: Word64,
     end_of_stream_position: Word64,
@@ -265,7 +280,8 @@ impl ImageInfo {
         Self(Arc::new(shared), Sight::Holding(status))
     }
 
-    /// For the conductor: a clone that sees the log as long as this one.
+    /// Returns a clone for the conductor. Unlike `clone`, it preserves a strong reference to the
+    /// log buffer.
     pub(super) fn clone_holding(&self) -> Self {
         let sight = match &self.1 {
             Sight::Holding(status) => Sight::Holding(Arc::clone(status)),
@@ -274,52 +290,54 @@ impl ImageInfo {
         Self(Arc::clone(&self.0), sight)
     }
 
-    /// Id of the image in the driver; for IPC and spies the original registration id of the publication.
+    /// Returns the driver's id for the image. For IPC and spy images this is the original
+    /// registration id of the publication.
     pub fn correlation_id(&self) -> i64 {
         self.0.facts.correlation_id
     }
 
-    /// Session of the stream.
+    /// Returns the session id.
     pub fn session_id(&self) -> i32 {
         self.0.facts.session_id
     }
 
-    /// Stream.
+    /// Returns the stream id.
     pub fn stream_id(&self) -> i32 {
         self.0.facts.stream_id
     }
 
-    /// Registration id of its subscription.
+    /// Returns the registration id of the image's subscription.
     pub fn subscription_registration_id(&self) -> i64 {
         self.0.facts.subscription_id
     }
 
-    /// `ip:port` of the sender, or `aeron:ipc`.
+    /// Returns the sender's `ip:port`, or `aeron:ipc`.
     pub fn source_identity(&self) -> &str {
         &self.0.facts.source_identity
     }
 
-    /// Counter of the position.
+    /// Returns the id of the subscriber position counter.
     pub fn subscriber_position_id(&self) -> i32 {
         self.0.facts.subscriber_position_id
     }
 
-    /// Where it began.
+    /// Returns the position at which the subscription joined the stream.
     pub fn join_position(&self) -> i64 {
         self.0.join_position
     }
 
-    /// Longest frame in bytes.
+    /// Returns the MTU, which is the maximum frame length in bytes.
     pub fn mtu_length(&self) -> i32 {
         self.0.mtu
     }
 
-    /// The log's arithmetic: term length, initial term id.
+    /// Returns the geometry of the log buffer: its term length and initial term id.
     pub fn shape(&self) -> &Shape {
         &self.0.shape
     }
 
-    /// Everything before is consumed; the last position once it is closed.
+    /// Returns the position up to which the image is consumed, or its final position if it is
+    /// closed.
     #[inline]
     pub fn position(&self) -> i64 {
         let open = self.0.position.load_acquire();
@@ -330,13 +348,13 @@ impl ImageInfo {
         }
     }
 
-    /// Whether it can bring nothing more.
+    /// Returns whether the image is closed and will deliver nothing more.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.0.latch.is_closed()
     }
 
-    /// Where the stream ends; `i64::MAX` until that is known.
+    /// Returns the end-of-stream position, or `i64::MAX` if it is not known yet.
     pub fn end_of_stream_position(&self) -> i64 {
         match self.1.look(Status::end_of_stream_position) {
             Some(open) if !self.is_closed() => open,
@@ -344,13 +362,13 @@ impl ImageInfo {
         }
     }
 
-    /// Whether everything that was published is consumed. A closed image of which this is false has lost its publisher, or
-    /// was rejected, revoked or let go.
+    /// Returns whether the stream has ended and all of it is consumed. If this is false for a
+    /// closed image, the image lost its publisher, or was rejected, revoked or dropped early.
     pub fn is_end_of_stream(&self) -> bool {
         self.position() >= self.end_of_stream_position()
     }
 
-    /// Whether the publisher took back what was not consumed yet.
+    /// Returns whether the publisher revoked the publication, discarding unconsumed data.
     pub fn is_publication_revoked(&self) -> bool {
         match self.1.look(Status::is_publication_revoked) {
             Some(open) if !self.is_closed() => open,
@@ -358,7 +376,7 @@ impl ImageInfo {
         }
     }
 
-    /// Live sources of a network image; 0 once it is closed.
+    /// Returns the number of active transports of a network image, or 0 if the image is closed.
     pub fn active_transport_count(&self) -> i32 {
         match self.1.look(Status::active_transport_count) {
             Some(open) if !self.is_closed() => open,
@@ -366,11 +384,12 @@ impl ImageInfo {
         }
     }
 
-    /// Refuses what the publication brings, for a reason of at most 1,023 bytes: its publisher is told. The answer means
-    /// only that the driver took it on.
+    /// Rejects the image and notifies its publisher with `reason`, which may have at most 1,023
+    /// bytes. A successful response means only that the driver accepted the command.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`] for an image of a spy, otherwise as any request.
+    /// [`ClientError::InvalidArgument`] for a spy's image. Also fails if the client is closed or
+    /// the conductor's queue is full.
     pub fn async_reject(&self, reason: &str) -> Result<Pending<()>, ClientError> {
         let facts = &self.0.facts;
         if facts.channel.starts_with("aeron-spy:") {
@@ -395,7 +414,7 @@ impl ImageInfo {
         &self.0.latch
     }
 
-    /// By the conductor: takes the last values, then closes.
+    /// Captures the final values and closes the image. Only the conductor calls this.
     pub(super) fn close(&self) {
         if self.is_closed() {
             return;
@@ -421,13 +440,15 @@ impl Clone for ImageInfo {
 }
 
 impl Sight {
-    /// `None` when the log is gone; the image was closed before.
+    /// Reads from the status. Returns `None` if the last strong reference is gone, which implies
+    /// that the image is closed.
     fn look<T>(&self, look: impl FnOnce(&Status) -> T) -> Option<T> {
         match self {
             Self::Holding(status) => Some(look(status)),
             Self::Passing(status) => {
                 let status = status.upgrade();
-                // Finding nothing is a relaxed load of what the conductor released after the last values.
+                // A failed upgrade is only a relaxed load. The fence makes the final values
+                // visible, which the conductor stored before it dropped its reference.
                 fence(Ordering::Acquire);
                 status.map(|status| look(&status))
             }

@@ -22,7 +22,7 @@ const OPEN: i32 = 0;
 const CLOSING: i32 = 1;
 const CLOSED: i32 = 2;
 
-/// Between one handle and the conductor.
+/// The state shared between one handle and the conductor.
 #[derive(Clone, Debug)]
 pub(super) struct Lifeline {
     latch: Latch,
@@ -30,12 +30,13 @@ pub(super) struct Lifeline {
     removal_id: Word64,
 }
 
-/// How a handle was given back.
+/// The details of a handle's release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GivenBack {
-    /// Correlation id of the removal, taken at that moment: it says what was asked for before and after.
+    /// The correlation id of the removal command. It is allocated at release, which orders the
+    /// removal among other requests.
     pub(super) removal_id: i64,
-    /// Drop what was not sent yet.
+    /// Whether to revoke the publication, discarding unsent data.
     pub(super) revoke: bool,
 }
 
@@ -48,7 +49,7 @@ impl Lifeline {
         }
     }
 
-    /// What the data path looks at.
+    /// Returns the closed flag that the data path checks.
     pub(super) fn latch(&self) -> &Latch {
         &self.latch
     }
@@ -58,7 +59,8 @@ impl Lifeline {
         self.latch.is_closed()
     }
 
-    /// The owner has no more use for it. Only the first call has an effect, and takes an id for the removal.
+    /// Closes the handle and marks it for removal. Only the first call has an effect and allocates
+    /// the removal's correlation id.
     pub(super) fn give_back(&self, signals: &Signals, revoke: bool, next_id: impl FnOnce() -> i64) {
         self.latch.close();
         if !self.held.compare_and_set(HELD, LET_GO) {
@@ -71,11 +73,11 @@ impl Lifeline {
         } else {
             GIVEN_BACK
         });
-        // SYNC given-back: pairs with `Signals::given_back`; the words above are visible then.
+        // SYNC given-back: pairs with `Signals::given_back`, and publishes the stores above.
         signals.given_back.fetch_add(1);
     }
 
-    /// Whether the owner has given it back.
+    /// Returns the details of the release, if the owner has released the handle.
     pub(super) fn given_back(&self) -> Option<GivenBack> {
         match self.held.load_acquire() {
             HELD | LET_GO => None,
@@ -87,7 +89,7 @@ impl Lifeline {
     }
 }
 
-/// Between all handles of a client and its conductor.
+/// The state shared between all handles of a client and its conductor.
 #[derive(Clone, Debug)]
 pub(super) struct Signals {
     given_back: Word64,
@@ -104,13 +106,13 @@ impl Signals {
         }
     }
 
-    /// How many handles were given back so far.
+    /// Returns the number of handles released so far.
     pub(super) fn given_back(&self) -> i64 {
         // SYNC given-back: pairs with `Lifeline::give_back`.
         self.given_back.load_acquire()
     }
 
-    /// Commands that the driver has not answered yet.
+    /// Returns the number of commands that await the driver's response.
     pub(super) fn outstanding(&self) -> i64 {
         self.outstanding.load_acquire()
     }
@@ -120,47 +122,50 @@ impl Signals {
         self.phase.compare_and_set(OPEN, CLOSING);
     }
 
-    /// Whether the conductor was asked to close the client.
+    /// Returns whether a close was requested that the conductor has not started yet.
     pub(super) fn is_asked_to_close(&self) -> bool {
         self.phase.load_acquire() == CLOSING
     }
 
-    /// Whether the client takes no more commands.
+    /// Returns whether the client is closing or closed, and so accepts no more requests.
     #[inline]
     pub(super) fn is_closed(&self) -> bool {
         self.phase.load_acquire() != OPEN
     }
 
-    /// As [`Self::is_closed`], for who has just sent a request: when this is false, the conductor will find it.
+    /// Like [`Self::is_closed`], for a caller that has just queued a request. If this returns
+    /// `false`, the conductor is guaranteed to see the request.
     pub(super) fn was_closed(&self) -> bool {
-        // SYNC client-closed: pairs with `Signals::set_closed`. Of two read-modify-writes the later sees the earlier.
+        // SYNC client-closed: pairs with `Signals::set_closed`. Both are read-modify-write
+        // operations, so the later one sees the earlier.
         self.phase.fetch_add(0) != OPEN
     }
 
-    /// Whether the conductor has closed the client.
+    /// Returns whether the conductor has closed the client.
     pub(super) fn is_at_end(&self) -> bool {
         self.phase.load_acquire() == CLOSED
     }
 
-    /// The conductor closes everything. It looks through its queue afterwards, once: nothing more comes then.
+    /// Marks the client as closed. The conductor then drains its queue once, which is enough
+    /// because later requests fail.
     pub(super) fn set_closed(&self) {
         // SYNC client-closed: pairs with `Signals::was_closed`.
         self.phase.fetch_set(CLOSED);
     }
 }
 
-/// One command that the driver has not answered yet; counted while it lives.
+/// A guard that counts one command as awaiting the driver's response until it is dropped.
 #[derive(Debug)]
 pub(super) struct Outstanding(Word64);
 
 impl Outstanding {
-    /// Counts one more.
+    /// Increments the count of outstanding commands and returns the guard.
     pub(super) fn begin(signals: &Signals) -> Self {
         signals.outstanding.fetch_add(1);
         Self::adopt(signals)
     }
 
-    /// Takes over one that a handle counted when it was given back.
+    /// Returns a guard for a command that a handle already counted when it was released.
     pub(super) fn adopt(signals: &Signals) -> Self {
         Self(signals.outstanding.clone())
     }

@@ -25,18 +25,18 @@ use crate::{
     command::{CommandBody, commands::NULL_ID},
 };
 
-/// Requests that wait for the conductor's next turn.
+/// The capacity of the conductor's request queue.
 const REQUESTS_MAX: usize = 256;
 
-/// What every handle of a client holds.
+/// The state that all handles of a client share.
 pub(super) struct Link {
     pub(super) client_id: i64,
     pub(super) cnc: Cnc,
     pub(super) counters: CountersReader,
     pub(super) signals: Signals,
-    /// Wakes a driver of ours in another process.
+    /// Wakes a Taranis driver in another process.
     pub(super) remote_waker: Option<Arc<RemoteWaker>>,
-    /// Where the conductor sleeps on a thread of its own.
+    /// Wakes the conductor. It is set only if the conductor sleeps on a dedicated thread.
     pub(super) alarm: OnceLock<Arc<Alarm>>,
     requests: Sender<Request>,
 }
@@ -61,7 +61,7 @@ impl Link {
         (Arc::new(link), receiver)
     }
 
-    /// Asks for something that is answered; the answer's id is taken from the driver's counter.
+    /// Submits a request that has a response, with a new correlation id from the driver's counter.
     pub(super) fn ask<T>(
         &self,
         ask: impl FnOnce(Reply<T>) -> Ask,
@@ -72,17 +72,17 @@ impl Link {
         Ok(pending)
     }
 
-    /// Tells the conductor something that no driver answers.
+    /// Submits a request that the conductor handles itself, without a response.
     pub(super) fn tell(&self, ask: Ask) -> Result<(), ClientError> {
         self.send(NULL_ID, ask)
     }
 
-    /// Has the conductor remove what a handle stands for, after all that was asked for before.
+    /// Releases a handle. The conductor removes its resource after all earlier requests.
     pub(super) fn give_back(&self, lifeline: &Lifeline, revoke: bool) {
         lifeline.give_back(&self.signals, revoke, || self.cnc.next_correlation_id());
     }
 
-    /// The conductor has something to do that somebody waits for.
+    /// Wakes the conductor if it sleeps on a dedicated thread.
     pub(super) fn wake(&self) {
         if let Some(alarm) = self.alarm.get() {
             alarm.wake();
@@ -121,7 +121,8 @@ impl fmt::Debug for Link {
     }
 }
 
-/// One request to the conductor; later, the record of what its answer is for.
+/// A request to the conductor. Once its command is sent, the conductor keeps it to match the
+/// response.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) correlation_id: i64,
@@ -129,14 +130,14 @@ pub(super) struct Request {
     pub(super) _outstanding: Outstanding,
 }
 
-/// A stream by its channel and id.
+/// A channel and a stream id.
 #[derive(Clone, Debug)]
 pub(super) struct Stream {
     pub(super) channel: Arc<str>,
     pub(super) stream_id: i32,
 }
 
-/// What is asked of the conductor.
+/// The operation that a request asks for, with its arguments and its reply channel.
 pub(super) enum Ask {
     AddPublication {
         stream: Stream,
@@ -194,7 +195,7 @@ pub(super) enum Ask {
     },
 }
 
-/// What a new counter is to look like.
+/// The type id, key and label of a new counter.
 #[derive(Debug)]
 pub(super) struct CounterSpec {
     pub(super) type_id: i32,
@@ -213,7 +214,8 @@ pub(super) enum DestinationChange {
 }
 
 impl Ask {
-    /// The driver's command for it, if it has one.
+    /// Returns the driver command for this operation, or `None` if the conductor handles it
+    /// locally.
     pub(super) fn command(&self) -> Option<CommandBody<'_>> {
         Some(match self {
             Self::AddPublication { stream, .. } => CommandBody::AddPublication {
@@ -278,7 +280,7 @@ impl Ask {
         })
     }
 
-    /// Answers with a failure, where somebody waits for an answer.
+    /// Completes the request with `error`, if it has a reply channel.
     pub(super) fn fail(self, error: ClientError) {
         match self {
             Self::AddPublication { reply, .. } => reply.fail(error),
@@ -291,7 +293,7 @@ impl Ask {
                 reply.fail(error)
             }
             Self::NextSessionId { reply, .. } => reply.fail(error),
-            // A handle that is gone already: nothing can be done, and nobody asks.
+            // These requests have no reply channel, so the error is dropped.
             Self::RemovePublication { .. }
             | Self::RemoveSubscription { .. }
             | Self::RemoveCounter { .. }
@@ -337,7 +339,7 @@ impl DestinationChange {
     }
 }
 
-/// Channels go to the driver as ASCII.
+/// Checks that a channel is non-empty and ASCII, the encoding in which it is sent to the driver.
 pub(super) fn checked_channel(channel: &str) -> Result<(), ClientError> {
     if channel.is_ascii() && !channel.is_empty() {
         return Ok(());

@@ -11,21 +11,23 @@ use crate::log::{
     load::{FirstHeader, Loaded, NoFrame},
 };
 
-/// A publication of whole frames that are read straight into its log, where nobody sees them until they are published: for an
-/// archive's replays.
+/// A publication whose frames are read directly into its log buffer, where they stay invisible
+/// until they are published. The archive uses it for replays.
 #[derive(Debug)]
 pub struct Loader {
     publication: ExclusivePublication,
 }
 
 impl Loader {
-    /// Takes a publication over: what is read into its log and what is offered would get into each other's way.
+    /// Wraps a publication. The loader takes ownership, because offers would interfere with frames
+    /// being loaded.
     pub fn new(publication: ExclusivePublication) -> Self {
         Self { publication }
     }
 
-    /// Where `length` bytes of frames belong that come next, but for the first header. All of them lie in one term. The room may
-    /// be written to until it is published; a room that is asked for again is the same.
+    /// Returns the term space for the next `length` bytes of frames, excluding the first frame's
+    /// header. All of the bytes must lie in one term. The space may be written until it is
+    /// published, and a repeated call returns the same space.
     ///
     /// # Errors
     /// As [`ExclusivePublication::offer_block`].
@@ -33,11 +35,12 @@ impl Loader {
         self.publication.room_to_load(length)
     }
 
-    /// Publishes the whole data frames among the first `filled` bytes of the last room, its first header counted, and of those
-    /// the ones that begin before `wanted` bytes. They become frames of this session and stream; the others are taken out again.
+    /// Publishes the loaded data frames that lie entirely within the first `filled` bytes, counting
+    /// the first header, and that start before `wanted` bytes. They receive this publication's
+    /// session and stream ids. The remaining bytes are cleared.
     ///
     /// # Errors
-    /// [`NoFrame`]: nothing was published.
+    /// [`NoFrame`] if a header is invalid. Nothing is published in that case.
     pub fn publish(
         &mut self,
         first: &FirstHeader,
@@ -47,7 +50,7 @@ impl Loader {
         self.publication.publish_loaded(first, filled, wanted)
     }
 
-    /// As [`ExclusivePublication::append_padding`].
+    /// Appends a padding frame with `length` bytes after its header.
     ///
     /// # Errors
     /// As [`ExclusivePublication::append_padding`].
@@ -55,12 +58,13 @@ impl Loader {
         self.publication.append_padding(length)
     }
 
-    /// As [`ExclusivePublication::available_window`].
+    /// Returns the number of bytes left before the position limit, as
+    /// [`ExclusivePublication::available_window`] does.
     pub fn available_window(&self) -> Option<i64> {
         self.publication.available_window()
     }
 
-    /// As [`ExclusivePublication::revoke`].
+    /// Closes the publication and discards unsent data, as [`ExclusivePublication::revoke`] does.
     pub fn revoke(self) {
         self.publication.revoke();
     }

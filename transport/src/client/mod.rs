@@ -2,12 +2,12 @@
 //! driver (spec 05).
 //!
 //! ```text
-//!   your threads                                   the conductor's thread                     media driver
-//!   Aeron ──────── requests (bounded queue) ──────► ClientConductor ── to-driver ring ──────► conductor
-//!   Pending ◄───── answers (one each) ───────────── ClientConductor ◄─ to-clients broadcast ─ conductor
-//!   Subscription ◄ images (bounded queue) ───────── ClientConductor
-//!   Publication ── messages (log buffer, no lock, no allocation) ──────────────────────────► sender
-//!   Subscription ◄ messages (log buffer, no lock, no allocation) ─────────────────────────── receiver
+//! application threads                   conductor thread                    media driver
+//! Aeron ── requests (bounded queue) ──► ClientConductor ── to-driver ring ──────► conductor
+//! Pending ◄── responses (one each) ──── ClientConductor ◄─ to-clients broadcast ─ conductor
+//! Subscription ◄─ images (bounded) ──── ClientConductor
+//! Publication ─── messages (log buffer, no lock, no allocation) ────────────────► sender
+//! Subscription ◄─ messages (log buffer, no lock, no allocation) ───────────────── receiver
 //! ```
 //!
 //! Read [`Aeron`] first, then [`Publication`] and [`Subscription`]. [`Connect`] yields an

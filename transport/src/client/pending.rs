@@ -7,18 +7,19 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 
 use super::{alarm::Alarm, conductor, error::ClientError};
 
-/// What was asked of the driver and is not answered yet: polled, once per turn, until it is.
+/// A request that awaits the driver's response. Poll it once per duty cycle until it completes.
 ///
-/// Dropping it gives up: a publication, subscription or counter that still comes is given back to the driver.
+/// Dropping it abandons the request. A publication, subscription or counter that arrives afterwards
+/// is removed from the driver.
 ///
-/// The client's conductor needs its turns for an answer to come; it also bounds the wait by the driver timeout. Who owns its
-/// thread may [`Pending::wait`].
+/// A response arrives only while the client conductor runs. The conductor fails the request after
+/// the driver timeout. A caller that owns its thread may block in [`Pending::wait`].
 #[derive(Debug)]
 #[must_use = "dropping it gives the request up"]
 pub struct Pending<T> {
     registration_id: i64,
     answer: Receiver<Result<T, ClientError>>,
-    /// Weak: an answer that nobody takes keeps no file mapped.
+    /// A weak reference, so that an abandoned `Pending` does not keep the CnC file mapped.
     alarm: Weak<Alarm>,
 }
 
@@ -35,16 +36,16 @@ impl<T> Pending<T> {
         )
     }
 
-    /// The id of the request, and of what it creates.
+    /// Returns the id of the request, which is also the registration id of the resource it creates.
     pub fn registration_id(&self) -> i64 {
         self.registration_id
     }
 
-    /// The answer if it is there; once only.
+    /// Returns the response if it has arrived. The response is returned only once.
     ///
     /// # Errors
-    /// What the driver or the conductor says instead; [`ClientError::Closed`] when the client is gone, and after the answer
-    /// was taken.
+    /// The error from the driver or the conductor. [`ClientError::Closed`] if the client is closed
+    /// or the response was already returned.
     pub fn poll(&mut self) -> Result<Option<T>, ClientError> {
         match self.answer.try_recv() {
             Ok(answer) => answer.map(Some),
@@ -58,12 +59,13 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Waits for the answer, and calls `crank` meanwhile: it gives the conductor (and whoever else shares the caller's
-    /// thread) a turn, or sleeps where the conductor has a thread of its own. Never from an agent.
+    /// Blocks until the response arrives, calling `crank` between polls. `crank` should run a duty
+    /// cycle of the conductor and of any other agents on this thread, or sleep if the conductor has
+    /// its own thread. Never call this from an agent.
     ///
     /// # Errors
-    /// As [`Self::poll`], and what `crank` says; [`ClientError::Reentrant`] in one of the client's handlers: the answer could
-    /// never come there.
+    /// As [`Self::poll`], and any error from `crank`. [`ClientError::Reentrant`] if called from one
+    /// of the client's handlers, where the response could never arrive.
     pub fn wait(
         mut self,
         mut crank: impl FnMut() -> Result<(), ClientError>,
@@ -80,14 +82,16 @@ impl<T> Pending<T> {
     }
 }
 
-/// The other end of a [`Pending`].
+/// The conductor's end of a [`Pending`], through which it sends the response.
 #[derive(Debug)]
 pub(super) struct Reply<T>(Sender<Result<T, ClientError>>);
 
 impl<T> Reply<T> {
-    /// Hands the answer over. If nobody waits any more it is dropped, which gives back what it holds.
+    /// Sends the response. If the `Pending` is gone, the response is dropped, which releases any
+    /// resource in it.
     pub(super) fn done(self, answer: T) {
-        // The queue has room for the one answer; it fails only when the other end is gone.
+        // The channel has capacity for the one response, so this fails only if the `Pending` is
+        // gone.
         let _ = self.0.try_send(Ok(answer));
     }
 

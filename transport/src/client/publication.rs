@@ -5,11 +5,12 @@ use std::{ops::Deref, sync::Arc};
 use super::publication_facts::PublicationFacts;
 use crate::log::{Claim, ConcurrentAppender, Refused, ReservedValueSupplier};
 
-/// A publication: messages of any threads, through any number of clones, in one stream. The last clone to be dropped gives it
-/// back to the driver.
+/// A concurrent publication. Any number of threads may append to its stream through clones of it.
+/// Dropping the last clone removes it from the driver.
 ///
-/// Offering takes no lock, makes no system call and allocates nothing. Its result says whether the message is in the stream;
-/// whoever ignores it is warned by the compiler.
+/// Offering takes no lock and allocates nothing, and it makes no system call except to wake a
+/// parked driver. The result tells whether the message was appended, and the compiler warns if it
+/// is ignored.
 #[derive(Clone, Debug)]
 pub struct Publication {
     appender: ConcurrentAppender,
@@ -24,10 +25,11 @@ impl Publication {
         }
     }
 
-    /// Appends a message. Returns the position behind it.
+    /// Appends a message and returns the stream position after it.
     ///
     /// # Errors
-    /// [`Refused`]: nothing was appended; [`Refused::is_temporary`] says whether trying again may help.
+    /// [`Refused`] if nothing was appended. [`Refused::is_temporary`] tells whether a retry may
+    /// succeed.
     #[inline]
     pub fn offer(&self, message: &[u8]) -> Result<i64, Refused> {
         let offered = self.appender.offer(message, self.facts.open_limit()?);
@@ -35,7 +37,7 @@ impl Publication {
         offered
     }
 
-    /// As [`Publication::offer`]; the supplier gives each frame its reserved value.
+    /// Like [`Publication::offer`], but `supplier` provides the reserved value of each frame.
     ///
     /// # Errors
     /// As [`Publication::offer`].
@@ -63,7 +65,8 @@ impl Publication {
         offered
     }
 
-    /// Claims room for a message of one frame, to be written in place. Dropping the claim gives the room up.
+    /// Claims space for a single-frame message, to be written in place. Dropping the claim without
+    /// committing aborts it.
     ///
     /// # Errors
     /// As [`Publication::offer`].
@@ -73,13 +76,15 @@ impl Publication {
         Ok(claim.telling(self.facts.news()))
     }
 
-    /// Position behind everything appended or claimed so far, by anyone; `None` once it is closed.
+    /// Returns the position after everything that any publisher has appended or claimed, or `None`
+    /// if the publication is closed.
     #[inline]
     pub fn position(&self) -> Option<i64> {
         (!self.is_closed()).then(|| self.appender.position())
     }
 
-    /// How far the limit is away, possibly negative; `None` once it is closed.
+    /// Returns the number of bytes left before the position limit, which may be negative, or `None`
+    /// if the publication is closed.
     #[inline]
     pub fn available_window(&self) -> Option<i64> {
         Some(
@@ -88,19 +93,19 @@ impl Publication {
         )
     }
 
-    /// Longest message.
+    /// Returns the maximum message length, in bytes.
     #[inline]
     pub fn max_message_length(&self) -> usize {
         self.appender.max_message_length()
     }
 
-    /// Longest message that is one frame.
+    /// Returns the maximum length of a message that fits in one frame, in bytes.
     #[inline]
     pub fn max_payload_length(&self) -> usize {
         self.appender.max_payload_length()
     }
 
-    /// Closes it now, for all clones.
+    /// Closes the publication for all clones.
     pub fn close(&self) {
         self.facts.give_back(false);
     }

@@ -16,11 +16,11 @@ use super::{
 };
 use crate::log::{LogBuffer, Refused, Shape, Status, news::News};
 
-/// How channels within a machine begin, and what their images have for a source.
+/// The prefix of IPC channels, which is also the source identity of IPC images.
 pub(super) const IPC: &str = "aeron:ipc";
 
-/// A publication's names, its limit and its state: what the driver said when it was added, and says since. Both kinds of
-/// publication lead here.
+/// The ids, position limit and status of a publication. Both `Publication` and
+/// `ExclusivePublication` dereference to this type.
 #[derive(Debug)]
 pub struct PublicationFacts {
     ids: PublicationIds,
@@ -29,14 +29,15 @@ pub struct PublicationFacts {
     limit: Word64,
     lifeline: Lifeline,
     link: Arc<Link>,
-    /// Has the driver send what was appended, or those read it who share its threads.
+    /// Wakes the driver to send appended data or, for IPC, the readers that share the driver's
+    /// threads.
     remote_waker: Option<Arc<RemoteWaker>>,
-    /// Zero while none of them waits.
+    /// Zero while none of the threads that `remote_waker` would wake is parked.
     sleepers: Word64,
     is_ipc: bool,
 }
 
-/// What the driver said of a publication.
+/// The ids of a publication, from the request and the driver's response.
 #[derive(Clone, Debug)]
 pub(super) struct PublicationIds {
     pub(super) stream: Stream,
@@ -73,65 +74,67 @@ impl PublicationFacts {
         }
     }
 
-    /// Up to where messages may begin now; `None` once it is closed.
+    /// Returns the position limit, before which a new message must start, or `None` if the
+    /// publication is closed.
     #[inline]
     pub fn position_limit(&self) -> Option<i64> {
         (!self.is_closed()).then(|| self.limit.load_acquire())
     }
 
-    /// Whether somebody subscribes.
+    /// Returns whether the publication is open and has a subscriber.
     #[inline]
     pub fn is_connected(&self) -> bool {
         !self.is_closed() && self.status.is_connected()
     }
 
-    /// The log's arithmetic: term length, initial term id.
+    /// Returns the geometry of the log buffer: its term length and initial term id.
     #[inline]
     pub fn shape(&self) -> &Shape {
         &self.shape
     }
 
-    /// The channel, as it was given.
+    /// Returns the channel that the publication was added with.
     pub fn channel(&self) -> &str {
         &self.ids.stream.channel
     }
 
-    /// The stream.
+    /// Returns the stream id.
     pub fn stream_id(&self) -> i32 {
         self.ids.stream.stream_id
     }
 
-    /// The session.
+    /// Returns the session id.
     pub fn session_id(&self) -> i32 {
         self.ids.session_id
     }
 
-    /// Names this client's add.
+    /// Returns the id of this client's registration of the publication.
     pub fn registration_id(&self) -> i64 {
         self.ids.registration_id
     }
 
-    /// Names the first add of this stream in the driver; that of an exclusive publication is its own.
+    /// Returns the id of the registration that created the publication in the driver. For an
+    /// exclusive publication it equals the registration id.
     pub fn original_registration_id(&self) -> i64 {
         self.ids.original_registration_id
     }
 
-    /// Whether this client's add was the first of this stream.
+    /// Returns whether this registration created the publication in the driver.
     pub fn is_original(&self) -> bool {
         self.registration_id() == self.original_registration_id()
     }
 
-    /// Counter of the limit.
+    /// Returns the id of the position limit counter.
     pub fn position_limit_id(&self) -> i32 {
         self.ids.limit_counter_id
     }
 
-    /// Counter of the channel's status; −1 where there is none.
+    /// Returns the id of the channel status counter, or −1 if there is none.
     pub fn channel_status_id(&self) -> i32 {
         self.ids.channel_status_id
     }
 
-    /// State of the channel's socket.
+    /// Returns the status of the channel's socket.
     pub fn channel_status(&self) -> ChannelStatus {
         status::channel_status(
             &self.link.counters,
@@ -140,7 +143,8 @@ impl PublicationFacts {
         )
     }
 
-    /// Addresses its socket is bound to, once the channel is active.
+    /// Returns the local addresses of the channel's socket. The list is empty unless the channel is
+    /// active.
     pub fn local_socket_addresses(&self) -> Vec<String> {
         status::local_socket_addresses(
             &self.link.counters,
@@ -149,13 +153,15 @@ impl PublicationFacts {
         )
     }
 
-    /// Whether it was closed, by an owner or with its client.
+    /// Returns whether the publication or its client has been closed.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.lifeline.is_closed()
     }
 
-    /// The limit is read before the log is looked at: it says that the room ahead was zeroed.
+    /// Returns the position limit, or an error if the publication is closed. The limit must be
+    /// loaded before the log buffer is accessed, because it guarantees that the space ahead has
+    /// been zeroed.
     #[inline]
     pub(super) fn open_limit(&self) -> Result<i64, Refused> {
         if self.is_closed() {
@@ -164,7 +170,7 @@ impl PublicationFacts {
         Ok(self.limit.load_acquire())
     }
 
-    /// Who is to hear of what is appended.
+    /// Returns the wake-up to send after an append, if the driver has a remote waker.
     #[inline]
     pub(super) fn news(&self) -> Option<News<'_>> {
         self.remote_waker.as_deref().map(|remote_waker| News {
@@ -173,17 +179,19 @@ impl PublicationFacts {
         })
     }
 
-    /// Says that something was appended, or would have been: who waits may be what it waits for.
+    /// Wakes any parked consumer after an offer. This also applies to a failed offer, because the
+    /// publisher may be waiting for the parked thread.
     #[inline]
     pub(super) fn tell(&self) {
-        // Why this is enough: see `RemoteWaker::wake`.
+        // `RemoteWaker::wake` explains why a compiler fence is sufficient.
         compiler_fence(Ordering::SeqCst);
         if self.sleepers.load_relaxed() != 0 {
             self.tell_somebody();
         }
     }
 
-    /// Apart, so that offering stays as short as it is for who tells nobody.
+    /// Sends the wake-up. It is kept out of line, so that offers stay short when no thread is
+    /// parked.
     #[cold]
     fn tell_somebody(&self) {
         if let Some(news) = self.news() {
@@ -191,7 +199,7 @@ impl PublicationFacts {
         }
     }
 
-    /// Closes it. Only the first call has an effect.
+    /// Closes the publication. Only the first call has an effect.
     pub(super) fn give_back(&self, revoke: bool) {
         self.link.give_back(&self.lifeline, revoke);
     }

@@ -18,8 +18,8 @@ use super::{
     ImageHandlers, Publication, Subscription, application::connect,
 };
 
-/// A [`Client`] with a thread of its own that can be cloned, and called from any thread. It closes, with everything it gave out, when
-/// the last clone is dropped.
+/// A cloneable [`Client`] that can be called from any thread. Its conductor has a dedicated thread.
+/// Dropping the last clone closes the client and all its publications, subscriptions and counters.
 #[derive(Clone, Debug)]
 #[must_use = "it closes as soon as the last clone is dropped"]
 pub struct SharedClient(Arc<Conducted>);
@@ -31,7 +31,8 @@ struct Conducted {
 }
 
 impl SharedClient {
-    /// Connects as the process's `AERON_*` variables say; without any, to the driver in `/dev/shm/aeron-$USER`.
+    /// Connects with the settings in the `AERON_*` environment variables. The default driver
+    /// directory is `/dev/shm/aeron-$USER`.
     ///
     /// # Errors
     /// As [`Client::launch`].
@@ -53,7 +54,8 @@ impl SharedClient {
         Self::start(plan, context, handlers, ClientConductor::register_wakers)
     }
 
-    /// The same on a thread of that name, core and idle strategy.
+    /// Like `launch`, but `plan` sets the name, CPU core and idle strategy of the conductor's
+    /// thread.
     ///
     /// # Errors
     /// As [`Client::launch`].
@@ -86,12 +88,12 @@ impl SharedClient {
         Ok(Self(Arc::new(Conducted { aeron, runners })))
     }
 
-    /// For asking without waiting.
+    /// Returns the non-blocking handle.
     pub fn aeron(&self) -> &Aeron {
         &self.0.aeron
     }
 
-    /// Adds a publication that may be shared.
+    /// Adds a concurrent publication, which several threads may share.
     ///
     /// # Errors
     /// As [`Client::add_publication`].
@@ -103,7 +105,7 @@ impl SharedClient {
         Client::from(self).add_publication(channel, stream_id)
     }
 
-    /// Adds a publication for one writer.
+    /// Adds an exclusive publication, which has a single writer.
     ///
     /// # Errors
     /// As [`Client::add_exclusive_publication`].
@@ -157,7 +159,7 @@ impl SharedClient {
 impl Drop for Conducted {
     fn drop(&mut self) {
         self.aeron.close();
-        // The conductor ends by itself, and with it its thread.
+        // The conductor finishes once the client is closed, which ends its thread.
         let _ = mem::replace(&mut self.runners, Runners::new(Halt::new())).join();
     }
 }

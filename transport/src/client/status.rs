@@ -5,21 +5,21 @@ use taranis_runtime::mem::counters::CountersReader;
 
 use crate::counters::{self, LocalSocketAddressKey, type_id};
 
-/// State of a publication's or subscription's channel.
+/// The status of a publication's or subscription's channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ChannelStatus {
-    /// The socket is being made.
+    /// The socket is being created.
     Initializing,
-    /// The socket is bound; channels without a socket (IPC, spies) are always in this state.
+    /// The socket is bound. Channels without a socket (IPC and spies) are always in this state.
     Active,
-    /// The socket is about to go.
+    /// The socket is closing.
     Closing,
     /// The socket failed.
     Errored,
     /// The publication or subscription was closed.
     HandleClosed,
-    /// A state this version doesn't know.
+    /// A status value that this version does not recognise.
     Unknown(i64),
 }
 
@@ -33,7 +33,7 @@ pub(super) fn channel_status(
     }
     match status_id {
         -1 => return ChannelStatus::Active,
-        // The id of a system counter: never a channel's.
+        // Id 0 belongs to a system counter, so it cannot be a channel status counter.
         0 => return ChannelStatus::Initializing,
         _ => {}
     }

@@ -17,10 +17,12 @@ use crate::{
     uri::{ChannelUri, keys},
 };
 
-/// A subscription, held by the one thread that polls it. Dropping it gives it back to the driver.
+/// A subscription, owned by the thread that polls it. Dropping it removes it from the driver.
 ///
-/// The easy way is [`Subscription::poll`]: whole messages from all images in turn. Polling takes no lock, makes no system
-/// call, and allocates nothing but when an image comes or a message is longer than all before.
+/// Most applications need only [`Subscription::poll`], which delivers reassembled messages from all
+/// images in round-robin order. Polling takes no lock and makes no system call except to wake a
+/// parked driver. It allocates only when an image arrives or a message is longer than all earlier
+/// ones.
 ///
 /// ```no_run
 /// # fn show(subscription: &mut taranis_transport::client::Subscription) {
@@ -44,28 +46,29 @@ pub struct Subscription {
     tracker: Option<Tracker>,
 }
 
-/// An image that a subscription got or lost.
+/// A change in the set of a subscription's images.
 #[derive(Clone, Debug)]
 pub enum ImageChange {
-    /// It is there, from its join position on.
+    /// The image has become available, starting at its join position.
     Available(ImageInfo),
-    /// It is gone; what it says are its last values.
+    /// The image has become unavailable. The `ImageInfo` reports its final values.
     Unavailable(ImageInfo),
 }
 
-/// Images told of, and what is still to be told.
+/// The tracked images, and the changes that the caller has not collected yet.
 #[derive(Debug, Default)]
 struct Tracker {
     known: Vec<ImageInfo>,
     untold: VecDeque<ImageChange>,
 }
 
-/// The poller's end of what the conductor changes.
+/// The subscription's end of the queue through which the conductor delivers images.
 #[derive(Debug)]
 pub(super) struct ImageFeed {
-    /// New images.
+    /// The newly available images.
     pub(super) arrivals: Receiver<Image>,
-    /// Raised by the conductor (release) whenever an image came or went.
+    /// A count that the conductor increments, with release ordering, whenever an image is added or
+    /// removed.
     pub(super) changes: Word64,
 }
 
@@ -93,8 +96,9 @@ impl Subscription {
         }
     }
 
-    /// Gives whole messages to the handler, from at most `fragment_limit` fragments of all images; each time another image
-    /// comes first. Returns how many fragments it took; 0 means there was nothing.
+    /// Reads at most `fragment_limit` fragments across all images and passes complete messages to
+    /// the handler. Each call starts with the next image, in round-robin order. Returns the number
+    /// of fragments read.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
         self.in_turn(fragment_limit, |image, limit| {
@@ -102,7 +106,8 @@ impl Subscription {
         })
     }
 
-    /// As [`Subscription::poll`]; the handler says how to go on with its image. Abort and break end that image's part only.
+    /// Like [`Subscription::poll`], but the handler returns an `Action` that controls the poll.
+    /// `Abort` and `Break` stop only the current image.
     #[inline]
     pub fn controlled_poll(
         &mut self,
@@ -114,8 +119,8 @@ impl Subscription {
         })
     }
 
-    /// Gives raw fragments to the handler, as they stand in the log: a message longer than a frame comes in pieces, told by
-    /// their flags.
+    /// Passes fragments to the handler without reassembly. A message longer than one frame arrives
+    /// in several fragments, marked by their begin and end flags.
     #[inline]
     pub fn poll_fragments(
         &mut self,
@@ -127,7 +132,8 @@ impl Subscription {
         })
     }
 
-    /// As [`Subscription::poll_fragments`]; the handler says how to go on with its image.
+    /// Like [`Subscription::poll_fragments`], but the handler returns an `Action` that controls the
+    /// poll of the current image.
     #[inline]
     pub fn controlled_poll_fragments(
         &mut self,
@@ -139,7 +145,8 @@ impl Subscription {
         })
     }
 
-    /// Gives a run of whole frames of each image to the handler, each at most `limit_bytes` long; returns their length.
+    /// Passes one block of complete frames from each image to the handler, each at most
+    /// `limit_bytes` long. Returns their total length in bytes.
     #[inline]
     pub fn block_poll(&mut self, limit_bytes: usize, mut handler: impl FnMut(&Block<'_>)) -> usize {
         self.refresh();
@@ -149,36 +156,39 @@ impl Subscription {
             .sum()
     }
 
-    /// The images now.
+    /// Returns the current images.
     #[inline]
     pub fn images(&mut self) -> &mut [Image] {
         self.refresh();
         &mut self.images
     }
 
-    /// The image of that session, if there is one.
+    /// Returns the image with this session id, if there is one.
     pub fn image_by_session_id(&mut self, session_id: i32) -> Option<&mut Image> {
         let mut images = self.images().iter_mut();
         images.find(|image| image.info().session_id() == session_id)
     }
 
-    /// Moves an image out, for another agent to read: it stays the subscription's in the driver, and closes with it. Who drops
-    /// the subscription while a handler of the image runs on another thread may have its message overwritten.
+    /// Moves an image out of the subscription, so that another agent can read it. The image still
+    /// belongs to the subscription in the driver and closes with it. If the subscription is dropped
+    /// while another thread is in the image's fragment handler, the message being read may be
+    /// overwritten.
     pub fn take_image(&mut self, correlation_id: i64) -> Option<Image> {
         let mut images = self.images().iter();
         let at = images.position(|image| image.info().correlation_id() == correlation_id)?;
         Some(self.images.remove(at))
     }
 
-    /// The same by the session, of which there is one image as a rule.
+    /// Like `take_image`, but selects the image by session id, which is normally unique.
     pub fn take_image_by_session_id(&mut self, session_id: i32) -> Option<Image> {
         let mut images = self.images().iter();
         let at = images.position(|image| image.info().session_id() == session_id)?;
         Some(self.images.remove(at))
     }
 
-    /// From now on images that come and go are told by [`Subscription::next_image_change`], those that are there first. It
-    /// is the way for agents, which have no handlers on the conductor's thread. Who tracks must also ask.
+    /// Starts recording image changes for [`Subscription::next_image_change`], beginning with the
+    /// current images. Agents use this instead of handlers on the conductor's thread. The caller
+    /// must collect the changes regularly, or they accumulate.
     pub fn track_images(&mut self) {
         self.refresh();
         let images = &self.images;
@@ -191,39 +201,41 @@ impl Subscription {
         });
     }
 
-    /// The next image that came or went, if images are tracked: each comes before it goes, and what went before another came
-    /// is told before it. One that came and went while many waited to be told of may be left out.
+    /// Returns the next image change, if images are being tracked. An image is reported as
+    /// available before it is reported as unavailable, and an image that closed before another
+    /// arrived is reported first. An image that arrived and closed while many others were queued
+    /// may be omitted.
     pub fn next_image_change(&mut self) -> Option<ImageChange> {
         self.refresh();
         self.tracker.as_mut()?.untold.pop_front()
     }
 
-    /// Whether there is an image that is not closed.
+    /// Returns whether the subscription has an open image.
     pub fn is_connected(&mut self) -> bool {
         self.images().iter().any(|image| !image.is_closed())
     }
 
-    /// The channel, as it was given.
+    /// Returns the channel that the subscription was added with.
     pub fn channel(&self) -> &str {
         &self.stream.channel
     }
 
-    /// The stream.
+    /// Returns the stream id.
     pub fn stream_id(&self) -> i32 {
         self.stream.stream_id
     }
 
-    /// Names this subscription in the driver.
+    /// Returns the id that identifies this subscription to the driver.
     pub fn registration_id(&self) -> i64 {
         self.registration_id
     }
 
-    /// Counter of the channel's status; −1 where there is none.
+    /// Returns the id of the channel status counter, or −1 if there is none.
     pub fn channel_status_id(&self) -> i32 {
         self.channel_status_id
     }
 
-    /// State of the channel's socket.
+    /// Returns the status of the channel's socket.
     pub fn channel_status(&self) -> ChannelStatus {
         status::channel_status(
             &self.link.counters,
@@ -232,7 +244,8 @@ impl Subscription {
         )
     }
 
-    /// Addresses its sockets are bound to, once the channel is active.
+    /// Returns the local addresses of the channel's sockets. The list is empty unless the channel
+    /// is active.
     pub fn local_socket_addresses(&self) -> Vec<String> {
         status::local_socket_addresses(
             &self.link.counters,
@@ -241,8 +254,9 @@ impl Subscription {
         )
     }
 
-    /// The channel with the port its socket got where the channel leaves that to the system (port 0), for others to publish
-    /// to; the channel as it is where it doesn't, or in manual control mode. `None` while the socket is not bound.
+    /// Returns the channel with a wildcard endpoint port (port 0) replaced by the bound port, so
+    /// that others can publish to it. Returns `None` while that socket is not bound. A channel that
+    /// has no wildcard port, or uses manual control mode, is returned unchanged.
     pub fn try_resolve_channel_endpoint_port(&self) -> Option<String> {
         let channel = || self.stream.channel.to_string();
         let Ok(mut uri) = ChannelUri::parse(&self.stream.channel) else {
@@ -260,13 +274,13 @@ impl Subscription {
         Some(uri.to_string())
     }
 
-    /// Whether it was closed, by its owner or with its client.
+    /// Returns whether the subscription or its client has been closed.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.lifeline.is_closed()
     }
 
-    /// Gives it back now; polls find nothing any more. Dropping does the same.
+    /// Closes the subscription, as dropping it does. Later polls return nothing.
     pub fn close(&mut self) {
         self.link.give_back(&self.lifeline, false);
         self.images.clear();
@@ -300,7 +314,7 @@ impl Subscription {
         taken
     }
 
-    /// One load when nothing has changed.
+    /// Applies the conductor's image changes. It costs one load when nothing has changed.
     #[inline]
     fn refresh(&mut self) {
         // SYNC images-changed: pairs with the release in the conductor's `Feed::changed`.
@@ -314,7 +328,7 @@ impl Subscription {
     #[cold]
     fn take_changes(&mut self) {
         self.images.retain(|image| !image.is_closed());
-        // Images may still have been on their way when it was closed.
+        // Images may still have been queued when the subscription was closed.
         let is_polled = !self.lifeline.is_closed();
         for image in self.arrivals.try_iter() {
             if let Some(tracker) = &mut self.tracker {
@@ -340,7 +354,7 @@ impl Tracker {
     fn remove_closed(&mut self, mut is_closed: impl FnMut(&ImageInfo) -> bool) {
         let untold = &mut self.untold;
         self.known.retain(|image| {
-            // Asked once: it may close in between.
+            // Read the flag only once, because the image may close between two reads.
             let is_closed = is_closed(image);
             if is_closed {
                 untold.push_back(ImageChange::Unavailable(image.clone()));
@@ -406,7 +420,7 @@ mod tests {
         ImageInfo::new(facts, &log, Word64::alone(0), link())
     }
 
-    /// The conductor may close an image at any moment, also between two looks at it.
+    /// The conductor may close an image at any moment, even between two checks of its closed flag.
     #[test]
     fn an_image_that_closes_while_it_is_looked_at_is_told_of() {
         let mut tracker = Tracker::default();

@@ -10,7 +10,8 @@ use taranis_runtime::{clock::Now, config::Nanos, idle::IdleStrategy};
 
 use super::{Client, ExclusivePublication, Publication, Refused};
 
-/// The [`Client`] under an archive's or a cluster's client, borrowed or owned, and how to idle while an answer is awaited.
+/// The borrowed or owned [`Client`] that an archive or cluster client uses, with the idle strategy
+/// for awaiting responses.
 #[derive(Debug)]
 pub struct HeldClient<'c> {
     client: Held<'c>,
@@ -24,7 +25,7 @@ enum Held<'c> {
 }
 
 impl<'c> HeldClient<'c> {
-    /// One that stays the caller's.
+    /// Wraps a borrowed client.
     pub fn borrowed(client: &'c mut Client, idle: IdleStrategy) -> Self {
         Self {
             client: Held::Borrowed(client),
@@ -32,7 +33,7 @@ impl<'c> HeldClient<'c> {
         }
     }
 
-    /// One that is dropped with this.
+    /// Wraps an owned client, which is dropped with the wrapper.
     pub fn owned(client: Client, idle: IdleStrategy) -> Self {
         Self {
             client: Held::Owned(client),
@@ -40,13 +41,14 @@ impl<'c> HeldClient<'c> {
         }
     }
 
-    /// After a look that found so much work. Without any, the conductor has a turn where it has no thread, or else there is a pause.
+    /// Idles after a poll that had the given work count. If the count is 0, this first invokes a
+    /// conductor that has no thread of its own, and pauses only if that does no work either.
     pub fn idle(&mut self, work: usize) {
         let work = if work == 0 { self.invoke() } else { work };
         self.idle.pause(work);
     }
 
-    /// An answer is about to come: pauses begin short again.
+    /// Resets the idle strategy to its shortest pause, because a response is expected soon.
     pub fn expect_answer(&mut self) {
         self.idle.pause(1);
     }
@@ -73,20 +75,21 @@ impl DerefMut for HeldClient<'_> {
 }
 
 impl Publication {
-    /// Offers until the message is taken, waiting for a subscriber or for room. For an application's own thread, never an agent's.
+    /// Retries an offer until it succeeds, waiting for a subscriber or for back pressure to clear.
+    /// This blocks, so never call it from an agent.
     ///
     /// # Errors
-    /// A refusal that is final, at once; a temporary one when `timeout` is over.
+    /// Returns a permanent error immediately, and a temporary one after `timeout`.
     pub fn offer_within(&self, timeout: Duration, message: &[u8]) -> Result<i64, Refused> {
         within(timeout, || self.offer(message))
     }
 }
 
 impl ExclusivePublication {
-    /// As [`Publication::offer_within`].
+    /// Retries an offer until it succeeds, as [`Publication::offer_within`] does.
     ///
     /// # Errors
-    /// The same.
+    /// Returns a permanent error immediately, and a temporary one after `timeout`.
     pub fn offer_within(&mut self, timeout: Duration, message: &[u8]) -> Result<i64, Refused> {
         within(timeout, || self.offer(message))
     }

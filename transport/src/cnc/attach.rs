@@ -18,73 +18,73 @@ use super::{
 };
 
 const NS_PER_MS: i64 = 1_000_000;
-/// Between looks for a file that is not there.
+/// The retry interval while the file does not exist.
 const FILE_RETRY_NS: i64 = 16 * NS_PER_MS;
-/// Between looks at a file that a driver is about to complete.
+/// The retry interval while a driver is still initialising the file.
 const READY_RETRY_NS: i64 = NS_PER_MS;
-/// Between looks at the file of a dead driver.
+/// The retry interval while the file belongs to a dead driver.
 const STALE_RETRY_NS: i64 = 100 * NS_PER_MS;
 
-/// Why there is no driver to attach to.
+/// An error from attaching to a driver's CnC file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AttachError {
-    /// The driver's time is over; the text says how far it got.
+    /// The driver timeout expired before a driver was ready.
     #[error("{}: {}", waited_for.text(), path.display())]
     DriverTimeout {
-        /// The file looked for.
+        /// The path of the CnC file.
         path: PathBuf,
         /// What was still missing.
         waited_for: WaitedFor,
     },
-    /// The file's format is of another major version.
+    /// The file's format has a different major version.
     #[error("CnC version not compatible: app={app} file={file}: {}", path.display())]
     Incompatible {
-        /// The file.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// Version read here.
+        /// The version that this library supports.
         app: SemanticVersion,
-        /// Version found.
+        /// The version of the file.
         file: SemanticVersion,
     },
-    /// The file's format lacks what this version needs.
+    /// The file's format has an older minor version than this library needs.
     #[error("driverVersion={file} insufficient for clientVersion={app}: {}", path.display())]
     Insufficient {
-        /// The file.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// Oldest version read here.
+        /// The oldest version that this library supports.
         app: SemanticVersion,
-        /// Version found.
+        /// The version of the file.
         file: SemanticVersion,
     },
-    /// The header says what no driver writes.
+    /// The file's header contains an invalid value.
     #[error("malformed CnC file {}: {refused}", path.display())]
     Malformed {
-        /// The file.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// The broken rule.
+        /// The invalid value and the rule that it breaks.
         refused: LengthsRefused,
     },
-    /// The file can't be opened or mapped.
+    /// The file cannot be opened or mapped.
     #[error("cannot open CnC file: {}: {source}", path.display())]
     Io {
-        /// The file.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// The system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// What an [`Attach`] waits for.
+/// The condition that an [`Attach`] is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitedFor {
-    /// A file of at least a header's length.
+    /// The file must exist and be at least as long as its header.
     File,
-    /// Its version: the driver's last store.
+    /// The version field must be set, which is the driver's last step of initialisation.
     Version,
-    /// A file as long as its header says.
+    /// The file must be long enough for the sections that its header declares.
     Sections,
-    /// A heartbeat that is not older than the driver timeout.
+    /// The driver's heartbeat must be no older than the driver timeout.
     Heartbeat,
 }
 
@@ -99,7 +99,7 @@ impl WaitedFor {
     }
 }
 
-/// An attempt to attach, polled until it succeeds or its time is over.
+/// An attempt to attach to a driver, which the caller polls until it succeeds or times out.
 #[derive(Debug)]
 pub struct Attach {
     path: PathBuf,
@@ -109,7 +109,8 @@ pub struct Attach {
 }
 
 impl Attach {
-    /// Begins now; `driver_timeout_ns` bounds both this attempt and the age of the driver's heartbeat.
+    /// Starts an attempt at `mono_ns`. `driver_timeout_ns` limits both the duration of the attempt
+    /// and the age of the driver's heartbeat.
     pub fn new(path: PathBuf, driver_timeout_ns: i64, mono_ns: i64) -> Self {
         Self {
             path,
@@ -119,10 +120,10 @@ impl Attach {
         }
     }
 
-    /// Looks if it is time to; `None`: not yet.
+    /// Checks the file if the next check is due. Returns `None` until a driver is ready.
     ///
     /// # Errors
-    /// [`AttachError`]; final, except that a caller may begin anew.
+    /// An [`AttachError`] ends this attempt, but the caller may start a new one.
     pub fn poll(
         &mut self,
         names: &RegionMapper,
@@ -154,41 +155,42 @@ impl Attach {
         Ok(None)
     }
 
-    /// When the next look is due, in monotonic nanoseconds.
+    /// Returns the time of the next check, in monotonic nanoseconds.
     pub fn next_look_ns(&self) -> i64 {
         self.next_look_ns
     }
 }
 
-/// Whether a heartbeat (in epoch milliseconds; −1 of a closed driver included) is older than the timeout. The one test that
-/// compares epochs: afterwards a heartbeat counts by when it last changed.
+/// Returns whether a heartbeat, in epoch milliseconds, is older than the timeout. The −1 of a
+/// closed driver counts as stale. This is the only liveness check that compares wall clocks. An
+/// attached client measures the time since the heartbeat last changed.
 pub fn is_stale(heartbeat_ms: i64, epoch_ms: i64, driver_timeout_ns: i64) -> bool {
     heartbeat_ms < epoch_ms.saturating_sub(driver_timeout_ns / NS_PER_MS)
 }
 
-/// What one look at the file finds.
+/// The result of checking the CnC file once.
 #[derive(Debug)]
 pub enum CncProbe {
-    /// No file, none that may be read, or one shorter than a header.
+    /// The file does not exist, may not be read, or is shorter than its header.
     Missing,
-    /// A file without a version yet.
+    /// The file's version is not set yet.
     Unversioned,
-    /// A file shorter than its header says.
+    /// The file is shorter than its header declares.
     Short,
-    /// A whole file; whether its driver lives is another question.
+    /// The file is complete. Its driver is not necessarily alive.
     Found(Box<Cnc>),
 }
 
-/// Looks at the file once.
+/// Opens and checks the CnC file once, without waiting.
 ///
 /// # Errors
-/// All [`AttachError`]s but the timeout.
+/// Any [`AttachError`] except the timeout.
 pub fn probe_cnc(names: &RegionMapper, path: &Path) -> Result<CncProbe, AttachError> {
     let region = match names.open(path) {
         Ok(region) => region,
         Err(error) => {
             return match error.kind() {
-                // `InvalidData`: the file is empty.
+                // `InvalidData` means that the file is empty.
                 io::ErrorKind::NotFound
                 | io::ErrorKind::PermissionDenied
                 | io::ErrorKind::InvalidData => Ok(CncProbe::Missing),
@@ -228,7 +230,7 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
             file,
         });
     }
-    // A negative or short sum: the file is not complete yet.
+    // A negative section length, or a file shorter than its sections, counts as incomplete.
     let Some(sum) = header.sections_sum() else {
         return Ok(CncProbe::Short);
     };
@@ -259,7 +261,7 @@ fn read(region: &Region, path: &Path) -> Result<CncProbe, AttachError> {
     })))
 }
 
-/// The header's fields, each read once.
+/// A copy of the header's fields, so that each is read only once.
 struct Header {
     version: i32,
     to_driver: i32,
@@ -275,7 +277,8 @@ struct Header {
 
 impl Header {
     fn read(region: &Region) -> Result<Self, OutOfRegion> {
-        // SYNC cnc-ready: pairs with the release in `NewCnc::ready`; all else is read after it.
+        // SYNC cnc-ready: pairs with the release in `NewCnc::ready`. All other fields are read
+        // after it.
         let version = region.word32(layout::VERSION_OFFSET)?.load_acquire();
         let int = |offset| region.word32(offset).map(|word| word.load_relaxed());
         let long = |offset| region.word64(offset).map(|word| word.load_relaxed());
@@ -293,7 +296,7 @@ impl Header {
         })
     }
 
-    /// Sum of the sections, `None` when one is negative.
+    /// Returns the total length of the sections, or `None` if a length is negative.
     fn sections_sum(&self) -> Option<usize> {
         let lengths = [
             self.to_driver,

@@ -13,33 +13,36 @@ use super::{
     layout::{self, Lengths},
 };
 
-/// A file that its driver has created; nobody attaches before [`NewCnc::ready`].
+/// A CnC file that the driver has created. Clients cannot attach until [`NewCnc::ready`] is called.
 ///
-/// In between the driver builds what clients read at once: counters, error log, rings.
+/// Before that call, the driver initialises what clients read immediately: the counters, the error
+/// log and the ring buffers.
 #[derive(Debug)]
 pub struct NewCnc {
     cnc: Cnc,
     version: Word32,
 }
 
-/// What the header says besides the lengths.
+/// The fields of the CnC header other than the version and the lengths.
 #[derive(Clone, Copy, Debug)]
 pub struct DriverIdentity {
-    /// After how long without a heartbeat a client is given up, in nanoseconds.
+    /// How long a client may go without a heartbeat before the driver times it out, in nanoseconds.
     pub client_liveness_timeout_ns: i64,
-    /// When the driver started, in milliseconds since the epoch.
+    /// The driver's start time, in milliseconds since the epoch.
     pub start_epoch_ms: i64,
-    /// The driver's process.
+    /// The driver's process id.
     pub pid: i64,
 }
 
 impl NewCnc {
-    /// Creates the file, in place of an old one, with everything but its version.
+    /// Creates the file, replacing any old one, and writes every header field except the version.
     ///
-    /// May block (it allocates the whole file): for set-up code or a chore.
+    /// This allocates the whole file and may block, so call it only during setup or in a blocking
+    /// operation.
     ///
     /// # Errors
-    /// As the system reports it; [`io::ErrorKind::InvalidInput`] when a length breaks a rule (see [`Lengths::check`]).
+    /// Any I/O error, or [`io::ErrorKind::InvalidInput`] if a length is invalid (see
+    /// [`Lengths::check`]).
     pub fn create(
         names: &dyn RegionSource,
         path: &Path,
@@ -95,12 +98,13 @@ impl NewCnc {
         })
     }
 
-    /// The file's sections.
+    /// Returns the mapped file and its sections.
     pub fn cnc(&self) -> &Cnc {
         &self.cnc
     }
 
-    /// Lets clients attach: uses up id 0, gives the first heartbeat, and stores the version last of all.
+    /// Allows clients to attach. It consumes correlation id 0, writes the first heartbeat, and
+    /// stores the version last.
     pub fn ready(&self, epoch_ms: i64) {
         self.cnc.next_correlation_id();
         self.heartbeat(epoch_ms);
@@ -108,28 +112,30 @@ impl NewCnc {
         self.version.store_release(layout::CNC_VERSION.to_wire());
     }
 
-    /// A sign of life; once per timer interval.
+    /// Updates the driver's heartbeat. Call it once per timer interval.
     pub fn heartbeat(&self, epoch_ms: i64) {
         self.driver_heartbeat().beat(epoch_ms);
     }
 
-    /// For whoever starts the driver's process.
+    /// Returns a handle with which the code that starts the driver can update the heartbeat.
     pub fn driver_heartbeat(&self) -> DriverHeartbeat {
         DriverHeartbeat(self.cnc.heartbeat.clone())
     }
 
-    /// Says that the driver is gone, so that clients close at once and a successor need not wait.
+    /// Marks the driver as closed, so that clients close immediately and a new driver need not
+    /// wait.
     pub fn close(&self) {
         self.heartbeat(layout::HEARTBEAT_CLOSED);
     }
 }
 
-/// Gives a driver's sign of life while it has no turns: its process may have more to open than clients wait for, and its thread may be held up.
+/// A handle that updates a driver's heartbeat while the driver is not running duty cycles. Its
+/// process may take longer to start than clients wait, or its thread may be stalled.
 #[derive(Clone, Debug)]
 pub struct DriverHeartbeat(Word64);
 
 impl DriverHeartbeat {
-    /// A sign of life now.
+    /// Sets the heartbeat to `epoch_ms`.
     pub fn beat(&self, epoch_ms: i64) {
         // SYNC driver-heartbeat: pairs with `Cnc::driver_heartbeat_ms`.
         self.0.store_release(epoch_ms);
@@ -137,7 +143,8 @@ impl DriverHeartbeat {
 }
 
 impl HeartbeatWriter for DriverHeartbeat {
-    /// A driver that closes at this moment stays closed.
+    /// Updates the heartbeat with a compare-and-set, so that a driver that closes concurrently
+    /// stays closed.
     fn beat(&mut self, now: Now) -> bool {
         let before = self.0.load_acquire();
         if before == layout::HEARTBEAT_CLOSED {

@@ -1,18 +1,20 @@
 //! The format of `cnc.dat` (spec 02 §2.1–§2.3).
 //!
 //! ```text
-//!   0                        4                        8                       12                       16
-//!   +------------------------+------------------------+------------------------+------------------------+
-//!   | CnC version            | to-driver length       | to-clients length      | counters metadata len. |   0
-//!   +------------------------+------------------------+------------------------+------------------------+
-//!   | counters values length | error log length       | client liveness timeout, ns                     |  16
-//!   +------------------------+------------------------+-------------------------------------------------+
-//!   | driver start timestamp, epoch ms                | driver PID                                      |  32
-//!   +------------------------+------------------------+-------------------------------------------------+
-//!   | file page size         | unused, zero, up to 128                                                  |  48
-//!   +------------------------+--------------------------------------------------------------------------+
-//!   | to-driver ring | to-clients broadcast | counters metadata | counters values | error log | to a page | 128
-//!   +---------------------------------------------------------------------------------------------------+
+//! offset  length  field
+//! 0       4       CnC version
+//! 4       4       to-driver length
+//! 8       4       to-clients length
+//! 12      4       counters metadata length
+//! 16      4       counters values length
+//! 20      4       error log length
+//! 24      8       client liveness timeout, ns
+//! 32      8       driver start timestamp, epoch ms
+//! 40      8       driver PID
+//! 48      4       file page size
+//! 52      76      unused, zero
+//! 128             the sections: to-driver ring, to-clients broadcast, counters metadata,
+//!                 counters values, error log; then padding to a whole page
 //! ```
 //!
 //! | word | only writer | ordering | readers |
@@ -26,51 +28,52 @@ use std::ops::Range;
 
 use super::version::SemanticVersion;
 
-/// Version of the format written here, and the oldest read.
+/// The format version that this library writes, and the oldest that it reads.
 pub const CNC_VERSION: SemanticVersion = SemanticVersion::new(0, 2, 0);
 
-/// Length of the header in bytes.
+/// The length of the header, in bytes.
 pub const HEADER_LENGTH: usize = 128;
 
-/// Offset of the version, i32; 0 until the driver is ready.
+/// The offset of the version (i32), which is 0 until the driver is ready.
 pub const VERSION_OFFSET: usize = 0;
-/// Offset of the to-driver section's length, i32.
+/// The offset of the to-driver section's length (i32).
 pub const TO_DRIVER_LENGTH_OFFSET: usize = 4;
-/// Offset of the to-clients section's length, i32.
+/// The offset of the to-clients section's length (i32).
 pub const TO_CLIENTS_LENGTH_OFFSET: usize = 8;
-/// Offset of the counters metadata section's length, i32.
+/// The offset of the counters metadata section's length (i32).
 pub const COUNTERS_METADATA_LENGTH_OFFSET: usize = 12;
-/// Offset of the counters values section's length, i32.
+/// The offset of the counters values section's length (i32).
 pub const COUNTERS_VALUES_LENGTH_OFFSET: usize = 16;
-/// Offset of the error log section's length, i32.
+/// The offset of the error log section's length (i32).
 pub const ERROR_LOG_LENGTH_OFFSET: usize = 20;
-/// Offset of the client liveness timeout, i64 nanoseconds.
+/// The offset of the client liveness timeout (i64, nanoseconds).
 pub const CLIENT_LIVENESS_TIMEOUT_OFFSET: usize = 24;
-/// Offset of the driver's start, i64 milliseconds since the epoch.
+/// The offset of the driver's start time (i64, milliseconds since the epoch).
 pub const START_TIMESTAMP_OFFSET: usize = 32;
-/// Offset of the driver's process id, i64.
+/// The offset of the driver's process id (i64).
 pub const PID_OFFSET: usize = 40;
-/// Offset of the page size, i32; 0 in old files.
+/// The offset of the page size (i32), which is 0 in old files.
 pub const PAGE_SIZE_OFFSET: usize = 48;
 
-/// Length of a ring's trailer.
+/// The length of a ring buffer's trailer.
 pub const RING_TRAILER_LENGTH: usize = 768;
-/// Offset of the correlation counter in a ring's trailer, i64.
+/// The offset of the correlation counter (i64) in a ring buffer's trailer.
 pub const RING_CORRELATION_OFFSET: usize = 512;
-/// Offset of the consumer's heartbeat in a ring's trailer, i64 milliseconds since the epoch.
+/// The offset of the consumer's heartbeat (i64, milliseconds since the epoch) in a ring buffer's
+/// trailer.
 pub const RING_HEARTBEAT_OFFSET: usize = 640;
-/// Length of a broadcast's trailer.
+/// The length of a broadcast buffer's trailer.
 pub const BROADCAST_TRAILER_LENGTH: usize = 128;
 
-/// Bytes of a counter in the values section.
+/// The number of bytes per counter in the values section.
 pub const COUNTER_VALUE_LENGTH: usize = 128;
-/// Bytes of a counter in the metadata section, over its bytes in the values section.
+/// The ratio of a counter's length in the metadata section to its length in the values section.
 pub const COUNTER_METADATA_RATIO: usize = 4;
 
-/// Heartbeat of a driver that has closed.
+/// The heartbeat value of a driver that has closed.
 pub const HEARTBEAT_CLOSED: i64 = -1;
 
-/// Page size of files that don't say theirs.
+/// The page size assumed for files that do not record one.
 pub const PAGE_SIZE_DEFAULT: usize = 4096;
 const PAGE_SIZE_MAX: usize = 1 << 30;
 const TO_DRIVER_DEFAULT: usize = (1 << 20) + RING_TRAILER_LENGTH;
@@ -81,35 +84,37 @@ const COUNTERS_VALUES_MAX: usize = 500 << 20;
 const ERROR_LOG_DEFAULT: usize = 4 << 20;
 const FILE_MAX: usize = i32::MAX as usize;
 
-/// The sections, in the file's order.
+/// A section of the CnC file. The variants are in file order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Section {
-    /// The ring of commands.
+    /// The ring buffer of commands from clients.
     ToDriver,
-    /// The broadcast of events.
+    /// The broadcast buffer of events for clients.
     ToClients,
-    /// State, type, key and label of counters.
+    /// The state, type, key and label of each counter.
     CountersMetadata,
-    /// Values of counters.
+    /// The value of each counter.
     CountersValues,
-    /// Distinct errors of the driver.
+    /// The driver's distinct error log.
     ErrorLog,
 }
 
-/// Lengths of the sections (trailers included) and of a page, in bytes; the counters' metadata follow from their values.
+/// The section lengths, including trailers, and the page size, in bytes. The length of the counters
+/// metadata is derived from that of the counter values.
 ///
-/// A driver's settings are checked by [`Lengths::check`]; a file found is held only to what its readers need.
+/// [`Lengths::check`] validates a driver's settings. An existing file is checked only for what its
+/// readers rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lengths {
-    /// The ring of commands: a power of two plus 768.
+    /// The length of the command ring buffer: a power of two plus 768.
     pub to_driver: usize,
-    /// The broadcast of events: a power of two plus 128.
+    /// The length of the event broadcast buffer: a power of two plus 128.
     pub to_clients: usize,
-    /// Values of counters: 128 bytes each.
+    /// The length of the counter values, at 128 bytes per counter.
     pub counters_values: usize,
-    /// Distinct errors.
+    /// The length of the distinct error log.
     pub error_log: usize,
-    /// The file's length is a multiple of this, a power of two.
+    /// The page size, a power of two. The file's length is a multiple of it.
     pub page_size: usize,
 }
 
@@ -125,23 +130,23 @@ impl Default for Lengths {
     }
 }
 
-/// A section length that breaks a rule of spec 02 §2.2.
+/// The error for a section length that breaks a rule of spec 02 §2.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}={value}: {rule}")]
 pub struct LengthsRefused {
-    /// What has that length.
+    /// The name of the invalid field.
     pub field: &'static str,
     /// The length in bytes.
     pub value: i64,
-    /// What it must be.
+    /// The rule that the value must satisfy.
     pub rule: &'static str,
 }
 
 impl Lengths {
-    /// Checks a driver's settings.
+    /// Validates a driver's settings.
     ///
     /// # Errors
-    /// [`LengthsRefused`] naming the first length outside its limits.
+    /// [`LengthsRefused`] for the first invalid length.
     pub fn check(&self) -> Result<(), LengthsRefused> {
         within(
             "to-driver buffer length",
@@ -175,7 +180,7 @@ impl Lengths {
         Ok(())
     }
 
-    /// Checks what every reader of the sections relies on.
+    /// Checks the alignment and power-of-two rules that every reader of the sections relies on.
     pub(super) fn check_shape(&self) -> Result<(), LengthsRefused> {
         let ring = self.to_driver.checked_sub(RING_TRAILER_LENGTH);
         if !ring.is_some_and(|capacity| capacity >= 8 && capacity.is_power_of_two()) {
@@ -219,22 +224,22 @@ impl Lengths {
         Ok(())
     }
 
-    /// Length of the counters' metadata.
+    /// Returns the length of the counters metadata section.
     pub fn counters_metadata(&self) -> usize {
         self.counters_values * COUNTER_METADATA_RATIO
     }
 
-    /// End of the last section.
+    /// Returns the file offset at which the last section ends.
     pub fn sections_end(&self) -> usize {
         self.section(Section::ErrorLog).end
     }
 
-    /// Length of the whole file.
+    /// Returns the length of the whole file.
     pub fn file_len(&self) -> usize {
         self.sections_end().next_multiple_of(self.page_size)
     }
 
-    /// Where a section lies in the file.
+    /// Returns the byte range of a section in the file.
     pub fn section(&self, section: Section) -> Range<usize> {
         let lengths = [
             (Section::ToDriver, self.to_driver),

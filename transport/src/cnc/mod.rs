@@ -21,12 +21,13 @@ pub use version::SemanticVersion;
 
 use layout::Section;
 
-/// Name of the file in the Aeron directory.
+/// The name of the CnC file in the Aeron directory.
 pub const CNC_FILE: &str = "cnc.dat";
 
-/// The mapped file, cut into its sections. All lengths were checked; what stands in the sections is their readers' business.
+/// A mapped CnC file, split into its sections. The section lengths have been validated, but the
+/// readers of each section must validate its contents.
 ///
-/// Cloning shares the memory. May be used from any thread.
+/// Clones share the memory and may be used from any thread.
 #[derive(Clone, Debug)]
 pub struct Cnc {
     version: SemanticVersion,
@@ -49,7 +50,8 @@ struct Sections {
 }
 
 impl Cnc {
-    /// Cuts `region` by lengths that were checked against its own.
+    /// Splits `region` into the sections, the correlation counter and the heartbeat. `lengths` must
+    /// have been checked against the region's length.
     fn cut(region: &Region, lengths: Lengths) -> Result<(Sections, Word64, Word64), OutOfRegion> {
         let part = |section: Section| {
             let span = lengths.section(section);
@@ -69,68 +71,71 @@ impl Cnc {
         Ok((sections, correlation, heartbeat))
     }
 
-    /// Version of the file's format.
+    /// Returns the version of the file's format.
     pub fn version(&self) -> SemanticVersion {
         self.version
     }
 
-    /// Lengths of the sections and of a page.
+    /// Returns the section lengths and the page size.
     pub fn lengths(&self) -> Lengths {
         self.lengths
     }
 
-    /// After how long without a heartbeat the driver gives a client up, in nanoseconds; at least 1.
+    /// Returns how long a client may go without a heartbeat before the driver times it out, in
+    /// nanoseconds. It is at least 1.
     pub fn client_liveness_timeout_ns(&self) -> i64 {
         self.client_liveness_timeout_ns
     }
 
-    /// When the driver started, in milliseconds since the epoch, as it says.
+    /// Returns the start time that the driver recorded, in milliseconds since the epoch.
     pub fn start_epoch_ms(&self) -> i64 {
         self.start_epoch_ms
     }
 
-    /// The driver's process, as it says.
+    /// Returns the process id that the driver recorded.
     pub fn pid(&self) -> i64 {
         self.pid
     }
 
-    /// The ring of commands, trailer included.
+    /// Returns the command ring buffer, including its trailer.
     pub fn to_driver(&self) -> &Region {
         &self.sections.to_driver
     }
 
-    /// The broadcast of events, trailer included.
+    /// Returns the event broadcast buffer, including its trailer.
     pub fn to_clients(&self) -> &Region {
         &self.sections.to_clients
     }
 
-    /// Counters: state, type, key and label.
+    /// Returns the section with the state, type, key and label of each counter.
     pub fn counters_metadata(&self) -> &Region {
         &self.sections.counters_metadata
     }
 
-    /// Counters: values.
+    /// Returns the section with the counter values.
     pub fn counters_values(&self) -> &Region {
         &self.sections.counters_values
     }
 
-    /// The value of a counter; `None` when there is no room for such an id.
+    /// Returns the word that holds a counter's value, or `None` if the id is out of range.
     pub fn counter_value(&self, counter_id: i32) -> Option<Word64> {
         let at = usize::try_from(counter_id).ok()? * layout::COUNTER_VALUE_LENGTH;
         self.sections.counters_values.word64(at).ok()
     }
 
-    /// The driver's distinct errors.
+    /// Returns the driver's distinct error log.
     pub fn error_log(&self) -> &Region {
         &self.sections.error_log
     }
 
-    /// Takes the next id from the driver's one counter of ids: for clients, commands and images.
+    /// Allocates the next id from the driver's shared counter, which numbers clients, commands and
+    /// images.
     pub fn next_correlation_id(&self) -> i64 {
         self.correlation.fetch_add(1)
     }
 
-    /// The driver's last sign of life in milliseconds since the epoch; 0: none yet, −1: it has closed.
+    /// Returns the driver's last heartbeat in milliseconds since the epoch, 0 if there is none yet,
+    /// or −1 if the driver has closed.
     pub fn driver_heartbeat_ms(&self) -> i64 {
         // SYNC driver-heartbeat: pairs with the release in `NewCnc::heartbeat`.
         self.heartbeat.load_acquire()

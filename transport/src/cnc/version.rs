@@ -1,36 +1,37 @@
 use std::fmt;
 
-/// Three numbers in an i32: `major << 16 | minor << 8 | patch` (spec 01 §9). Equal majors are compatible.
+/// A version packed into an i32 as `major << 16 | minor << 8 | patch` (spec 01 §9). Versions with
+/// the same major number are compatible.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SemanticVersion(i32);
 
 impl SemanticVersion {
-    /// The version of those three numbers.
+    /// Creates a version from its three components.
     pub const fn new(major: u8, minor: u8, patch: u8) -> Self {
         Self((major as i32) << 16 | (minor as i32) << 8 | patch as i32)
     }
 
-    /// As it stands in a file or counter.
+    /// Creates a version from the packed value stored in a file or counter.
     pub const fn from_wire(value: i32) -> Self {
         Self(value)
     }
 
-    /// As it stands in a file or counter.
+    /// Returns the packed value to store in a file or counter.
     pub const fn to_wire(self) -> i32 {
         self.0
     }
 
-    /// What must be equal.
+    /// Returns the major version, which must match for compatibility.
     pub const fn major(self) -> u8 {
         self.0.to_be_bytes()[1]
     }
 
-    /// What may grow.
+    /// Returns the minor version, which increases with compatible additions.
     pub const fn minor(self) -> u8 {
         self.0.to_be_bytes()[2]
     }
 
-    /// What does not matter.
+    /// Returns the patch version, which does not affect compatibility.
     pub const fn patch(self) -> u8 {
         self.0.to_be_bytes()[3]
     }

@@ -14,10 +14,11 @@ use super::{
     term::{Term, Terms},
 };
 
-/// Called for every frame once its payload is in place; returns the frame's reserved value.
+/// A callback that returns a frame's reserved value. It is called for every frame once its payload
+/// is in place.
 pub type ReservedValueSupplier<'a> = &'a mut dyn FnMut(PendingFrame<'_>) -> i64;
 
-/// A publication's log, seen from the producing side.
+/// The producer's view of a publication's log buffer.
 #[derive(Clone, Debug)]
 pub(super) struct Producer {
     pub(super) terms: Terms,
@@ -27,7 +28,7 @@ pub(super) struct Producer {
     max_payload: usize,
 }
 
-/// Room that was claimed for one message: `length` bytes, whole frames, inside one term.
+/// The space claimed for one message: `length` bytes of whole frames within one term.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     pub(super) partition: Partition,
@@ -63,12 +64,12 @@ impl Producer {
         self.max_payload
     }
 
-    /// Longest room that one message takes.
+    /// Returns the term space that a message of the maximum length occupies.
     pub(super) fn max_framed(&self) -> usize {
         framed_length(self.shape().max_message_length(), self.max_payload)
     }
 
-    /// Room for a message, cut into fragments where it must be.
+    /// Returns the term space for a message of `length` bytes, fragmented if necessary.
     #[inline]
     pub(super) fn message_room(&self, length: usize) -> Result<i32, Refused> {
         if length <= self.max_payload {
@@ -81,13 +82,13 @@ impl Producer {
         Ok(framed_length(length, self.max_payload) as i32)
     }
 
-    /// Room for one frame.
+    /// Returns the term space for a claim, which must fit in one frame.
     #[inline]
     pub(super) fn claim_room(&self, length: usize) -> Result<i32, Refused> {
         self.one_frame_room(length, self.max_payload)
     }
 
-    /// Room for one frame with a payload of at most `max` bytes.
+    /// Returns the term space for one frame, or an error if its payload exceeds `max` bytes.
     #[inline]
     pub(super) fn one_frame_room(&self, length: usize, max: usize) -> Result<i32, Refused> {
         if length > max {
@@ -96,7 +97,7 @@ impl Producer {
         Ok(frame_room(length))
     }
 
-    /// Why a producer at its limit goes no further (02 §4.6).
+    /// Returns the error for a producer that has reached its position limit (02 §4.6).
     #[cold]
     pub(super) fn at_limit(&self, position: i64, length: usize) -> Refused {
         let room = (length as i64).saturating_add(2 * i64::from(HEADER_LENGTH) - 1)
@@ -110,7 +111,7 @@ impl Producer {
         }
     }
 
-    /// Fills a term from `offset` to its end with padding; nothing to do when the last frame fitted exactly.
+    /// Pads a term from `offset` to its end. Does nothing if the last frame fitted exactly.
     pub(super) fn pad_to_end(&self, partition: Partition, term_id: i32, offset: i32) {
         let left = self.shape().term_length() - offset;
         if left > 0 {
@@ -118,7 +119,7 @@ impl Producer {
         }
     }
 
-    /// Writes one committed padding frame over claimed room.
+    /// Writes and commits one padding frame over claimed space.
     pub(super) fn pad(&self, partition: Partition, term_id: i32, offset: i32, frame_length: i32) {
         let term = self.terms.term(partition);
         let words = HeaderWords::new(TYPE_PAD, offset, term_id, self.source);
@@ -126,35 +127,36 @@ impl Producer {
         term.publish(offset, frame_length);
     }
 
-    /// Turns room for one frame into a claim.
+    /// Writes the header of a single frame and returns a `Claim` for its payload.
     ///
     /// # Safety
-    /// The room is the caller's alone.
+    /// The caller must have exclusive access to `room`.
     #[inline]
     pub(super) unsafe fn claim(&self, room: Room, length: usize) -> Claim<'_> {
         let term = self.terms.term(room.partition);
         let frame_length = HEADER_LENGTH + length as i32;
         let words = HeaderWords::new(TYPE_DATA, room.offset, room.term_id, self.source);
         term.begin(room.offset, frame_length, words);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller has exclusive access to the frame.
         unsafe { Claim::new(term, room.offset, frame_length, room.end_position) }
     }
 
-    /// Writes a message that is one frame into its room. Returns the position behind it. It is the short way: nothing here can
-    /// fail, or calls back.
+    /// Writes a single-frame message and returns the position after it. This is the fast path,
+    /// which cannot fail and runs no callback.
     ///
     /// # Safety
-    /// The room is the caller's alone, and that of this message's frame.
+    /// The caller must have exclusive access to `room`, which must be sized for this message's
+    /// frame.
     #[inline]
     pub(super) unsafe fn write_one(&self, room: Room, message: &[u8]) -> i64 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller meets the same requirements, and the one part is the whole message.
         unsafe { self.write_parts(room, &[message], message.len()) }
     }
 
-    /// The same for a message of `length` bytes in parts.
+    /// Writes a single-frame message of `length` bytes that is given in parts.
     ///
     /// # Safety
-    /// As [`Producer::write_one`], and the parts have that many bytes together.
+    /// As [`Producer::write_one`], and the lengths of the parts must add up to `length`.
     #[inline(always)]
     pub(super) unsafe fn write_parts(&self, room: Room, parts: &[&[u8]], length: usize) -> i64 {
         let term = self.terms.term(room.partition);
@@ -163,7 +165,8 @@ impl Producer {
         term.begin(room.offset, frame_length, words);
         let mut at = 0;
         for part in parts {
-            // SAFETY: claimed, not committed, and nobody has a slice of it (caller); rooms lie inside their term.
+            // SAFETY: the caller guarantees that the frame is claimed, uncommitted and not
+            // borrowed. Claimed space always lies within its term.
             unsafe { term.fill(room.offset, at, part) };
             at += part.len();
         }
@@ -171,11 +174,11 @@ impl Producer {
         room.end_position
     }
 
-    /// Writes a message of `length` bytes, the parts one after the other, into its room: frame by frame, each committed once
-    /// it is whole. Returns the position behind it.
+    /// Writes the concatenated parts, `length` bytes in total, as one message. Each frame is
+    /// committed as soon as it is complete. Returns the position after the message.
     ///
     /// # Safety
-    /// The room is the caller's alone.
+    /// The caller must have exclusive access to `room`.
     #[inline]
     pub(super) unsafe fn write(
         &self,
@@ -194,7 +197,8 @@ impl Producer {
             if left == 0 {
                 flags |= FLAG_END;
             }
-            // SAFETY: the frame lies in the room, which is the caller's alone, and is committed at the end of this call.
+            // SAFETY: the frame lies in `room`, to which the caller has exclusive access, and is
+            // committed only at the end of this call.
             unsafe { self.write_frame(&rest, flags, payload, &mut message, &mut supplier) };
             rest.offset += frame_room(payload);
             if left == 0 {
@@ -204,6 +208,8 @@ impl Producer {
         }
     }
 
+    /// Writes and commits the next fragment of a message.
+    ///
     /// # Safety
     /// As [`Producer::write`].
     #[inline]
@@ -222,7 +228,8 @@ impl Producer {
             ..HeaderWords::new(TYPE_DATA, offset, at.room.term_id, self.source)
         };
         term.begin(offset, frame_length, words);
-        // SAFETY: claimed, not committed, and the only slice of it (caller).
+        // SAFETY: the caller guarantees that the frame is claimed, uncommitted and not otherwise
+        // borrowed.
         let payload = unsafe { term.payload_mut(offset, frame_length) };
         message.fill(payload);
         if let Some(supplier) = supplier {
@@ -238,7 +245,8 @@ impl Producer {
     }
 }
 
-/// Room not yet written. Dropped early (a supplier panicked), it becomes padding, so that readers get past it.
+/// The unwritten remainder of a claim. If a reserved value supplier panics, dropping this pads the
+/// remainder so that readers can skip it.
 struct Rest<'a> {
     producer: &'a Producer,
     term: Term<'a>,
@@ -269,13 +277,13 @@ impl Drop for Rest<'_> {
     }
 }
 
-/// Room of a frame with a payload of `length` bytes.
+/// Returns the aligned length of a frame with a payload of `length` bytes.
 #[inline]
 pub(super) fn frame_room(length: usize) -> i32 {
     aligned(HEADER_LENGTH + length as i32)
 }
 
-/// The parts of a message, read one after the other.
+/// A cursor that reads the parts of a message in sequence.
 struct Gather<'a> {
     parts: &'a [&'a [u8]],
     current: &'a [u8],
@@ -290,7 +298,7 @@ impl<'a> Gather<'a> {
         }
     }
 
-    /// Copies the next bytes. `into` never asks for more than the parts hold.
+    /// Copies the next bytes into `into`, which must not be longer than the remaining parts.
     #[inline]
     fn fill(&mut self, mut into: &mut [u8]) {
         while !into.is_empty() {
@@ -310,7 +318,7 @@ impl<'a> Gather<'a> {
     }
 }
 
-/// Length of all parts together, or why it is none of a message.
+/// Returns the total length of the parts, or an error if it exceeds `max`.
 #[inline]
 pub(super) fn total_length(parts: &[&[u8]], max: usize) -> Result<usize, Refused> {
     let length = parts

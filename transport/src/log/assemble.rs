@@ -13,30 +13,30 @@ use super::{
 };
 use crate::frame::limits::MAX_MESSAGE_LENGTH;
 
-/// Smallest buffer once one is needed.
+/// The minimum capacity of a reassembly buffer when it first grows.
 const CAPACITY_MIN: usize = 4096;
 
-/// Longest message, whatever a peer sends.
+/// The maximum capacity of a reassembly buffer, regardless of what a peer sends.
 const CAPACITY_MAX: usize = MAX_MESSAGE_LENGTH as usize;
 
 /// Reassembles the messages of one image.
 ///
-/// After a poll the image's position can lie inside a message; only the position in a delivered message's header is one to
-/// start again from.
+/// After a poll, the image's position can lie in the middle of a message. Only the position in the
+/// header of a delivered message is safe to resume from.
 #[derive(Debug, Default)]
 pub struct ImageAssembler {
     builder: Builder,
 }
 
 impl ImageAssembler {
-    /// An assembler with a buffer of `capacity` bytes to begin with.
+    /// Creates an assembler with an initial buffer of `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
             builder: Builder::with_capacity(capacity),
         }
     }
 
-    /// Takes a fragment from a poll; gives whole messages to the handler.
+    /// Processes a polled fragment, and calls the handler if it completes a message.
     #[inline]
     pub fn on_fragment(&mut self, fragment: Fragment<'_>, handler: impl FnOnce(Fragment<'_>)) {
         if is_whole(&fragment.header) {
@@ -45,8 +45,9 @@ impl ImageAssembler {
         self.builder.on_part(fragment, uncontrolled(handler));
     }
 
-    /// Takes a fragment from a controlled poll; gives whole messages to the handler, and returns what it wants done. After
-    /// `Abort` the last fragment comes again, and completes the message again.
+    /// Processes a fragment from a controlled poll. If it completes a message, this calls the
+    /// handler and returns its action. After `Abort`, the last fragment is polled again and
+    /// completes the message again.
     #[inline]
     pub fn on_controlled_fragment(
         &mut self,
@@ -59,14 +60,14 @@ impl ImageAssembler {
         self.builder.on_part(fragment, handler)
     }
 
-    /// Forgets a message begun, and gives the buffer back.
+    /// Discards any partial message and frees the buffer.
     pub fn clear(&mut self) {
         self.builder = Builder::default();
     }
 }
 
-/// Reassembles the messages of several images, told apart by session id. Two images with one session id need an
-/// [`ImageAssembler`] each.
+/// Reassembles the messages of several images, keyed by session id. Two images with the same
+/// session id each need their own [`ImageAssembler`].
 #[derive(Debug, Default)]
 pub struct Assembler {
     builders: BTreeMap<i32, Builder>,
@@ -74,7 +75,7 @@ pub struct Assembler {
 }
 
 impl Assembler {
-    /// An assembler whose sessions get a buffer of `capacity` bytes to begin with.
+    /// Creates an assembler that gives each session an initial buffer of `capacity` bytes.
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
             builders: BTreeMap::new(),
@@ -82,7 +83,7 @@ impl Assembler {
         }
     }
 
-    /// As [`ImageAssembler::on_fragment`].
+    /// Like [`ImageAssembler::on_fragment`], using the buffer of the fragment's session.
     #[inline]
     pub fn on_fragment(&mut self, fragment: Fragment<'_>, handler: impl FnOnce(Fragment<'_>)) {
         if is_whole(&fragment.header) {
@@ -93,7 +94,7 @@ impl Assembler {
         }
     }
 
-    /// As [`ImageAssembler::on_controlled_fragment`].
+    /// Like [`ImageAssembler::on_controlled_fragment`], using the buffer of the fragment's session.
     #[inline]
     pub fn on_controlled_fragment(
         &mut self,
@@ -109,17 +110,18 @@ impl Assembler {
         }
     }
 
-    /// Gives the buffer of a session back, once its image has gone. Returns whether there was one.
+    /// Frees a session's buffer, and returns whether it had one. Call this when the session's image
+    /// has become unavailable.
     pub fn free_session_buffer(&mut self, session_id: i32) -> bool {
         self.builders.remove(&session_id).is_some()
     }
 
-    /// Gives all buffers back.
+    /// Frees the buffers of all sessions.
     pub fn clear(&mut self) {
         self.builders.clear();
     }
 
-    /// A session's builder; a session begins with a message's first fragment.
+    /// Returns the builder of the header's session. Only a message's first fragment creates one.
     fn builder(&mut self, header: &Header) -> Option<&mut Builder> {
         if header.is_begin() {
             let capacity = self.initial_capacity;
@@ -130,7 +132,7 @@ impl Assembler {
     }
 }
 
-/// One message in the making, and the buffer it is made in.
+/// A reassembly buffer and the partial message in it.
 #[derive(Debug, Default)]
 struct Builder {
     payload: Vec<u8>,
@@ -140,7 +142,7 @@ struct Builder {
 #[derive(Clone, Copy, Debug)]
 struct Begun {
     first: Header,
-    /// Where the next fragment has to begin.
+    /// The position at which the next fragment must start.
     next_position: i64,
 }
 
@@ -209,13 +211,14 @@ impl Builder {
         }
     }
 
-    /// Keeps the memory.
+    /// Discards the partial message but keeps the buffer's allocation.
     fn reset(&mut self) {
         self.payload.clear();
         self.begun = None;
     }
 
-    /// Appends to the message. Returns false when there is no memory for it, or it would be longer than any message.
+    /// Appends to the message. Returns `false` if allocation fails or the message would exceed the
+    /// maximum length.
     fn append(&mut self, payload: &[u8]) -> bool {
         let length = self.payload.len() + payload.len();
         if length > self.payload.capacity() && !self.grow(length) {

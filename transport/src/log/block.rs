@@ -8,7 +8,7 @@ use super::{
     term::Terms,
 };
 
-/// A run of committed frames of one term: data frames, or one padding frame alone.
+/// A contiguous run of committed frames in one term: either data frames or a single padding frame.
 #[derive(Debug)]
 pub struct Block<'a> {
     terms: &'a Terms,
@@ -19,7 +19,7 @@ pub struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Scans from `position` for at most `limit` bytes; a padding frame may be longer than that.
+    /// Scans at most `limit` bytes from `position`. A padding frame may exceed the limit.
     #[inline]
     pub(super) fn scan(
         terms: &'a Terms,
@@ -64,56 +64,57 @@ impl<'a> Block<'a> {
         })
     }
 
-    /// Position of the first frame.
+    /// Returns the position of the first frame.
     pub fn position(&self) -> i64 {
         self.position
     }
 
-    /// Position behind the last frame.
+    /// Returns the position after the last frame.
     pub fn next_position(&self) -> i64 {
         self.position.saturating_add(i64::from(self.length))
     }
 
-    /// Bytes of the stream that the block covers.
+    /// Returns the number of stream bytes that the block covers.
     pub fn len(&self) -> usize {
         self.length as usize
     }
 
-    /// Never: a block has at least one frame.
+    /// Always returns `false`, because a block has at least one frame.
     pub fn is_empty(&self) -> bool {
         false
     }
 
-    /// Whether it is one padding frame, of which only the header has a meaning.
+    /// Returns whether the block is a padding frame, of which only the header is meaningful.
     pub fn is_padding(&self) -> bool {
         self.is_padding
     }
 
-    /// Id of the term.
+    /// Returns the id of the block's term.
     pub fn term_id(&self) -> i32 {
         self.terms.shape().place(self.position).term_id
     }
 
-    /// Offset of the first frame in its term.
+    /// Returns the offset of the first frame in its term.
     pub fn term_offset(&self) -> i32 {
         self.terms.shape().place(self.position).offset
     }
 
-    /// Session of the first frame.
+    /// Returns the session id of the first frame.
     pub fn session_id(&self) -> i32 {
         self.session_id
     }
 
-    /// The bytes that have a meaning: all frames with their headers, of padding the header alone.
+    /// Returns the frames including their headers. For a padding frame it returns only the header.
     pub fn bytes(&self) -> &'a [u8] {
         let place = self.terms.shape().place(self.position);
         let term = self.terms.term(place.partition);
-        // SAFETY: seen as committed by `scan`, and `'a` borrows the reader, whose position moves past them only later.
+        // SAFETY: `scan` saw these frames as committed, and `'a` borrows the reader, so its
+        // position cannot move past them yet.
         unsafe { term.bytes(place.offset, self.meaningful()) }
     }
 
-    /// The bytes of [`Block::bytes`] by name, for the kernel. Whoever asks must not commit the reader past them before the
-    /// kernel is done.
+    /// Returns the bytes of [`Block::bytes`] as a `Span` for kernel I/O. The caller must not commit
+    /// the reader past them until the I/O has completed.
     pub fn span(&self) -> Span {
         self.terms
             .span(self.position, self.meaningful())

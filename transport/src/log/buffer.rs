@@ -23,15 +23,17 @@ use super::{
     unblock::Unblocker,
 };
 
-/// One log buffer: the terms of one stream, and the handles that may be had on them.
+/// A log buffer, which holds the terms of one stream and provides handles to them.
 ///
-/// A handle is the capability to do one thing. Those that write exclusively ([`Appender`], [`Inserter`], [`Cleaner`]) are
-/// given out once; readers, scanners and concurrent appenders as often as asked. Handles share the memory and may outlive
-/// the `LogBuffer`; each belongs to one thread at a time, whichever its owner runs on.
+/// Each handle permits one kind of access. The exclusive writers ([`Appender`], [`Inserter`] and
+/// [`Cleaner`]) can be taken only once. Readers, scanners and concurrent appenders can be created
+/// any number of times. Handles share the memory and may outlive the `LogBuffer`. Each handle is
+/// used by one thread at a time.
 ///
-/// Attach once per process and role: two attachments to the same memory don't know of each other, so each would give out
-/// its own exclusive handles (the module's page on soundness says what happens then). So only this crate's client and driver
-/// make and attach; safe code elsewhere has no way to a log's writing side:
+/// A log must be attached to only once per process and role. Two attachments to the same memory are
+/// independent, so each would provide its own exclusive handles (see the section on soundness in
+/// the `log` module). For that reason only this crate's client and driver can create or attach to a
+/// log, and safe code elsewhere cannot obtain its writers:
 ///
 /// ```compile_fail,E0624
 /// use taranis_transport::log::LogBuffer;
@@ -49,11 +51,12 @@ pub struct LogBuffer {
 }
 
 impl LogBuffer {
-    /// Writes the metadata of a new log into zeroed memory of exactly [`log_length`] bytes (02 §3.3), before anybody else
-    /// knows of it. A publication starts at `position`; for an image it only has to lie in the stream.
+    /// Initialises a new log in zeroed memory of exactly [`log_length`] bytes (02 §3.3), which must
+    /// not be shared yet. A publication starts at `position`. For an image, `position` only has to
+    /// be valid for the stream.
     ///
     /// # Errors
-    /// [`LogError`] when a constant or the memory's length is none of a log's, or the position none of its stream's.
+    /// [`LogError`] if a constant, the length of the memory or the position is invalid.
     pub(crate) fn create(
         region: Region,
         constants: Constants,
@@ -74,15 +77,16 @@ impl LogBuffer {
             initialise_tails(&Tails::new(&metadata, shape)?, &shape, position);
         }
         let log = Self::new(region, metadata, constants, shape)?;
-        // Not known yet; the other words that change begin at the memory's 0.
+        // The end of the stream is not known yet. The other status fields start at zero.
         log.status_writer().set_end_of_stream_position(i64::MAX);
         Ok(log)
     }
 
-    /// Attaches to a log that another agent or process made, after checking whatever bounds or arithmetic depend on.
+    /// Attaches to a log that another agent or process created, after validating every field that
+    /// bounds or position arithmetic depend on.
     ///
     /// # Errors
-    /// [`LogError`]: what is wrong, with the value and the limit.
+    /// [`LogError`] with the invalid value and its limit.
     pub(crate) fn attach(region: Region) -> Result<Self, LogError> {
         let (constants, shape) = Constants::attach(&region)?;
         let metadata = region.part(region.len() - METADATA_LENGTH, METADATA_LENGTH)?;
@@ -107,32 +111,33 @@ impl LogBuffer {
         })
     }
 
-    /// The constants read or written when the log was attached to or made.
+    /// Returns the constant metadata, as read or written when the log was attached to or created.
     pub fn constants(&self) -> &Constants {
         &self.constants
     }
 
-    /// The log's arithmetic.
+    /// Returns the geometry of the log buffer.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 
-    /// The whole file's memory.
+    /// Returns the memory of the whole file.
     pub fn region(&self) -> &Region {
         &self.region
     }
 
-    /// What the driver tells about the stream.
+    /// Returns the stream status that the driver publishes.
     pub fn status(&self) -> &Status {
         &self.status
     }
 
-    /// The driver's handle for telling it.
+    /// Returns the driver's handle for updating the stream status.
     pub fn status_writer(&self) -> StatusWriter {
         StatusWriter::new(self.status.clone())
     }
 
-    /// The position behind the last claim of a publication: what has been asked for, not what is committed.
+    /// Returns a publication's tail counters, which track the claimed rather than the committed
+    /// position.
     ///
     /// # Errors
     /// [`LogError::WrongKind`] for an image.
@@ -141,10 +146,11 @@ impl LogBuffer {
         Ok(Tails::new(&self.metadata, *self.shape())?)
     }
 
-    /// The producer of an exclusive publication, continuing where the tail stands.
+    /// Takes the appender of an exclusive publication, which continues from the current tail.
     ///
     /// # Errors
-    /// [`LogError`] for another kind of log, a tail that contradicts itself, or when it is out already.
+    /// [`LogError`] if the log is of another kind, its tail is inconsistent, or the appender was
+    /// already taken.
     pub fn take_appender(&mut self) -> Result<Appender, LogError> {
         self.expect_kind(Kind::Exclusive, "exclusive appender")?;
         self.take("exclusive appender")?;
@@ -158,9 +164,9 @@ impl LogBuffer {
         )
     }
 
-    /// Like [`Self::take_appender`], for a log that the driver has announced as that of an exclusive
-    /// publication. Drivers before Aeron 1.50 do not store the kind, so all their logs read as
-    /// concurrent.
+    /// Like [`Self::take_appender`], for a log that the driver has announced as that of an
+    /// exclusive publication. Drivers before Aeron 1.50 do not store the kind, so all their logs
+    /// read as concurrent.
     pub(crate) fn take_announced_appender(&mut self) -> Result<Appender, LogError> {
         if self.constants.kind == Kind::Concurrent {
             self.constants.kind = Kind::Exclusive;
@@ -168,7 +174,7 @@ impl LogBuffer {
         self.take_appender()
     }
 
-    /// A producer of a concurrent publication.
+    /// Returns an appender for a concurrent publication.
     ///
     /// # Errors
     /// [`LogError::WrongKind`] for another kind of log.
@@ -183,35 +189,36 @@ impl LogBuffer {
         ))
     }
 
-    /// A reader that consumes from where `position` (its counter) stands, until `closed` is.
+    /// Returns a reader that consumes from the current value of its `position` counter until the
+    /// `closed` latch is set.
     pub fn reader(&self, position: Word64, closed: Latch) -> Reader {
         Reader::new(self.terms.clone(), position, closed)
     }
 
-    /// A scanner for what may be sent.
+    /// Returns a scanner that finds the frames that are ready to send.
     pub fn scanner(&self) -> Scanner {
         Scanner::new(self.terms.clone())
     }
 
-    /// A scanner for what is missing.
+    /// Returns a scanner that finds missing data in an image.
     pub fn gap_scanner(&self) -> GapScanner {
         GapScanner::new(self.terms.clone())
     }
 
-    /// The receiver's handle for inserting frames.
+    /// Takes the receiver's handle for inserting frames.
     ///
     /// # Errors
-    /// [`LogError`] for a publication, or when it is out already.
+    /// [`LogError`] if the log is a publication's, or the inserter was already taken.
     pub fn take_inserter(&mut self) -> Result<Inserter, LogError> {
         self.expect_kind(Kind::Image, "inserter")?;
         self.take("inserter")?;
         Ok(Inserter::new(self.terms.clone(), self.constants.source()))
     }
 
-    /// The driver's handle for zeroing behind the consumers, which stand at `position`.
+    /// Takes the driver's handle for zeroing consumed space, starting at the consumers' `position`.
     ///
     /// # Errors
-    /// [`LogError`] when the position is none of the stream's, or the cleaner is out already.
+    /// [`LogError`] if the position is invalid, or the cleaner was already taken.
     pub fn take_cleaner(&mut self, position: i64) -> Result<Cleaner, LogError> {
         check_position(self.shape(), position)?;
         self.take("cleaner")?;
@@ -219,7 +226,7 @@ impl LogBuffer {
         Ok(Cleaner::new(self.terms.clone(), position, who_cleans))
     }
 
-    /// The driver's handle for going past what a dead publisher left.
+    /// Returns the driver's handle for unblocking a claim that a dead publisher left unfinished.
     ///
     /// # Errors
     /// [`LogError::WrongKind`] for an image.
@@ -269,9 +276,10 @@ fn check_position(shape: &Shape, position: i64) -> Result<(), LogError> {
     })
 }
 
-/// The tails of a publication that starts at `position`: the two other partitions carry the ids that rotation expects.
+/// Initialises the tails of a publication that starts at `position`. The two inactive partitions
+/// get the term ids that rotation expects to find.
 fn initialise_tails(tails: &Tails, shape: &Shape, position: i64) {
-    // Where streams end there is no next term to begin: the last one is full.
+    // At the maximum position there is no next term, so mark the last term as full.
     let is_at_end = position == shape.max_position();
     let place = shape.place(position - i64::from(is_at_end));
     let offset = if is_at_end {

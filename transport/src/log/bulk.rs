@@ -25,22 +25,24 @@ use super::{
 
 const STRIPE: usize = FRAME_ALIGNMENT as usize;
 const WORD: usize = size_of::<AtomicI32>();
-/// A log of three such terms, and another one at the far end, are more than the caches of most processors hold.
+/// The term length from which a log's three terms, together with those of the receiving log, exceed
+/// the caches of most processors.
 const LONG_TERM: i32 = 4 << 20;
-/// Fewer bytes are not worth a way past the caches.
+/// The minimum number of bytes for which zeroing should bypass the caches.
 const LONG_STRETCH: usize = 4096;
 
-/// When room that is zeroed will be written to.
+/// When zeroed space will next be written, which decides whether it should stay in the cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Needed {
-    /// In a moment, by the same thread.
+    /// Immediately, by the same thread.
     Next,
-    /// When the log has come round.
+    /// After the log has rotated back to this term.
     NextRound,
 }
 
 impl Terms {
-    /// Zeroes the room between two positions, of however many terms, for who is about to write there.
+    /// Zeroes the space between two positions, which may span terms, for a caller that is about to
+    /// write there.
     ///
     /// # Safety
     /// As [`Term::zero`].
@@ -48,7 +50,7 @@ impl Terms {
         while from < to {
             let place = self.shape().place(from);
             let length = (to - from).min(self.shape().left_in_term(from).into()) as i32;
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller meets the requirements of `Term::zero`.
             unsafe {
                 self.term(place.partition)
                     .zero(place.offset, length, Needed::Next)
@@ -59,17 +61,18 @@ impl Terms {
 }
 
 impl<'a> Term<'a> {
-    /// The frame at `offset` is about to be looked at.
+    /// Prefetches the header of the frame at `offset`.
     #[inline]
     pub(super) fn prefetch(self, offset: i32) {
         bulk::prefetch(self.word(offset));
     }
 
-    /// Copies whole frames to `offset`: everything behind the first header, then that header backwards, its length last
-    /// with Release. What lies beyond the term's end, or behind the last whole 32 bytes, is left out.
+    /// Copies whole frames to `offset`. It writes everything after the first header, then that
+    /// header, and finally the first frame's length with Release ordering. Bytes beyond the term's
+    /// end or after the last multiple of 32 are not copied.
     ///
     /// # Safety
-    /// The caller is the only writer of these bytes, and no slice of them is alive.
+    /// The caller must be the only writer of these bytes, and no slice of them may be alive.
     pub(super) unsafe fn insert(self, offset: i32, frames: &[u8]) {
         let offset = self.masked(offset);
         let room = (self.length - offset) as usize;
@@ -81,7 +84,8 @@ impl<'a> Term<'a> {
             return;
         };
         if !rest.is_empty() {
-            // SAFETY: as the caller says; they end inside the term, as `frames` does. The first frame's word publishes them.
+            // SAFETY: the caller has exclusive access, and `length` was clamped to the term. The
+            // store of the first frame word publishes these bytes.
             unsafe { self.copy_frames(offset + FRAME_ALIGNMENT, rest) };
         }
         self.set_reserved(offset, reserved_value(header));
@@ -89,54 +93,58 @@ impl<'a> Term<'a> {
         self.publish(offset, frame_length(header));
     }
 
-    /// Zeroes `length` bytes (whole 32s) from `offset` on, cut at the term's end; the first frame word last, with Release.
+    /// Zeroes `length` bytes from `offset`, rounded down to a multiple of 32 and clamped to the
+    /// term's end. The first frame word is stored last, with Release ordering.
     ///
     /// # Safety
-    /// No slice of these bytes is alive, and nobody else writes them.
+    /// No slice of these bytes may be alive, and no other thread may write them.
     pub(super) unsafe fn zero(self, offset: i32, length: i32, needed: Needed) {
         let offset = self.masked(offset);
         let length = length.clamp(0, self.length - offset) as usize & !(STRIPE - 1);
         if length == 0 {
             return;
         }
-        // SAFETY: as the caller says, and inside the term. The first word, stored last, publishes them.
+        // SAFETY: the caller has exclusive access, and `length` was clamped to the term. The store
+        // of the first frame word publishes these bytes.
         unsafe { self.clear_behind_word(offset, length, needed) };
         self.publish(offset, 0);
     }
 
-    /// Copies whole 32s.
+    /// Copies `bytes`, whose length is a multiple of 32, to `offset`.
     ///
     /// # Safety
-    /// As [`Self::insert`]; they end inside the term.
+    /// As [`Self::insert`], and the bytes must end within the term.
     unsafe fn copy_frames(self, offset: i32, bytes: &[u8]) {
         if bulk::IS_WIDE {
-            // SAFETY: no slice of these bytes is alive (caller).
+            // SAFETY: the caller guarantees that no slice of these bytes is alive.
             bulk::store_onward(unsafe { self.all_words(offset, bytes.len()) }, bytes);
             return;
         }
         for (at, stripe) in (offset..).step_by(STRIPE).zip(bytes.chunks_exact(STRIPE)) {
             let (word, rest) = stripe.split_at(WORD);
-            // Relaxed: published later; gap scans may look at any time, so it is an atomic.
+            // The store is atomic because a gap scan may read it at any time, and Relaxed because
+            // it is published later.
             self.word(at).store(frame_length(word), Ordering::Relaxed);
-            // SAFETY: `at` is a frame inside the term, so 28 bytes follow its word; only frame words are looked at by others
-            // before the commit, and these bytes are none.
+            // SAFETY: `at` is a frame offset within the term, so 28 bytes follow its frame word.
+            // Before the commit, other threads read only frame words, and these bytes contain none.
             unsafe {
                 ptr::copy_nonoverlapping(rest.as_ptr(), self.frame(at).add(WORD), STRIPE - WORD);
             }
         }
     }
 
-    /// Zeroes whole 32s, but for their first word.
+    /// Zeroes `length` bytes, a multiple of 32, except for the first frame word.
     ///
     /// # Safety
-    /// As [`Self::zero`]; they end inside the term.
+    /// As [`Self::zero`], and the bytes must end within the term.
     unsafe fn clear_behind_word(self, offset: i32, length: usize, needed: Needed) {
         if bulk::IS_WIDE {
-            // SAFETY: no slice of these bytes is alive (caller).
+            // SAFETY: the caller guarantees that no slice of these bytes is alive.
             let words = unsafe { &self.all_words(offset, length)[1..] };
             match needed {
                 Needed::Next => bulk::clear_onward(words),
-                // The log comes round only when it has gone out of the caches.
+                // Bypass the caches, because these lines would be evicted before the log reuses
+                // them.
                 Needed::NextRound if self.length >= LONG_TERM && length >= LONG_STRETCH => {
                     bulk::clear_for_later(words);
                 }
@@ -149,20 +157,23 @@ impl<'a> Term<'a> {
                 // Relaxed, as in `copy_frames`.
                 self.word(at).store(0, Ordering::Relaxed);
             }
-            // SAFETY: `at` is a frame inside the term, so 28 bytes follow its word.
+            // SAFETY: `at` is a frame offset within the term, so 28 bytes follow its frame word.
             unsafe { ptr::write_bytes(self.frame(at).add(WORD), 0, STRIPE - WORD) };
         }
     }
 
-    /// All words of `length` bytes (whole 32s) from `offset` on, cut at the term's end, not only those where frames begin.
+    /// Returns `length` bytes from `offset` as atomic 32-bit words, including those that are not
+    /// frame words. The length is a multiple of 32 and is clamped to the term's end.
     ///
     /// # Safety
-    /// While they are used, no slice of these bytes is alive, and nobody accesses those that are no frame words.
+    /// While the words are in use, no slice of these bytes may be alive, and other threads may
+    /// access only the frame words.
     unsafe fn all_words(self, offset: i32, length: usize) -> &'a [AtomicI32] {
         let offset = self.masked(offset);
         let length = length.min((self.length - offset) as usize);
-        // SAFETY: inside the term by the line above, aligned to 32 from an 8-byte boundary. Frame words are only ever accessed as
-        // these atomics; the others by nobody but the caller meanwhile.
+        // SAFETY: the range is clamped to the term above, and starts a multiple of 32 bytes from an
+        // 8-byte boundary. Frame words are only ever accessed as these atomics, and only the caller
+        // accesses the other words meanwhile.
         unsafe { slice::from_raw_parts(self.frame(offset).cast::<AtomicI32>(), length / WORD) }
     }
 }

@@ -7,12 +7,14 @@ use super::{
     term::Term,
 };
 
-/// Room for one frame in a term, to be written in place: the only `&mut [u8]` into a term.
+/// Space for one frame in a term, to be written in place. It is the only way to get a `&mut [u8]`
+/// into a term.
 ///
-/// Dropping it without [`Claim::commit`] aborts it: readers skip it as padding, also when a panic unwinds. A claim that is
-/// leaked blocks the stream for its readers. That of a shared publication the driver unblocks after a while (15 s by default);
-/// so it does with one held that long, whose late commit then goes into padding. That of an exclusive publication it leaves
-/// alone as long as the client lives.
+/// Dropping it without [`Claim::commit`], including during a panic, aborts it, and readers skip it
+/// as padding. A leaked claim blocks the stream's readers. On a concurrent publication the driver
+/// unblocks the stream after a timeout (15 s by default). It does the same for a claim that is held
+/// that long, and a late commit then writes into padding. On an exclusive publication the driver
+/// does not intervene while the client is alive.
 #[derive(Debug)]
 #[must_use = "dropping a claim aborts it"]
 pub struct Claim<'a> {
@@ -20,15 +22,15 @@ pub struct Claim<'a> {
     offset: i32,
     frame_length: i32,
     end_position: i64,
-    /// Whoever is to hear of the commit.
+    /// The wake-up to send after the commit.
     news: Option<News<'a>>,
 }
 
 impl<'a> Claim<'a> {
-    /// A claim of the frame at `offset`, whose header is written already.
+    /// Creates a claim for the frame at `offset`, whose header has already been written.
     ///
     /// # Safety
-    /// The frame is the caller's alone, and not committed.
+    /// The caller must have exclusive access to the frame, which must be uncommitted.
     #[inline]
     pub(super) unsafe fn new(
         term: Term<'a>,
@@ -45,45 +47,46 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Has somebody hear of the commit.
+    /// Sets the wake-up to send after the commit.
     #[inline]
     pub(crate) fn telling(mut self, news: Option<News<'a>>) -> Self {
         self.news = news;
         self
     }
 
-    /// The payload to fill. What was there before is not promised: usually zeros.
+    /// Returns the payload to fill. Its initial contents are unspecified, though usually zero.
     #[inline]
     pub fn payload(&mut self) -> &mut [u8] {
-        // SAFETY: the maker's promise: claimed for us and not committed while the claim lives; `&mut self` lends it once.
+        // SAFETY: by the contract of `new`, the frame is exclusive to this claim and uncommitted
+        // while the claim lives. `&mut self` prevents a second borrow.
         unsafe { self.term.payload_mut(self.offset, self.frame_length) }
     }
 
-    /// Length of the payload in bytes.
+    /// Returns the length of the payload, in bytes.
     #[inline]
     pub fn len(&self) -> usize {
         (self.frame_length - HEADER_LENGTH) as usize
     }
 
-    /// Whether there is no payload.
+    /// Returns whether the payload is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.frame_length == HEADER_LENGTH
     }
 
-    /// Offset of the frame in its term.
+    /// Returns the offset of the frame in its term.
     #[inline]
     pub fn term_offset(&self) -> i32 {
         self.offset
     }
 
-    /// Position behind the frame: what [`Claim::commit`] will return.
+    /// Returns the position after the frame, which [`Claim::commit`] also returns.
     #[inline]
     pub fn position(&self) -> i64 {
         self.end_position
     }
 
-    /// The frame's flags: unfragmented unless set otherwise.
+    /// Returns the frame's flags. By default they mark it as unfragmented.
     #[inline]
     pub fn flags(&self) -> u8 {
         frame::flags_of(self.term.kind(self.offset))
@@ -97,13 +100,13 @@ impl<'a> Claim<'a> {
             .set_kind(self.offset, frame::kind(flags, frame_type));
     }
 
-    /// The frame's type: data unless set otherwise.
+    /// Returns the frame's type, which is data by default.
     #[inline]
     pub fn frame_type(&self) -> u16 {
         frame::type_of(self.term.kind(self.offset))
     }
 
-    /// Sets the frame's type; with [`TYPE_PAD`] readers skip it.
+    /// Sets the frame's type. Readers skip frames of type [`TYPE_PAD`].
     #[inline]
     pub fn set_frame_type(&mut self, frame_type: u16) {
         let flags = self.flags();
@@ -111,19 +114,19 @@ impl<'a> Claim<'a> {
             .set_kind(self.offset, frame::kind(flags, frame_type));
     }
 
-    /// The application's 64 bits: 0 unless set.
+    /// Returns the frame's application-defined reserved value, which is 0 by default.
     #[inline]
     pub fn reserved_value(&self) -> i64 {
         self.term.reserved(self.offset)
     }
 
-    /// Sets the application's 64 bits.
+    /// Sets the frame's application-defined reserved value.
     #[inline]
     pub fn set_reserved_value(&mut self, value: i64) {
         self.term.set_reserved(self.offset, value);
     }
 
-    /// Makes the frame visible to readers. Returns the position behind it.
+    /// Makes the frame visible to readers and returns the position after it.
     #[inline]
     pub fn commit(self) -> i64 {
         let (position, news) = (self.end_position, self.news);
@@ -135,7 +138,7 @@ impl<'a> Claim<'a> {
         position
     }
 
-    /// Gives the room up: readers skip it.
+    /// Aborts the claim. The frame becomes padding, which readers skip.
     pub fn abort(self) {
         drop(self);
     }
@@ -148,31 +151,33 @@ impl Drop for Claim<'_> {
     }
 }
 
-/// Why nothing was appended. Plain values, so that refusing costs nothing.
+/// The reason why an offer or a claim appended nothing. It holds only plain values, so a failed
+/// offer does not allocate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// At the position limit, and nobody subscribes.
+    /// The publication is at its position limit and has no subscriber.
     #[error("not connected: at the position limit, and nobody subscribes")]
     NotConnected,
-    /// At the position limit: the subscribers have to catch up.
+    /// The publication is at its position limit until the subscribers catch up.
     #[error("back pressured: at the position limit")]
     BackPressured,
-    /// The term has just been, or is being, rotated: try again at once.
+    /// The term was just rotated or is being rotated. Retry immediately.
     #[error("admin action: the term was rotated, try again")]
     AdminAction,
     /// The publication or its client was closed.
     #[error("the publication is closed")]
     Closed,
-    /// The stream is used up: close the publication and add another, with longer terms if that came too soon.
+    /// The stream has reached its maximum position. Close the publication and add another, with a
+    /// longer term length if this happened too soon.
     #[error("max position exceeded: the stream is used up")]
     MaxPositionExceeded,
     /// The message, claim or padding is longer than this publication allows.
     #[error("{length} bytes: at most {max} can be appended at once")]
     MessageTooLong {
-        /// Length asked for.
+        /// The requested length, in bytes.
         length: usize,
-        /// Longest length.
+        /// The maximum length, in bytes.
         max: usize,
     },
     /// A block does not fit into the rest of the term, or is not made of whole frames.
@@ -180,12 +185,12 @@ pub enum Refused {
         "block of {length} bytes: a block is whole frames, at most {left} bytes up to the term's end"
     )]
     BlockLength {
-        /// Length of the block.
+        /// The length of the block, in bytes.
         length: usize,
-        /// Room left in the term.
+        /// The space left in the term, in bytes.
         left: usize,
     },
-    /// The first frame of a block is not the one that belongs at this place of this stream.
+    /// The header of a block's first frame does not match this stream and its current position.
     #[error(
         "improperly formatted block: its first frame has another type, term offset, session, stream or term id"
     )]
@@ -193,7 +198,7 @@ pub enum Refused {
 }
 
 impl Refused {
-    /// Aeron's return code (02 §4.2).
+    /// Returns Aeron's numeric return code for this error (02 §4.2).
     pub fn code(self) -> i64 {
         match self {
             Self::NotConnected => -1,
@@ -205,7 +210,8 @@ impl Refused {
         }
     }
 
-    /// Whether the same call may succeed later: everything but closing, the end of the stream and bad arguments.
+    /// Returns whether the same call may succeed later. That is so unless the publication is
+    /// closed, the maximum position is reached, or an argument is invalid.
     pub fn is_temporary(self) -> bool {
         matches!(
             self,

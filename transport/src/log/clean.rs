@@ -16,20 +16,25 @@ use super::{
     term::Terms,
 };
 
-/// What Linux maps with the one fault of a load, as far as it is there.
+/// The range that Linux maps on a single read fault (fault-around), provided the pages are
+/// resident.
 const FAULT_AROUND: i32 = 64 << 10;
 
-/// What the word of the metadata says, if not that the driver cleans. Nothing is passed along with it, and while both clean no harm is done.
+/// The values of the metadata's cleaning mode field. Any other value means that the driver cleans.
+/// The field publishes no other data, and it is harmless if both sides clean for a while.
 const OFFERED: i32 = i32::from_le_bytes(*b"cln?");
 const TAKEN: i32 = i32::from_le_bytes(*b"cln!");
 
-/// A publisher zeroes up to a multiple of so many bytes: the offer that does it is longer by no more than a look into memory takes.
+/// A publisher zeroes ahead to a multiple of this many bytes, which delays the offer that does it
+/// by no more than one memory access.
 const STEP: i64 = 2048;
 
-/// The driver's handle for making used room fit for new frames: whoever appends or inserts relies on zeros there.
+/// The driver's handle for zeroing consumed space. Appenders and inserters rely on finding zeros
+/// there.
 ///
-/// The caller says how far, from consumer positions it loaded with Acquire, and only afterwards lets publishers or senders go
-/// on, with a Release of the limit or status message.
+/// The caller derives the position to clean to from consumer positions that it loaded with Acquire.
+/// Only after cleaning does it let publishers or senders advance, with a Release store of the limit
+/// or status message.
 #[derive(Debug)]
 pub struct Cleaner {
     terms: Terms,
@@ -55,13 +60,15 @@ impl Cleaner {
         }
     }
 
-    /// Offers its work to the [`Appender`](super::Appender) of an exclusive publication, before the log is announced.
+    /// Offers to delegate cleaning to the [`Appender`](super::Appender) of an exclusive
+    /// publication. Call this before the log is announced.
     pub fn offer_to_publisher(&mut self) {
         self.who_cleans.store_relaxed(OFFERED);
         self.offer = Offer::Made;
     }
 
-    /// Whether the publisher has taken that on: then it has nothing to do, and no limit waits for it.
+    /// Returns whether the publisher has taken over cleaning. If so, the cleaner has no work and
+    /// the publisher limit need not wait for it.
     #[inline]
     pub fn is_relieved(&mut self) -> bool {
         if self.offer == Offer::Made && self.who_cleans.load_relaxed() == TAKEN {
@@ -74,15 +81,18 @@ impl Cleaner {
         self.terms.shape().term_length()
     }
 
-    /// Everything before is zeroed, or was taken over since.
+    /// Returns the position up to which the log has been cleaned. Cleaned space may have been
+    /// reused since.
     pub fn position(&self) -> i64 {
         self.position
     }
 
-    /// One step towards `position`, to the end of the current term at most. Returns the number of bytes zeroed.
+    /// Cleans towards `position`, at most to the end of the current term. Returns the number of
+    /// bytes zeroed.
     ///
-    /// `position` must lie behind every consumer of these bytes: the lowest consumer position (IPC), or that less a term
-    /// (network publications, which may still retransmit). Images need none of it, see [`Inserter`](super::Inserter).
+    /// Every consumer must have passed `position`. For IPC it is the lowest consumer position. For
+    /// a network publication, which may still retransmit, it is one term less. Images need no
+    /// cleaner (see [`Inserter`](super::Inserter)).
     pub fn clean(&mut self, position: i64) -> i32 {
         let shape = self.terms.shape();
         let left = shape.left_in_term(self.position);
@@ -92,28 +102,30 @@ impl Cleaner {
             & !(FRAME_ALIGNMENT - 1);
         let place = shape.place(self.position);
         let term = self.terms.term(place.partition);
-        // In the first pass over a log only its clients have these pages mapped. A store would fault for each of them.
+        // On the first pass over a log, only the clients have these pages mapped. Loads map them in
+        // batches, whereas stores would fault on every page.
         let first = (place.offset + FAULT_AROUND - 1) & !(FAULT_AROUND - 1);
         for offset in (first..place.offset + length).step_by(FAULT_AROUND as usize) {
             black_box(term.frame_word(offset));
         }
-        // SAFETY: the consumers have left these bytes (caller, see the module's page), and no producer may claim them before
-        // they are zero.
+        // SAFETY: the caller guarantees that the consumers have passed these bytes (see the `log`
+        // module), and no producer may claim them before they are zero.
         unsafe { term.zero(place.offset, length, Needed::NextRound) };
         self.position += i64::from(length);
         length
     }
 }
 
-/// How far the room ahead of a log's one publisher is zero. The header behind its last frame always is, so that readers stop there.
+/// Tracks how far the space ahead of an exclusive publisher is zeroed. The header after the last
+/// frame is always zero, so that readers stop there.
 #[derive(Debug)]
 pub(super) struct Ahead {
-    /// `i64::MAX` where the driver sees to it.
+    /// The position up to which the space is zero, or `i64::MAX` if the driver cleans.
     zero_to: i64,
 }
 
 impl Ahead {
-    /// Takes the cleaning on if it is offered, from the publisher's `position` on.
+    /// Takes over cleaning from the publisher's `position`, if the driver offers to delegate it.
     pub(super) fn new(who_cleans: &Word32, position: i64) -> Self {
         let is_offered = [OFFERED, TAKEN].contains(&who_cleans.load_relaxed());
         if !is_offered {
@@ -123,22 +135,22 @@ impl Ahead {
         Self { zero_to: position }
     }
 
-    /// Frames may end here or before.
+    /// Returns the highest position at which a frame may end without further cleaning.
     #[inline]
     pub(super) fn free_to(&self) -> i64 {
         self.zero_to - i64::from(HEADER_LENGTH)
     }
 
-    /// What lies before `position` has been written over, whatever it was.
+    /// Records that everything before `position` has been overwritten and needs no cleaning.
     pub(super) fn pass(&mut self, position: i64) {
         self.zero_to = self.zero_to.max(position);
     }
 
-    /// Sees to it that frames may end at `end`.
+    /// Zeroes enough space for frames to end at `end`.
     ///
     /// # Safety
-    /// The caller is the log's only producer, its tail is below its limit, and `end` lies in the tail's term: so the consumers left these
-    /// bytes more than half a term ago.
+    /// The caller must be the log's only producer, its tail must be below its limit, and `end` must
+    /// lie in the tail's term. The consumers then left these bytes more than half a term ago.
     pub(super) unsafe fn clean(&mut self, terms: &Terms, end: i64) {
         if end <= self.free_to() {
             return;
@@ -146,7 +158,8 @@ impl Ahead {
         let zero_to = (end + STEP) & !(STEP - 1);
         // No term follows the stream's last one.
         let last = terms.shape().max_position();
-        // SAFETY: behind the tail, where nothing is committed, and left by the consumers (caller).
+        // SAFETY: these bytes lie beyond the tail, where nothing is committed, and the caller
+        // guarantees that the consumers have left them.
         unsafe { terms.zero_ahead(self.zero_to, zero_to.min(last)) };
         self.zero_to = zero_to;
     }

@@ -11,10 +11,11 @@ use super::{
     term::Terms,
 };
 
-/// A producer among others. Clones and references may be used from any thread.
+/// One of possibly many producers of a log. Clones and references may be used from any thread.
 ///
-/// The position limit is passed in with each call: the value of the publisher-limit counter, loaded with Acquire, *before*
-/// the call: it is what says that the room ahead was zeroed.
+/// Each call takes the position limit, which is the value of the publisher limit counter. It must
+/// be loaded with Acquire *before* the call, because it guarantees that the space ahead has been
+/// zeroed.
 #[derive(Clone, Debug)]
 pub struct ConcurrentAppender {
     producer: Producer,
@@ -27,10 +28,12 @@ impl ConcurrentAppender {
         }
     }
 
-    /// Appends a message, in fragments where it is longer than a frame. Returns the position behind it.
+    /// Appends a message, fragmenting it if it is longer than a frame. Returns the position after
+    /// it.
     ///
     /// # Errors
-    /// [`Refused`]; too long a message is only refused as such while there is room (05 §3.2).
+    /// [`Refused`]. An oversized message is reported as too long only while the publication is
+    /// below its limit (05 §3.2).
     #[inline]
     pub fn offer(&self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         let length = message.len();
@@ -38,11 +41,12 @@ impl ConcurrentAppender {
             return self.offer_long(message, limit);
         }
         let room = self.reserve(length, Ok(frame_room(length)), limit)?;
-        // SAFETY: the get-and-add gave the room, which is that of one frame, to this call alone.
+        // SAFETY: the get-and-add assigned this single-frame space exclusively to this call.
         Ok(unsafe { self.producer.write_one(room, message) })
     }
 
-    /// As [`ConcurrentAppender::offer`]; the supplier gives each frame its reserved value.
+    /// Like [`ConcurrentAppender::offer`], but `supplier` provides the reserved value of each
+    /// frame.
     ///
     /// # Errors
     /// As [`ConcurrentAppender::offer`].
@@ -59,7 +63,8 @@ impl ConcurrentAppender {
     /// Appends several parts as one message (02 §4.9).
     ///
     /// # Errors
-    /// As [`ConcurrentAppender::offer`], but too long a message always is.
+    /// As [`ConcurrentAppender::offer`], except that an oversized message is always reported as too
+    /// long.
     #[inline]
     pub fn offer_parts(
         &self,
@@ -76,31 +81,32 @@ impl ConcurrentAppender {
         self.append(parts, length, limit, supplier)
     }
 
-    /// Claims room for a frame with a payload of `length` bytes, to be written in place.
+    /// Claims space for a frame with a payload of `length` bytes, to be written in place.
     ///
     /// # Errors
-    /// As [`ConcurrentAppender::offer`], but too long a claim always is, and it must fit into one frame.
+    /// As [`ConcurrentAppender::offer`], except that a claim that does not fit in one frame is
+    /// always reported as too long.
     #[inline]
     pub fn try_claim(&self, length: usize, limit: i64) -> Result<Claim<'_>, Refused> {
         let room = self.producer.claim_room(length)?;
         let room = self.reserve(length, Ok(room), limit)?;
-        // SAFETY: the get-and-add gave the room to this call alone.
+        // SAFETY: the get-and-add assigned the space exclusively to this call.
         Ok(unsafe { self.producer.claim(room, length) })
     }
 
-    /// Position behind everything claimed so far.
+    /// Returns the position after everything claimed so far.
     #[inline]
     pub fn position(&self) -> i64 {
         self.producer.tails.producer_position()
     }
 
-    /// Longest payload of one frame.
+    /// Returns the maximum payload length of one frame, in bytes.
     #[inline]
     pub fn max_payload_length(&self) -> usize {
         self.producer.max_payload()
     }
 
-    /// Longest message.
+    /// Returns the maximum message length, in bytes.
     #[inline]
     pub fn max_message_length(&self) -> usize {
         self.producer.shape().max_message_length()
@@ -120,12 +126,13 @@ impl ConcurrentAppender {
         supplier: Option<ReservedValueSupplier<'_>>,
     ) -> Result<i64, Refused> {
         let room = self.reserve(length, self.producer.message_room(length), limit)?;
-        // SAFETY: the get-and-add gave the room to this call alone.
+        // SAFETY: the get-and-add assigned the space exclusively to this call.
         Ok(unsafe { self.producer.write(room, parts, length, supplier) })
     }
 
-    /// The claim by get-and-add. Between the test of the limit and the addition others may add too, so the limit can be
-    /// overshot by one message per thread; the terms' window leaves room for that.
+    /// Claims space with a get-and-add on the tail. Other producers may claim between the limit
+    /// check and the addition, so the limit can be overshot by one message per thread. The term
+    /// window leaves room for that.
     #[inline]
     fn reserve(
         &self,
@@ -138,7 +145,7 @@ impl ConcurrentAppender {
         let partition = Partition::of(term_count);
         let seen = tails.raw(partition);
         if self.shape().term_count(seen.term_id()) != term_count {
-            // A rotation in progress: its two steps are not one (02 §3.5).
+            // A rotation is in progress, and its two steps are not atomic (02 §3.5).
             return Err(Refused::AdminAction);
         }
         let position = self.position_of(seen);
@@ -160,7 +167,8 @@ impl ConcurrentAppender {
         })
     }
 
-    /// The term is full (02 §4.5): the one whose claim began inside it writes the padding, all try to rotate.
+    /// Handles a claim that overran the term (02 §4.5). The producer whose claim started inside the
+    /// term writes the padding, and every such producer tries to rotate.
     #[cold]
     fn trip(&self, partition: Partition, before: RawTail, room: i32) -> Refused {
         let term_id = before.term_id();

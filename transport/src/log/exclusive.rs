@@ -21,10 +21,12 @@ use super::{
     term::{Term, Terms},
 };
 
-/// The only producer of its log.
+/// The only producer of an exclusive publication's log.
 ///
-/// The position limit is passed in with each call: the value of the publisher-limit counter, loaded with Acquire, *before*
-/// the call: it is what says that the room ahead was zeroed, or may be: where the driver offers it, this producer [cleans](super::clean).
+/// Each call takes the position limit, which is the value of the publisher limit counter. It must
+/// be loaded with Acquire *before* the call, because it guarantees that the space ahead has been
+/// zeroed. If the driver has delegated [cleaning](super::clean), it guarantees that this producer
+/// may zero the space.
 #[derive(Debug)]
 pub struct Appender {
     producer: Producer,
@@ -34,12 +36,12 @@ pub struct Appender {
     term_begin: i64,
     offset: i32,
     ahead: Ahead,
-    /// Frames that end at this offset or before lie in this term, and in clean room.
+    /// The highest offset at which a frame can end within this term and within zeroed space.
     free_to: i32,
 }
 
 impl Appender {
-    /// Continues where the tail stands.
+    /// Creates an appender that continues from the current tail.
     pub(super) fn new(
         terms: Terms,
         tails: Tails,
@@ -72,20 +74,22 @@ impl Appender {
         })
     }
 
-    /// Appends a message, in fragments where it is longer than a frame. Returns the position behind it.
+    /// Appends a message, fragmenting it if it is longer than a frame. Returns the position after
+    /// it.
     ///
     /// # Errors
-    /// [`Refused`]; too long a message is only refused as such while there is room (05 §3.2).
+    /// [`Refused`]. An oversized message is reported as too long only while the publication is
+    /// below its limit (05 §3.2).
     #[inline(always)]
     pub fn offer(&mut self, message: &[u8], limit: i64) -> Result<i64, Refused> {
         match self.reserve_one(message.len(), limit) {
-            // SAFETY: the only producer has just moved its tail past the room, which is that of one frame.
+            // SAFETY: the only producer has just moved its tail past this single-frame space.
             Some(room) => Ok(unsafe { self.producer.write_one(room, message) }),
             None => self.offer_slowly(message, limit),
         }
     }
 
-    /// As [`Appender::offer`]; the supplier gives each frame its reserved value.
+    /// Like [`Appender::offer`], but `supplier` provides the reserved value of each frame.
     ///
     /// # Errors
     /// As [`Appender::offer`].
@@ -102,7 +106,7 @@ impl Appender {
     /// Appends several parts as one message (02 §4.9).
     ///
     /// # Errors
-    /// As [`Appender::offer`], but too long a message always is.
+    /// As [`Appender::offer`], except that an oversized message is always reported as too long.
     #[inline]
     pub fn offer_parts(
         &mut self,
@@ -120,24 +124,26 @@ impl Appender {
         self.append(parts, length, limit, supplier)
     }
 
-    /// Claims room for a frame with a payload of `length` bytes, to be written in place.
+    /// Claims space for a frame with a payload of `length` bytes, to be written in place.
     ///
     /// # Errors
-    /// As [`Appender::offer`], but too long a claim always is, and it must fit into one frame.
+    /// As [`Appender::offer`], except that a claim that does not fit in one frame is always
+    /// reported as too long.
     #[inline]
     pub fn try_claim(&mut self, length: usize, limit: i64) -> Result<Claim<'_>, Refused> {
         let room = match self.reserve_one(length, limit) {
             Some(room) => room,
             None => self.claim_slowly(length, limit)?,
         };
-        // SAFETY: the only producer has just moved its tail past the room.
+        // SAFETY: the only producer has just moved its tail past this space.
         Ok(unsafe { self.producer.claim(room, length) })
     }
 
-    /// Appends one padding frame with `length` bytes behind its header, which readers skip.
+    /// Appends a padding frame with `length` bytes after its header. Readers skip padding.
     ///
     /// # Errors
-    /// As [`Appender::offer`], but a padding longer than any framed message always is refused.
+    /// As [`Appender::offer`], except that padding longer than the longest framed message is always
+    /// reported as too long.
     pub fn append_padding(&mut self, length: usize, limit: i64) -> Result<i64, Refused> {
         let room = self
             .producer
@@ -152,11 +158,13 @@ impl Appender {
         Ok(room.end_position)
     }
 
-    /// Appends whole frames that were made elsewhere for exactly this place of this stream; only the first is checked.
-    /// Begins the next term by itself when this one is full.
+    /// Appends a block of complete frames, whose headers must already match this stream and its
+    /// current position. Only the first header is checked. Rotates to the next term first if the
+    /// current one is full.
     ///
     /// # Errors
-    /// [`Refused`], with [`Refused::BlockLength`] and [`Refused::ImproperBlock`] for what is no such block.
+    /// [`Refused`], including [`Refused::BlockLength`] and [`Refused::ImproperBlock`] for an
+    /// invalid block.
     pub fn offer_block(&mut self, block: &[u8], limit: i64) -> Result<i64, Refused> {
         let length = block.len();
         self.ensure_block_fits(length, limit)?;
@@ -166,12 +174,14 @@ impl Appender {
         let begin = self.offset;
         self.clean_for(begin + length as i32);
         self.advance(begin + length as i32);
-        // SAFETY: the only producer has just moved its tail past these bytes; the block fits into the term.
+        // SAFETY: the only producer has just moved its tail past these bytes, and the block fits in
+        // the term.
         unsafe { self.term().insert(begin, block) };
         Ok(self.position())
     }
 
-    /// Whether whole frames of `length` bytes may come next. Begins the next term when this one is full.
+    /// Checks that a block of `length` bytes can be appended next. Rotates to the next term first
+    /// if the current one is full.
     pub(super) fn ensure_block_fits(&mut self, length: usize, limit: i64) -> Result<(), Refused> {
         if self.offset >= self.shape().term_length() {
             self.rotate()?;
@@ -187,22 +197,23 @@ impl Appender {
         Ok(())
     }
 
-    /// Frames from the tail on, which is below the limit, are about to end at an offset of this term.
+    /// Zeroes the space needed for frames to end at offset `end` of this term. The tail must be
+    /// below the limit.
     #[inline(never)]
     pub(super) fn clean_for(&mut self, end: i32) {
         let end = self.term_begin + i64::from(end);
-        // SAFETY: the only producer, within its limit and its term.
+        // SAFETY: this is the only producer, its tail is below its limit, and `end` is in its term.
         unsafe { self.ahead.clean(&self.producer.terms, end) };
         let free_to = self.ahead.free_to() - self.term_begin;
         self.free_to = free_to.min(self.shape().term_length().into()) as i32;
     }
 
-    /// All of this term before an offset has been written, or zeroed.
+    /// Records that this term has been written or zeroed up to offset `end`.
     pub(super) fn has_filled(&mut self, end: i32) {
         self.ahead.pass(self.term_begin + i64::from(end));
     }
 
-    /// Moves the tail, and what comes next with it, to an offset of this term.
+    /// Moves the shared tail and the local write offset to offset `end` of this term.
     pub(super) fn advance(&mut self, end: i32) {
         self.move_tail(end);
         self.offset = end;
@@ -212,7 +223,7 @@ impl Appender {
         &self.producer.terms
     }
 
-    /// The term being written.
+    /// Returns the active term.
     pub(super) fn term(&self) -> Term<'_> {
         self.producer.terms.term(self.partition)
     }
@@ -221,9 +232,11 @@ impl Appender {
         self.producer.source()
     }
 
-    /// Gives the whole messages behind `position` to the handler; whether they were all there, and end where the log does.
+    /// Passes the complete messages after `position` to the handler. Returns whether all of them,
+    /// up to the appender's position, were still available.
     ///
-    /// For a network publication alone, whose frames stay for a term behind the sender, to be sent again (03 §2.9).
+    /// Use this only for a network publication, which keeps one term of data behind the sender for
+    /// retransmission (03 §2.9).
     pub(crate) fn read_back(&self, position: i64, mut handler: impl FnMut(Fragment<'_>)) -> bool {
         let end = self.position();
         let kept = end - i64::from(self.shape().term_length())..=end;
@@ -232,7 +245,7 @@ impl Appender {
         }
         let mut reader = Reader::new(self.terms().clone(), Word64::alone(position), Latch::new());
         let mut assembler = ImageAssembler::default();
-        // They lie in two terms at most.
+        // The messages span at most two terms, and each poll reads within one.
         for _ in 0..2 {
             reader.bounded_poll(end, usize::MAX, |fragment| {
                 assembler.on_fragment(fragment, &mut handler);
@@ -241,38 +254,39 @@ impl Appender {
         reader.position() == end
     }
 
-    /// Position behind everything appended so far.
+    /// Returns the position after everything appended so far.
     #[inline]
     pub fn position(&self) -> i64 {
         self.term_begin + i64::from(self.offset)
     }
 
-    /// Id of the term being written.
+    /// Returns the id of the active term.
     #[inline]
     pub fn term_id(&self) -> i32 {
         self.term_id
     }
 
-    /// Offset in the term being written; the term's length once it is full.
+    /// Returns the write offset in the active term, which equals the term length when the term is
+    /// full.
     #[inline]
     pub fn term_offset(&self) -> i32 {
         self.offset
     }
 
-    /// Longest payload of one frame.
+    /// Returns the maximum payload length of one frame, in bytes.
     #[inline]
     pub fn max_payload_length(&self) -> usize {
         self.producer.max_payload()
     }
 
-    /// Longest message.
+    /// Returns the maximum message length, in bytes.
     #[inline]
     pub fn max_message_length(&self) -> usize {
         self.shape().max_message_length()
     }
 
-    /// Room for a message of one frame, which fits here and now. Who gets none goes the long way: it tells why, or goes on in
-    /// the next term.
+    /// Reserves space for a single-frame message on the fast path. On `None` the caller takes the
+    /// slow path, which cleans, rotates the term or returns an error.
     #[inline]
     fn reserve_one(&mut self, length: usize, limit: i64) -> Option<Room> {
         if length > self.producer.max_payload() {
@@ -281,7 +295,8 @@ impl Appender {
         let (offset, position) = (self.offset, self.position());
         let room = frame_room(length);
         let end = offset + room;
-        // What ends inside a term ends before the stream does.
+        // A frame that ends within a term cannot exceed the maximum position, so that needs no
+        // check.
         if end > self.free_to || position >= limit {
             return None;
         }
@@ -316,7 +331,7 @@ impl Appender {
         supplier: Option<ReservedValueSupplier<'_>>,
     ) -> Result<i64, Refused> {
         let room = self.reserve(length, self.producer.message_room(length), limit)?;
-        // SAFETY: the only producer has just moved its tail past the room.
+        // SAFETY: the only producer has just moved its tail past this space.
         Ok(unsafe { self.producer.write(room, parts, length, supplier) })
     }
 
@@ -337,7 +352,8 @@ impl Appender {
         if end > self.free_to {
             self.clean_for(end.min(self.shape().term_length()));
         }
-        // Before the frame is written, and also when it does not fit: the driver sees the tail clamped.
+        // Move the tail before writing the frame, even if the frame does not fit. The driver clamps
+        // the tail to the term length.
         self.move_tail(end);
         if end > self.shape().term_length() {
             return Err(self.trip());
@@ -363,7 +379,7 @@ impl Appender {
         }
     }
 
-    /// Begins the next term, unless this was the stream's last.
+    /// Rotates to the next term. Fails if the current term is the stream's last.
     fn rotate(&mut self) -> Result<(), Refused> {
         let next_begin = self.term_begin + i64::from(self.shape().term_length());
         if next_begin >= self.shape().max_position() {
@@ -388,8 +404,9 @@ impl Appender {
             .advance_exclusive(self.partition, RawTail::pack(self.term_id, end));
     }
 
-    /// Whether a block's first frame is data with this place and this stream in its header, and has a length at all: one
-    /// without would block the stream. Version and flags are as its maker wanted them.
+    /// Returns whether a block starts with a data frame whose header matches this stream and
+    /// position. The frame must also have a valid length, or it would block the stream. Version and
+    /// flags are not checked.
     fn belongs_here(&self, block: &[u8]) -> bool {
         let source = self.producer.source();
         let expected = HeaderWords::new(TYPE_DATA, self.offset, self.term_id, source);

@@ -3,35 +3,37 @@
 
 pub use crate::frame::limits::FRAME_ALIGNMENT;
 
-/// Length of a data frame's header in bytes.
+/// The length of a data frame's header, in bytes.
 pub const HEADER_LENGTH: i32 = crate::frame::limits::DATA_HEADER_LENGTH as i32;
 
-/// Flag of a message's first fragment.
+/// The flag that marks the first fragment of a message.
 pub const FLAG_BEGIN: u8 = 0x80;
 
-/// Flag of a message's last fragment.
+/// The flag that marks the last fragment of a message.
 pub const FLAG_END: u8 = 0x40;
 
-/// Flags of a message in one frame.
+/// The flags of a message that fits in one frame.
 pub const FLAGS_UNFRAGMENTED: u8 = FLAG_BEGIN | FLAG_END;
 
-/// Type of a frame that only fills space.
+/// The type of a padding frame, which only fills space.
 pub const TYPE_PAD: u16 = 0;
 
-/// Type of a frame with a message, or a part of one.
+/// The type of a data frame, which carries a message or a fragment of one.
 pub const TYPE_DATA: u16 = 1;
 
-/// Room that a frame of `length` bytes takes in a term.
+/// Returns the term space that a frame of `length` bytes occupies.
 #[inline]
 pub const fn aligned(length: i32) -> i32 {
-    // Lengths are clamped to a term before, so the sum stays in range; wrapping keeps made-up ones from panicking.
+    // Callers clamp lengths to a term, so the sum stays in range. Wrapping prevents a panic on a
+    // corrupt length.
     length.wrapping_add(FRAME_ALIGNMENT - 1) & !(FRAME_ALIGNMENT - 1)
 }
 
-/// Room that a message of `length` bytes takes, cut into fragments of at most `max_payload` bytes (02 §4.1).
+/// Returns the term space that a message of `length` bytes occupies in fragments of at most
+/// `max_payload` bytes (02 §4.1).
 ///
 /// # Panics
-/// When `max_payload` is 0: an MTU is validated before.
+/// Panics if `max_payload` is 0, which a publication's validated MTU rules out.
 #[inline]
 pub const fn framed_length(length: usize, max_payload: usize) -> usize {
     let header = HEADER_LENGTH as usize;
@@ -44,76 +46,82 @@ pub const fn framed_length(length: usize, max_payload: usize) -> usize {
     (length / max_payload) * (max_payload + header) + last
 }
 
-/// What a frame's header says, by value.
+/// A copy of a frame's header.
 ///
-/// `term_id`, `term_offset` and `position` come from where the frame was read, not from its bytes; the others are the
-/// writer's.
+/// `term_id`, `term_offset` and `position` are derived from where the frame was read, not from its
+/// bytes. The other fields are as the writer set them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Length with the header, in bytes; for a reassembled message 32 + the whole payload.
+    /// The frame length including the header, in bytes. For a reassembled message it is 32 plus the
+    /// whole payload.
     pub frame_length: i32,
-    /// [`FLAG_BEGIN`], [`FLAG_END`]; of a reassembled message those of first and last fragment together.
+    /// The flags, such as [`FLAG_BEGIN`] and [`FLAG_END`]. A reassembled message has the union of
+    /// the flags of its first and last fragments.
     pub flags: u8,
-    /// [`TYPE_DATA`] or what else a writer gave its claim; never [`TYPE_PAD`] in a handler.
+    /// The frame type, which is [`TYPE_DATA`] unless the writer set another on its claim. A handler
+    /// never sees [`TYPE_PAD`].
     pub frame_type: u16,
-    /// Offset of the (first) frame in its term.
+    /// The offset of the (first) frame in its term.
     pub term_offset: i32,
-    /// Session of the publication.
+    /// The session id of the publication.
     pub session_id: i32,
-    /// Stream of the publication.
+    /// The stream id of the publication.
     pub stream_id: i32,
-    /// Id of the term.
+    /// The id of the frame's term.
     pub term_id: i32,
-    /// The application's 64 bits, of the first frame; 0 unless set.
+    /// The application-defined reserved value of the (first) frame, which is 0 by default.
     pub reserved_value: i64,
-    /// Stream position *behind* the (last) frame: what the reader's position is once the message is consumed.
+    /// The stream position *after* the (last) frame, which is the reader's position once the
+    /// message is consumed.
     pub position: i64,
 }
 
 impl Header {
-    /// Stream position of a frame's first byte; not of a reassembled message, whose fragments have headers of their own.
+    /// Returns the stream position of the frame's first byte. The result is not valid for a
+    /// reassembled message, whose fragments each have a header.
     pub fn frame_position(&self) -> i64 {
         self.position - i64::from(aligned(self.frame_length))
     }
 
-    /// Whether this is a message's first frame.
+    /// Returns whether this is the first fragment of a message.
     pub fn is_begin(&self) -> bool {
         self.flags & FLAG_BEGIN != 0
     }
 
-    /// Whether this is a message's last frame.
+    /// Returns whether this is the last fragment of a message.
     pub fn is_end(&self) -> bool {
         self.flags & FLAG_END != 0
     }
 }
 
-/// A frame with data, or a whole reassembled message, as handlers get it.
+/// A data frame or a reassembled message, as passed to a handler.
 ///
-/// Borrowed from the term buffer (from the assembler for a reassembled message) until the handler returns, or as long as
-/// the reader's position stays put.
+/// The payload borrows the term buffer, or the assembler for a reassembled message. It is valid
+/// until the handler returns or the reader's position advances.
 #[derive(Clone, Copy, Debug)]
 pub struct Fragment<'a> {
-    /// The header's values.
+    /// The frame's header.
     pub header: Header,
-    /// The payload, without header and alignment.
+    /// The payload, without the header and alignment padding.
     pub payload: &'a [u8],
 }
 
-/// A frame about to be committed, as a reserved-value supplier sees it (02 §4.4).
+/// A frame that is about to be committed, as passed to a reserved value supplier (02 §4.4).
 #[derive(Clone, Copy, Debug)]
 pub struct PendingFrame<'a> {
-    /// Id of the term it is written to.
+    /// The id of the frame's term.
     pub term_id: i32,
-    /// Offset of the frame in the term.
+    /// The offset of the frame in the term.
     pub term_offset: i32,
     /// The frame's flags.
     pub flags: u8,
-    /// The payload, in place.
+    /// The payload, already in the term buffer.
     pub payload: &'a [u8],
 }
 
-/// The four header words around the frame length. Readers and writers in this process use the same widths, so that no two
-/// of them ever touch a word with accesses of different size at the same time.
+/// The header fields between the frame length and the reserved value, as three words. All readers
+/// and writers in this process use these widths, so concurrent accesses to a word never differ in
+/// size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HeaderWords {
     /// Bytes 4 to 7: version, flags, type.
@@ -125,7 +133,7 @@ pub(super) struct HeaderWords {
 }
 
 impl HeaderWords {
-    /// The words of a frame of version 0.
+    /// Builds the header words of an unfragmented frame of version 0.
     #[inline]
     pub(super) fn new(frame_type: u16, term_offset: i32, term_id: i32, source: Source) -> Self {
         Self {
@@ -135,12 +143,13 @@ impl HeaderWords {
         }
     }
 
-    /// The words of a header that lies in plain memory; `None` when there are fewer than its 32 bytes.
+    /// Reads the words from a header in ordinary memory. Returns `None` if `header` is shorter than
+    /// 32 bytes.
     pub(super) fn read(header: &[u8]) -> Option<Self> {
         header.first_chunk().map(Self::of)
     }
 
-    /// The words of a header that lies in plain memory.
+    /// Reads the words from a header in ordinary memory.
     pub(super) fn of(header: &[u8; HEADER_LENGTH as usize]) -> Self {
         let [_, _, _, _, k0, k1, k2, k3, ..] = *header;
         let word = |at: usize| {
@@ -156,14 +165,16 @@ impl HeaderWords {
     }
 }
 
-/// The frame length in a header that lies in plain memory; 0 when there are fewer than four bytes.
+/// Reads the frame length from a header in ordinary memory. Returns 0 if `header` is shorter than 4
+/// bytes.
 pub(super) fn frame_length(header: &[u8]) -> i32 {
     header
         .first_chunk()
         .map_or(0, |bytes| i32::from_le_bytes(*bytes))
 }
 
-/// The reserved value in a header that lies in plain memory; 0 when there are fewer than its 32 bytes.
+/// Reads the reserved value from a header in ordinary memory. Returns 0 if `header` is shorter than
+/// 32 bytes.
 pub(super) fn reserved_value(header: &[u8]) -> i64 {
     header
         .get(24..32)
@@ -171,38 +182,38 @@ pub(super) fn reserved_value(header: &[u8]) -> i64 {
         .map_or(0, |bytes| i64::from_le_bytes(*bytes))
 }
 
-/// Whose frames a log holds: the constant part of every header in it.
+/// The session id and stream id, which are the same in every frame header of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
     pub(super) session_id: i32,
     pub(super) stream_id: i32,
 }
 
-/// Bytes 4 to 7 of a header of version 0.
+/// Packs version 0, the flags and the type into bytes 4 to 7 of a header.
 #[inline]
 pub(super) const fn kind(flags: u8, frame_type: u16) -> u32 {
     ((flags as u32) << 8) | ((frame_type as u32) << 16)
 }
 
-/// The flags in bytes 4 to 7.
+/// Extracts the flags from bytes 4 to 7 of a header.
 #[inline]
 pub(super) const fn flags_of(kind: u32) -> u8 {
     (kind >> 8) as u8
 }
 
-/// The type in bytes 4 to 7.
+/// Extracts the frame type from bytes 4 to 7 of a header.
 #[inline]
 pub(super) const fn type_of(kind: u32) -> u16 {
     (kind >> 16) as u16
 }
 
-/// Two neighbouring 32-bit fields as one word.
+/// Packs two adjacent 32-bit fields into one word.
 #[inline]
 const fn join(low: i32, high: i32) -> u64 {
     (low.cast_unsigned() as u64) | ((high.cast_unsigned() as u64) << 32)
 }
 
-/// The two 32-bit fields of a word.
+/// Splits a word into its low and high 32-bit fields.
 #[inline]
 pub(super) const fn halves(word: u64) -> (i32, i32) {
     (word as i32, (word >> 32) as i32)
@@ -212,7 +223,7 @@ pub(super) const fn halves(word: u64) -> (i32, i32) {
 mod tests {
     use super::*;
 
-    /// 02 §4.1
+    /// Checks the framed lengths of spec 02 §4.1.
     #[test]
     fn messages_take_the_room_of_their_fragments() {
         assert_eq!(framed_length(0, 1376), 0);
@@ -224,7 +235,7 @@ mod tests {
         assert_eq!(aligned(33), 64);
     }
 
-    /// 02 §4.1, 03 §1.3
+    /// Checks the header layout of spec 02 §4.1 and 03 §1.3.
     #[test]
     fn header_words_lie_where_the_format_says() {
         let source = Source {

@@ -7,29 +7,30 @@ use super::{
     term::Terms,
 };
 
-/// Follows the frames that arrived, up to the first that did not. Pure over the log: delays and reports are the caller's.
+/// Scans an image's contiguous frames up to the first gap. It only reads the log; NAK delays and
+/// loss reports are up to the caller.
 #[derive(Clone, Debug)]
 pub struct GapScanner {
     terms: Terms,
 }
 
-/// How far an image is rebuilt.
+/// The result of a gap scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rebuilt {
-    /// Everything before is there.
+    /// The rebuild position, before which all data has arrived.
     pub position: i64,
-    /// What is missing there, if anything before the high-water mark is.
+    /// The gap at the rebuild position, if data is missing before the high-water mark.
     pub gap: Option<Gap>,
 }
 
-/// Bytes of one term that are missing.
+/// A range of missing bytes within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// Id of the term.
+    /// The id of the term.
     pub term_id: i32,
-    /// Where they begin in it.
+    /// The offset in the term at which the gap starts.
     pub term_offset: i32,
-    /// How many, in whole 32s.
+    /// The length of the gap in bytes, a multiple of 32.
     pub length: i32,
 }
 
@@ -38,13 +39,14 @@ impl GapScanner {
         Self { terms }
     }
 
-    /// The log's arithmetic.
+    /// Returns the geometry of the log buffer.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 
-    /// Scans from `rebuild_position` (everything before is there) to `hwm_position`, the highest one heard of, but no further
-    /// than the term's end. At most the first gap is reported.
+    /// Scans from `rebuild_position`, before which all data has arrived, to the high-water mark
+    /// `hwm_position` or the end of the term, whichever comes first. Only the first gap is
+    /// reported.
     pub fn scan(&self, rebuild_position: i64, hwm_position: i64) -> Rebuilt {
         if rebuild_position >= hwm_position {
             return Rebuilt {
@@ -61,7 +63,8 @@ impl GapScanner {
         };
         let term = self.terms.term(place.partition);
         let mut begin = place.offset;
-        // The first frame is looked at even where the limit is reached: it may have arrived since the mark was read.
+        // Check the first frame even if the limit is reached, because it may have arrived since the
+        // high-water mark was read.
         while begin < shape.term_length() {
             let Some(frame_length) = term.committed(begin) else {
                 break;

@@ -8,31 +8,33 @@ use super::{
     term::Terms,
 };
 
-/// The receiver's handle: the only writer of an image's terms, but for cleaning.
+/// The receiver's handle for writing frames into an image's terms.
 ///
-/// It needs no cleaning either. Behind the furthest that has arrived, the terms may hold what was there a round ago; the frame word
-/// right behind it is zero, so that readers stop there, and what is skipped becomes zero before anybody hears that it is missing.
-/// So memory is written once, shortly before it is read, and not once more for zeros a term earlier.
+/// An image needs no separate cleaning. Beyond the furthest data received, the terms may hold stale
+/// data from the previous rotation. The inserter zeroes the frame word just after that data, so
+/// that readers stop there, and zeroes any skipped range before it is reported as missing. Memory
+/// is thus written once, shortly before it is read, and not also zeroed a term earlier.
 ///
-/// Over-run and under-run are the caller's to test: it must not insert before what subscribers may be reading, nor over what they
-/// may still read from a round ago. Memory bounds are kept here.
+/// The caller must check for flow control overruns and underruns. It must not insert before the
+/// data that subscribers may be reading, nor over data from the previous rotation that they may
+/// still read. The inserter itself enforces only memory bounds.
 #[derive(Debug)]
 pub struct Inserter {
     terms: Terms,
     source: Source,
-    /// Everything before is what arrived there, or zero; here a frame's header of zeros stands. `None` in a new log, which is all
-    /// zero.
+    /// The position before which the terms hold only received data or zeros. The header at this
+    /// position is zero. `None` in a new log, which is all zeros.
     frontier: Option<i64>,
 }
 
-/// What became of a packet.
+/// The result of inserting a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inserted {
-    /// It is in the log, and visible.
+    /// The packet was copied into the log and is visible to readers.
     Copied,
-    /// A frame begins there already.
+    /// A frame already starts at the packet's position.
     Duplicate,
-    /// It is not made of whole frames, or reaches beyond its term.
+    /// The packet does not consist of whole frames, or extends beyond its term.
     DoesNotFit,
 }
 
@@ -45,19 +47,20 @@ impl Inserter {
         }
     }
 
-    /// The log's arithmetic.
+    /// Returns the geometry of the log buffer.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 
-    /// Copies a datagram's frames to `position`, unless a frame is there already. All become visible at once, with the first
-    /// one's length. Padding at the end may be its header alone.
+    /// Copies a datagram's frames to `position`, unless a frame is already there. They all become
+    /// visible together when the first frame's length is stored. A trailing padding frame may
+    /// consist of its header alone.
     pub fn insert(&mut self, position: i64, packet: &[u8]) -> Inserted {
         self.insert_frames(position, packet, room_of(packet))
     }
 
-    /// As [`Self::insert`], for a caller that has walked the frames: they take `room` bytes of the term, with the padding that does
-    /// not travel.
+    /// Like [`Self::insert`], for a caller that has already parsed the frames. `room` is the term
+    /// space that they occupy, including padding that is not transmitted.
     pub(crate) fn insert_frames(&mut self, position: i64, packet: &[u8], room: i32) -> Inserted {
         let place = self.shape().place(position);
         let left = self.shape().left_in_term(position);
@@ -72,7 +75,7 @@ impl Inserter {
         if !self.is_untouched(position) {
             let term = self.terms.term(place.partition);
             if term.frame_word(place.offset) != 0 {
-                // The packet may end with frames that have not arrived. They are missing now.
+                // The packet may end with frames that are not in the log yet. Mark them as missing.
                 self.reach(position.saturating_add(room.min(left).into()));
                 return Inserted::Duplicate;
             }
@@ -82,13 +85,13 @@ impl Inserter {
         let end = copied.max(position.saturating_add(room.min(left).into()));
         self.extend(copied, end);
         let term = self.terms.term(place.partition);
-        // SAFETY: the only inserter of this image, and nothing was committed there; see the module's page for a sender whose
-        // frames overlap.
+        // SAFETY: this is the image's only inserter, and nothing is committed at this position. The
+        // `log` module describes what happens if a sender's frames overlap.
         unsafe { term.insert(place.offset, packet) };
         Inserted::Copied
     }
 
-    /// Whether nothing has arrived, nor is known to be missing, at `position` or behind it.
+    /// Returns whether nothing at or after `position` has arrived or is known to be missing.
     pub(crate) fn is_untouched(&self, position: i64) -> bool {
         self.frontier.is_none_or(|frontier| position >= frontier)
     }
@@ -99,13 +102,14 @@ impl Inserter {
         self.frontier
     }
 
-    /// The stream is known to come as far as `position`, which may be said to others afterwards: what has not arrived before it is
-    /// missing, and looks like it.
+    /// Records that the stream extends to `position`, and zeroes the range up to it that has not
+    /// arrived so that it reads as a gap. Call this before publishing `position` to other agents.
     pub(crate) fn reach(&mut self, position: i64) {
         self.extend(self.frontier.unwrap_or(position), position);
     }
 
-    /// Moves the frontier to `end`, unless it is there already. What lies before `copied` is taken care of.
+    /// Advances the frontier to `end` if it is not there yet, zeroing the new range from `copied`
+    /// on. The caller writes the bytes before `copied`.
     fn extend(&mut self, copied: i64, end: i64) {
         let Some(frontier) = self.frontier else {
             self.frontier = Some(end);
@@ -114,18 +118,19 @@ impl Inserter {
         if end <= frontier {
             return;
         }
-        // The next header with them.
+        // Also zero the header that follows.
         let behind = end.saturating_add(HEADER_LENGTH.into());
-        // Whoever leaps further than the log is long comes by the same memory again.
+        // A jump of more than the log's length would zero the same memory twice, so cap the range.
         let log_length = PARTITIONS as i64 * i64::from(self.shape().term_length());
         let from = frontier.max(copied).max(behind.saturating_sub(log_length));
-        // SAFETY: nothing has arrived there, and what stood there a round ago was left by its readers (caller).
+        // SAFETY: nothing has arrived in this range, and the caller guarantees that readers have
+        // left its data from the previous rotation.
         unsafe { self.terms.zero_ahead(from, behind) };
         self.frontier = Some(end);
     }
 
-    /// Makes one padding frame of a gap in a stream that does not ask for losses again, unless something has arrived there
-    /// since. Returns whether it did.
+    /// Fills a gap in an unreliable stream with one padding frame, unless data has arrived in the
+    /// gap since it was found. Returns whether the gap was filled.
     pub fn fill_gap(&mut self, gap: Gap) -> bool {
         let end = gap.term_offset.saturating_add(gap.length);
         let Some(position) = self
@@ -151,11 +156,12 @@ impl Inserter {
     }
 }
 
-/// Room that a packet's frames take in their term, by what they say; at least the packet's length.
+/// Returns the term space that a packet's frames occupy according to their headers, which is at
+/// least the packet's length.
 fn room_of(packet: &[u8]) -> i32 {
     let mut room = 0_usize;
     while let Some(frame) = packet.get(room..).filter(|rest| !rest.is_empty()) {
-        // What is no frame is copied as it is.
+        // An invalid length counts as one header. The bytes are copied unchanged.
         let length = frame_length(frame).max(HEADER_LENGTH);
         room += (length as usize).next_multiple_of(FRAME_ALIGNMENT as usize);
     }

@@ -2,24 +2,26 @@
 
 use taranis_runtime::mem::Word32;
 
-/// Set once, by whoever closes a publication or image; looked at by whoever uses it, on any thread.
+/// A flag that is set once when a publication or image is closed. Any thread may read it.
 ///
-/// A reader whose latch is closed no longer stores its position: the counter may belong to somebody else by then.
+/// A reader whose latch is closed no longer stores its position, because the position counter may
+/// have been reused.
 #[derive(Clone, Debug)]
 pub struct Latch(Word32);
 
 impl Latch {
-    /// An open latch.
+    /// Creates an open latch.
     pub fn new() -> Self {
         Self(Word32::alone(0))
     }
 
-    /// Closes it, for good.
+    /// Closes the latch permanently.
     pub fn close(&self) {
         self.0.store_release(1);
     }
 
-    /// Whether it was closed. What the closer wrote before is visible then.
+    /// Returns whether the latch is closed. If it is, the closing thread's earlier writes are
+    /// visible.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.0.load_acquire() != 0

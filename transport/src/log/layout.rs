@@ -8,12 +8,17 @@
 //!
 //!   metadata:
 //!   0    raw tail 0 (i64)   8  raw tail 1   16  raw tail 2   24  active term count (i32)
-//!   128  end of stream position (i64)   136  is connected (i32)   140  active transport count (i32)
-//!   256  registration id (i64)   264  initial term id   268  header length   272  MTU   276  term length   280  page size
-//!   284  publication window   288  receiver window   292..316  socket buffers: send (own, default, max), receive (same)
+//!   128  end of stream position (i64)   136  is connected (i32)
+//!   140  active transport count (i32)
+//!   256  registration id (i64)   264  initial term id   268  header length   272  MTU
+//!   276  term length   280  page size
+//!   284  publication window   288  receiver window
+//!   292..316  socket buffers: send (own, default, max), receive (same)
 //!   316  max resend   320  default frame header (32 of 128 bytes)
-//!   448  entity tag (i64)   456  response correlation id (i64)   464  linger   472  window limit   480  resting (ns)
-//!   488  group  response  rejoin  reliable  sparse  signal EOS  spies simulate connection  tether  (u8 each)
+//!   448  entity tag (i64)   456  response correlation id (i64)
+//!   464  linger   472  window limit   480  resting (ns)
+//!   488  group  response  rejoin  reliable  sparse  signal EOS
+//!        spies simulate connection  tether  (u8 each)
 //!   496  revoked (u8)   497  log kind (u8)   500  untethered linger (i64, at a multiple of 4 only)
 //!   2048 cleaning mode (i32): a Taranis extension, 0 in Aeron's logs
 //! ```
@@ -35,19 +40,20 @@
 use super::shape::PARTITIONS;
 use crate::frame::limits::TERM_MIN_LENGTH;
 
-/// Length of the metadata section: the last bytes of the file.
+/// The length of the metadata section, which is at the end of the file.
 pub const METADATA_LENGTH: usize = 4096;
 
-/// Shortest log file: three terms of 64 KiB and the metadata.
+/// The minimum length of a log file: three terms of 64 KiB and the metadata.
 pub const LOG_LENGTH_MIN: usize = PARTITIONS * TERM_MIN_LENGTH as usize + METADATA_LENGTH;
 
-/// Smallest page size of a log file.
+/// The minimum page size of a log file.
 pub const PAGE_SIZE_MIN: i32 = 4 * 1024;
 
-/// Largest page size of a log file.
+/// The maximum page size of a log file.
 pub const PAGE_SIZE_MAX: i32 = 1024 * 1024 * 1024;
 
-/// Length of a log file: three terms and the metadata, in whole pages. Both arguments are powers of two in their ranges.
+/// Returns the length of a log file: three terms and the metadata, rounded up to whole pages. Both
+/// arguments must be powers of two within their allowed ranges.
 pub const fn log_length(term_length: i32, page_size: i32) -> usize {
     (PARTITIONS * term_length as usize + METADATA_LENGTH).next_multiple_of(page_size as usize)
 }
@@ -89,15 +95,15 @@ pub(super) const TETHER: usize = SPIES_SIMULATE_CONNECTION + 1;
 pub(super) const IS_REVOKED: usize = TETHER + 1;
 pub(super) const LOG_KIND: usize = IS_REVOKED + 1;
 pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
-/// Far from what later versions of Aeron may add.
+/// The offset of the cleaning mode field, well clear of fields that later Aeron versions may add.
 pub(super) const WHO_CLEANS: usize = 2048;
-/// First byte of the constant part.
+/// The offset of the first constant field.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
-/// Length of the constant part; Aeron leaves the rest of the section zero.
+/// The total length of the constant fields. Aeron leaves the rest of the section zero.
 pub(super) const CONSTANTS_LENGTH: usize = UNTETHERED_LINGER_TIMEOUT_NS + 8 - CONSTANTS;
 
 const _: () = {
-    // The formats are little-endian, and words of a mapping are used as they lie.
+    // The formats are little-endian, and mapped words are accessed without byte swapping.
     assert!(cfg!(target_endian = "little"));
     assert!(LOG_LENGTH_MIN == 200_704);
     assert!(log_length(1 << 30, 4096) == 3_221_229_568);
@@ -108,7 +114,7 @@ const _: () = {
     assert!(DEFAULT_HEADER == 320 && ENTITY_TAG == 448 && LINGER_TIMEOUT_NS == 464);
     assert!(GROUP == 488 && TETHER == 495 && IS_REVOKED == 496 && LOG_KIND == 497);
     assert!(CONSTANTS == 256 && CONSTANTS + CONSTANTS_LENGTH == 508);
-    // Words that change are aligned; the one at 500 is not, and is constant.
+    // Mutable fields are aligned. The field at offset 500 is not, but it is constant.
     assert!(ACTIVE_TERM_COUNT.is_multiple_of(4) && END_OF_STREAM_POSITION.is_multiple_of(8));
     assert!(IS_REVOKED.is_multiple_of(4));
 };

@@ -17,36 +17,38 @@ use super::{
     term::Term,
 };
 
-/// The header that is kept back.
+/// The header of the first loaded frame, which is withheld until the frames are published.
 pub type FirstHeader = [u8; HEADER_LENGTH as usize];
 
-/// What of the frames that were loaded has been published.
+/// The result of publishing loaded frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loaded {
-    /// Bytes of whole data frames, from the first one on.
+    /// The number of bytes published, all of them complete data frames.
     pub length: usize,
-    /// What lies behind them; it was taken out of the term again.
+    /// What follows the published frames. Those bytes have been cleared from the term.
     pub next: Next,
 }
 
-/// What lies behind the frames that were published.
+/// What follows the published frames in the loaded data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing that was loaded, or wanted.
+    /// Nothing more was loaded or wanted.
     Unread,
-    /// A data frame that takes this many bytes, not all of which were loaded.
+    /// A partly loaded data frame, which occupies this many bytes in total.
     Cut(usize),
-    /// A padding frame that takes this many bytes.
+    /// A padding frame, which occupies this many bytes.
     Padding(usize),
 }
 
-/// There is no frame of this place in the stream, that many bytes behind the first one's begin. Nothing was published.
+/// The error for loaded data that has no valid frame for its stream position at this byte offset
+/// from the first frame. Nothing was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoFrame(pub usize);
 
 impl Appender {
-    /// Where `length` bytes of frames belong that come next in this stream, but for the first header. Begins the next term when this
-    /// one is full. Nothing else may be appended before they are published.
+    /// Returns the term space for the next `length` bytes of frames, excluding the first frame's
+    /// header. Rotates to the next term first if the current one is full. Nothing else may be
+    /// appended until the frames are published.
     ///
     /// # Errors
     /// As [`Appender::offer_block`].
@@ -60,11 +62,12 @@ impl Appender {
         span.ok_or(Refused::BlockLength { length, left })
     }
 
-    /// Publishes the whole data frames among the first `filled` bytes of that room, as this stream's own: those that begin
-    /// before `wanted` bytes. The others are taken out of the term again.
+    /// Publishes the loaded data frames that lie entirely within the first `filled` bytes and start
+    /// before `wanted` bytes. They receive this log's session and stream ids. The remaining bytes
+    /// are cleared.
     ///
     /// # Errors
-    /// [`NoFrame`]: nothing was published.
+    /// [`NoFrame`] if a header is invalid. Nothing is published in that case.
     pub fn publish_loaded(
         &mut self,
         first: &FirstHeader,
@@ -77,7 +80,8 @@ impl Appender {
         let adopted = self.adopt(first, filled, wanted);
         let length = adopted.map_or(0, |(length, _)| length);
         if length < filled {
-            // SAFETY: behind the tail, where nobody but the only producer writes, and nobody has slices.
+            // SAFETY: these bytes lie beyond the tail, where only this producer writes and no
+            // slices exist.
             unsafe {
                 self.term()
                     .zero(offset + length, filled - length, Needed::Next)
@@ -97,7 +101,8 @@ impl Appender {
         Ok(Loaded { length, next })
     }
 
-    /// Gives all frames but the first this stream's ids. Returns how many bytes the whole ones take.
+    /// Validates the loaded frames and writes this log's session and stream ids into all but the
+    /// first. Returns the total length of the complete frames, and what follows them.
     fn adopt(&self, first: &FirstHeader, filled: i32, wanted: i64) -> Result<(i32, Next), NoFrame> {
         let (term, offset) = (self.term(), self.term_offset());
         let mut at = 0;
@@ -129,7 +134,7 @@ impl Appender {
         Ok((at, Next::Unread))
     }
 
-    /// The words of a frame of another session or stream, for this one.
+    /// Returns `words` with this log's session and stream ids.
     fn own_words(&self, words: HeaderWords, offset: i32) -> HeaderWords {
         HeaderWords {
             kind: words.kind,
@@ -137,7 +142,7 @@ impl Appender {
         }
     }
 
-    /// Whether the header says that its frame belongs there.
+    /// Returns whether the header is that of a data frame for this term and `offset`.
     fn is_of_place(&self, words: HeaderWords, offset: i32) -> bool {
         let (term_offset, _) = halves(words.offset_session);
         let (_, term_id) = halves(words.stream_term);
@@ -145,7 +150,7 @@ impl Appender {
     }
 }
 
-/// A header that was loaded into the term.
+/// Reads the frame length and header words of a frame that was loaded into the term.
 fn header_at(term: Term<'_>, offset: i32) -> (i32, HeaderWords) {
     (term.frame_word(offset), term.words(offset))
 }

@@ -13,14 +13,14 @@ use super::{
 };
 use crate::frame::limits::MAX_UDP_PAYLOAD_LENGTH;
 
-/// What a log is for (byte 497 of the metadata).
+/// The kind of a log, stored in byte 497 of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Many publishers append.
+    /// The log of a concurrent publication, to which many publishers append.
     Concurrent,
-    /// One publisher appends.
+    /// The log of an exclusive publication, to which one publisher appends.
     Exclusive,
-    /// A receiver inserts what it gets from the network.
+    /// The log of an image, into which a receiver inserts frames from the network.
     Image,
 }
 
@@ -42,7 +42,8 @@ impl Kind {
         }
     }
 
-    /// Smallest MTU: a publication needs room for a payload, an image takes what a peer announced.
+    /// Returns the minimum MTU. A publication needs room for a payload, whereas an image accepts
+    /// what its peer announced.
     fn mtu_min(self) -> i32 {
         match self {
             Self::Concurrent | Self::Exclusive => HEADER_LENGTH + FRAME_ALIGNMENT,
@@ -51,68 +52,70 @@ impl Kind {
     }
 }
 
-/// The constant part of a log's metadata, as the driver writes it before it announces the log (02 §3.2, §3.3).
+/// The constant fields of a log's metadata, which the driver writes before it announces the log
+/// (02 §3.2, §3.3).
 ///
-/// The default stands for nothing useful but spares naming every field: what a publication or image has no value for is 0.
+/// The default value exists only so that callers need not name every field. Fields that do not
+/// apply to a publication or an image are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "eight independent bytes of the format"
 )]
 pub struct Constants {
-    /// What the log is for.
+    /// The kind of log.
     pub kind: Kind,
-    /// Registration (correlation) id.
+    /// The registration id of the publication, or the correlation id of the image.
     pub registration_id: i64,
-    /// Session of every frame.
+    /// The session id of every frame.
     pub session_id: i32,
-    /// Stream of every frame.
+    /// The stream id of every frame.
     pub stream_id: i32,
-    /// Id of the stream's first term.
+    /// The id of the stream's first term.
     pub initial_term_id: i32,
-    /// Longest frame in bytes, header included.
+    /// The maximum frame length in bytes, including the header.
     pub mtu: i32,
-    /// Term length in bytes.
+    /// The term length in bytes.
     pub term_length: i32,
-    /// Page size of the file in bytes.
+    /// The page size of the file in bytes.
     pub page_size: i32,
-    /// Publication window in bytes; 0 for images.
+    /// The publication window length in bytes, or 0 for an image.
     pub publication_window: i32,
-    /// Receiver window in bytes; 0 for publications.
+    /// The receiver window length in bytes, or 0 for a publication.
     pub receiver_window: i32,
-    /// Socket send buffer: ours, the system's default, the system's limit.
+    /// The socket send buffer lengths: configured, OS default and OS maximum.
     pub socket_sndbuf: [i32; 3],
-    /// Socket receive buffer: ours, the system's default, the system's limit.
+    /// The socket receive buffer lengths: configured, OS default and OS maximum.
     pub socket_rcvbuf: [i32; 3],
-    /// Retransmissions at a time; 0 for images.
+    /// The maximum number of concurrent retransmissions, or 0 for an image.
     pub max_resend: i32,
-    /// Tag of the publication; -1 for none, 0 for images.
+    /// The publication's entity tag: -1 if it has none, and 0 for an image.
     pub entity_tag: i64,
-    /// Response correlation id; -1 for none, -2 for a prototype, 0 for images.
+    /// The response correlation id: -1 if there is none, -2 for a prototype, and 0 for an image.
     pub response_correlation_id: i64,
-    /// Linger timeout of a publication.
+    /// The publication's linger timeout.
     pub linger_timeout_ns: i64,
-    /// After how long an untethered subscriber that lags is let go.
+    /// How long an untethered subscriber may lag outside the window before it is detached.
     pub untethered_window_limit_timeout_ns: i64,
-    /// How long it then rests.
+    /// How long a detached untethered subscriber rests before it may rejoin.
     pub untethered_resting_timeout_ns: i64,
-    /// How long it lingers in between.
+    /// How long a detached untethered subscriber lingers before it starts resting.
     pub untethered_linger_timeout_ns: i64,
-    /// Multicast semantics.
+    /// Whether the stream has multicast (group) semantics.
     pub group: bool,
-    /// Whether the stream is a response.
+    /// Whether the stream is on a response channel.
     pub is_response: bool,
-    /// Whether an image's subscription rejoins.
+    /// Whether an image's subscription rejoins the stream after losing it.
     pub rejoin: bool,
-    /// Whether losses are asked for again.
+    /// Whether lost data is requested again with NAKs.
     pub reliable: bool,
-    /// Whether the file's pages are allocated at first touch.
+    /// Whether the file is sparse, so that its pages are allocated on first use.
     pub sparse: bool,
     /// Whether the end of the stream is signalled.
     pub signal_eos: bool,
-    /// Whether spies alone make the publication connected.
+    /// Whether spy subscriptions alone make the publication count as connected.
     pub spies_simulate_connection: bool,
-    /// Whether subscribers hold the stream back.
+    /// Whether subscribers are tethered, so that a slow one applies back pressure.
     pub tether: bool,
 }
 
@@ -151,15 +154,15 @@ impl Default for Constants {
 }
 
 impl Constants {
-    /// Longest payload of one frame.
+    /// Returns the maximum payload length of one frame, in bytes.
     pub fn max_payload_length(&self) -> usize {
         (self.mtu - HEADER_LENGTH).max(0) as usize
     }
 
-    /// Checks what arithmetic and memory bounds depend on.
+    /// Validates the term length, page size and MTU, and returns the log's geometry.
     ///
     /// # Errors
-    /// [`LogError`] with the value and the limit.
+    /// [`LogError`] with the invalid value and its limit.
     pub(super) fn shape(&self) -> Result<Shape, LogError> {
         let shape = Shape::new(self.term_length, self.initial_term_id)?;
         if !(PAGE_SIZE_MIN..=PAGE_SIZE_MAX).contains(&self.page_size)
@@ -181,7 +184,7 @@ impl Constants {
         }
     }
 
-    /// The constant part of a metadata section.
+    /// Encodes the constant part of the metadata section.
     pub(super) fn encode(&self) -> [u8; CONSTANTS_LENGTH] {
         let mut section = Section([0; CONSTANTS_LENGTH]);
         section.put64(layout::REGISTRATION_ID, self.registration_id);
@@ -253,10 +256,10 @@ impl Constants {
         })
     }
 
-    /// Reads and checks the constants of a log that someone else made.
+    /// Reads and validates the constants of an existing log.
     ///
     /// # Errors
-    /// [`LogError`]: what is wrong, with the value and the limit.
+    /// [`LogError`] with the invalid value and its limit.
     pub(super) fn attach(region: &Region) -> Result<(Self, Shape), LogError> {
         if region.len() < LOG_LENGTH_MIN {
             return Err(LogError::Length {
@@ -314,37 +317,37 @@ impl Constants {
     }
 }
 
-/// Why memory is no log that can be used, or a handle on it can't be had.
+/// An error from creating or attaching to a log buffer, or from obtaining one of its handles.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
     /// The file is too short for its terms.
     #[error("log of {length} bytes: a log with these terms has at least {min}")]
     Length {
-        /// Length found.
+        /// The actual length, in bytes.
         length: usize,
-        /// Shortest length.
+        /// The minimum length, in bytes.
         min: usize,
     },
-    /// See [`BadTermLength`].
+    /// The term length is invalid. See [`BadTermLength`].
     #[error(transparent)]
     TermLength(#[from] BadTermLength),
-    /// The page size is none.
+    /// The page size is invalid.
     #[error(
         "page size {0} in log metadata: a page size is a power of two from {PAGE_SIZE_MIN} to {PAGE_SIZE_MAX}"
     )]
     PageSize(i32),
-    /// The MTU is none.
+    /// The MTU is invalid.
     #[error(
         "MTU {mtu} in log metadata: an MTU is a multiple of 32 from {min} to {MAX_UDP_PAYLOAD_LENGTH}"
     )]
     Mtu {
-        /// MTU found.
+        /// The MTU in the metadata.
         mtu: i32,
-        /// Smallest for this kind of log.
+        /// The minimum MTU for this kind of log.
         min: i32,
     },
-    /// Frames would have another header than we know.
+    /// The frame header length is not the supported one.
     #[error("header length {0} in log metadata: it is {HEADER_LENGTH}")]
     HeaderLength(i32),
     /// The log kind is unknown.
@@ -355,38 +358,38 @@ pub enum LogError {
         "raw tail {raw_tail:#x} in log metadata: with an active term count of {active_term_count} its term id is {term_id}, its offset a multiple of 32 in the term"
     )]
     Tail {
-        /// Tail of the active partition.
+        /// The raw tail of the active partition.
         raw_tail: i64,
-        /// Count of the active term.
+        /// The active term count.
         active_term_count: i32,
-        /// The id that goes with the count.
+        /// The term id that the count implies.
         term_id: i32,
     },
-    /// A position does not lie in the stream, or on no frame.
+    /// A position is outside the stream's range or is not frame-aligned.
     #[error("position {position}: a position is a multiple of 32 from 0 to {max}")]
     Position {
-        /// Position asked for.
+        /// The requested position.
         position: i64,
-        /// The stream's last position.
+        /// The stream's maximum position.
         max: i64,
     },
-    /// The handle is one of another kind of log.
+    /// The requested handle does not exist for this kind of log.
     #[error("{handle} of a log of kind {kind:?}")]
     WrongKind {
-        /// Handle asked for.
+        /// The name of the requested handle.
         handle: &'static str,
-        /// What the log is.
+        /// The kind of the log.
         kind: Kind,
     },
-    /// The handle exists once per attached log, and is out already.
+    /// The handle exists only once per attached log, and has already been taken.
     #[error("{0} was handed out before: there is one per log")]
     HandedOut(&'static str),
-    /// Offsets do not lie inside the memory.
+    /// An offset lies outside the memory region.
     #[error(transparent)]
     OutOfRegion(#[from] OutOfRegion),
 }
 
-/// The constant part of a metadata section, addressed by offsets in the section.
+/// The constant part of a metadata section, addressed by offsets from the section's start.
 struct Section([u8; CONSTANTS_LENGTH]);
 
 impl Section {

@@ -5,7 +5,8 @@
 
 use taranis_runtime::wakers::RemoteWaker;
 
-/// Has a driver send it that waits; within the machine, where a driver has no work by it, those read it who share its threads.
+/// Wakes a parked driver to send appended data. For IPC, where the driver has nothing to send, it
+/// wakes the readers that share the driver's threads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct News<'a> {
     pub(crate) remote_waker: &'a RemoteWaker,

@@ -14,34 +14,36 @@ use super::{
     term::{Term, Terms},
 };
 
-/// What a controlled handler wants done after a fragment (values in C: 02 §5.2).
+/// The action that a controlled poll's handler returns for a fragment. Spec 02 §5.2 gives the
+/// values used in C.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Stop, and give this fragment again next time.
+    /// Stop polling, and deliver this fragment again in the next poll.
     Abort,
-    /// Stop; this fragment is consumed.
+    /// Stop polling after consuming this fragment.
     Break,
-    /// Store the position now, this fragment included, and go on.
+    /// Store the position, including this fragment, and continue.
     Commit,
-    /// Go on; the position is stored when the poll ends.
+    /// Continue. The position is stored when the poll ends.
     Continue,
 }
 
-/// One consumer of a log: a subscriber's image, a recorder, a spy.
+/// One consumer of a log, such as a subscriber's image, a recorder or a spy.
 ///
-/// It owns the stored value of its position counter, through which the driver knows what it may reuse: bytes stay as they
-/// are until the position is moved past them. That is why looking ([`Reader::frames`], [`Reader::block`]) borrows the
-/// reader, and moving the position ([`Reader::commit`]) needs it exclusively: a slice can't outlive its window. (What is
-/// lent to the kernel by name, a `Span`, is the caller's to account for: commit after the completion.)
+/// The reader is the only writer of its position counter, which tells the driver what it may reuse.
+/// Bytes stay unchanged until the position moves past them. Reading ([`Reader::frames`],
+/// [`Reader::block`]) therefore borrows the reader, and advancing ([`Reader::commit`]) borrows it
+/// mutably, so a slice cannot outlive its data. The borrow checker does not cover a `Span` passed
+/// to the kernel, so the caller must commit only after the I/O has completed.
 ///
-/// One call never reads past a term's end; the next goes on in the next term.
+/// A single call never reads past the end of a term. The next call continues in the next term.
 #[derive(Debug)]
 pub struct Reader {
     terms: Terms,
     counter: Word64,
     closed: Latch,
-    /// Where the blocks end that were looked at, each from where the one before ended: all before is committed. Where the
-    /// position is further, that counts.
+    /// The end of the contiguous blocks returned so far, before which everything is known to be
+    /// committed. If the reader's position is higher, that applies instead.
     seen: Word64,
     strides: Strides,
 }
@@ -57,7 +59,7 @@ impl Reader {
         }
     }
 
-    /// From now on a driver that waits hears of it when the reader has got on.
+    /// Makes the reader wake a parked driver periodically as its position advances.
     #[must_use]
     pub fn with_remote_waker(mut self, is_ipc: bool, remote_waker: Arc<RemoteWaker>) -> Self {
         let stride = strides::stride(is_ipc, self.shape().term_length());
@@ -65,34 +67,37 @@ impl Reader {
         self
     }
 
-    /// Everything before this position is consumed.
+    /// Returns the position up to which the log is consumed.
     #[inline]
     pub fn position(&self) -> i64 {
         // Relaxed: this reader is the counter's only writer.
         self.counter.load_relaxed()
     }
 
-    /// The log's arithmetic.
+    /// Returns the geometry of the log buffer.
     #[inline]
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 
-    /// Whether the reader was closed: it finds nothing more and stores no position.
+    /// Returns whether the reader is closed. A closed reader returns no data and does not store its
+    /// position.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.closed.is_closed()
     }
 
-    /// Gives at most `limit` fragments to the handler. Returns how many.
+    /// Passes at most `limit` fragments to the handler and returns their number.
     ///
-    /// The position is stored once, at the end; also when the handler panics: the fragment it failed on counts as consumed.
+    /// The position is stored once, at the end. If the handler panics, the position is still stored
+    /// and its fragment counts as consumed.
     #[inline]
     pub fn poll(&mut self, limit: usize, handler: impl FnMut(Fragment<'_>)) -> usize {
         self.poll_until(i64::MAX, limit, handler)
     }
 
-    /// As [`Reader::poll`], but only fragments that begin before `limit_position`; the last may end behind it.
+    /// Like [`Reader::poll`], but reads only fragments that start before `limit_position`. The last
+    /// one may end after it.
     #[inline]
     pub fn bounded_poll(
         &mut self,
@@ -103,7 +108,7 @@ impl Reader {
         self.poll_until(limit_position, limit, handler)
     }
 
-    /// As [`Reader::poll`]; the handler says how to go on.
+    /// Like [`Reader::poll`], but the handler returns an `Action` that controls the poll.
     #[inline]
     pub fn controlled_poll(
         &mut self,
@@ -113,7 +118,7 @@ impl Reader {
         self.bounded_controlled_poll(i64::MAX, limit, handler)
     }
 
-    /// As [`Reader::controlled_poll`] and [`Reader::bounded_poll`] together.
+    /// Like [`Reader::controlled_poll`], with the position limit of [`Reader::bounded_poll`].
     #[inline]
     pub fn bounded_controlled_poll(
         &mut self,
@@ -143,8 +148,9 @@ impl Reader {
         count
     }
 
-    /// Gives one block of whole frames, at most `limit` bytes, to the handler (see [`Reader::block`]), then moves past it,
-    /// also when the handler panics. Returns its length.
+    /// Passes one block of complete frames, at most `limit` bytes long, to the handler (see
+    /// [`Reader::block`]). Advances past the block even if the handler panics, and returns its
+    /// length.
     #[inline]
     pub fn block_poll(&mut self, limit: usize, handler: impl FnOnce(&Block<'_>)) -> usize {
         let mut progress = Progress::new(self, i64::MAX);
@@ -157,52 +163,60 @@ impl Reader {
         block.len()
     }
 
-    /// The fragments from the position on, up to the term's end; nothing is consumed. Padding is passed over.
+    /// Returns an iterator over the fragments from the current position to the end of the term,
+    /// without consuming them. Padding is skipped.
     #[inline]
     pub fn frames(&self) -> Frames<'_> {
         Frames::new(&self.terms, &self.closed, self.position(), i64::MAX)
     }
 
-    /// A block of whole frames from `position` on, at most `limit` bytes of one term; nothing is consumed, so several blocks
-    /// can be in flight, each from where the one before ended. Data and padding are never in one block (02 §5.4).
+    /// Returns a block of complete frames from `position`, at most `limit` bytes within one term.
+    /// Nothing is consumed, so several consecutive blocks can be in flight. A block never mixes
+    /// data and padding (02 §5.4).
     ///
-    /// `None` when nothing is committed there, the first frame is longer than `limit`, or `position` is not one this reader
-    /// holds: before its own, or too far ahead of it.
+    /// Returns `None` if nothing is committed at `position`, the first frame is longer than
+    /// `limit`, or `position` is behind the reader or too far ahead of it.
     #[inline]
     pub fn block(&self, position: i64, limit: usize) -> Option<Block<'_>> {
         if !self.holds(position) {
             return None;
         }
         let block = Block::scan(&self.terms, &self.closed, position, limit)?;
-        // Only there is a frame known to begin.
+        // Extend the known committed range only from its end, where a frame is known to start.
         if position == self.seen() {
             self.seen.store_relaxed(block.next_position());
         }
         Some(block)
     }
 
-    /// Moves the position up to `position`: what lies before may be overwritten from now on. Moving back, further than frames
-    /// are committed or blocks of this reader go, or when closed, does nothing.
+    /// Advances the reader to `position`, after which earlier data may be overwritten. Does nothing
+    /// if the reader is closed, or if `position` is behind it, beyond the committed frames or too
+    /// far ahead.
     ///
-    /// What blocks were looked at up to there, one after the other, costs nothing more; what was not is looked at now.
+    /// Committing consecutive blocks that `block` has returned needs no further scan. Any other
+    /// range is scanned now.
     #[inline]
     pub fn commit(&mut self, position: i64) {
         let last = position.saturating_sub(i64::from(FRAME_ALIGNMENT));
         if self.holds(last) && self.is_committed(position) && !self.closed.is_closed() {
             let before = self.position();
-            // SYNC position-consumed: pairs with the Acquire of the counter by whoever cleans.
+            // SYNC position-consumed: pairs with the Acquire load of the counter that precedes
+            // cleaning.
             self.counter.store_release(position);
             self.strides.moved(before, position);
         }
     }
 
-    /// Relaxed: any value that was ever stored is right, and only the exclusive borrow of `commit` relies on the last.
+    /// Returns the position up to which frames are known to be committed. The load is Relaxed
+    /// because every value ever stored is valid, and only `commit`, which has an exclusive borrow,
+    /// needs the latest.
     #[inline]
     fn seen(&self) -> i64 {
         self.seen.load_relaxed().max(self.position())
     }
 
-    /// Whether everything before `position` is committed: if not, the driver would clean what somebody is writing.
+    /// Returns whether all frames before `position` are committed. Advancing past an uncommitted
+    /// frame would let the driver clean space that is being written.
     #[inline]
     fn is_committed(&self, position: i64) -> bool {
         let seen = self.seen();
@@ -221,12 +235,14 @@ impl Reader {
         from == position
     }
 
-    /// Whether a frame may begin at `position` that nobody writes to before this reader has passed it.
+    /// Returns whether `position` is frame-aligned and in the range that cannot be overwritten
+    /// until this reader has passed it.
     #[inline]
     fn holds(&self, position: i64) -> bool {
         let shape = self.shape();
         let own = self.position();
-        // The term after the next shares a partition with the one before, which may be cleaned at any time.
+        // The term after the next shares its partition with the previous term, which may be cleaned
+        // at any time.
         let ahead = shape
             .term_begin(position)
             .checked_sub(shape.term_begin(own));
@@ -255,7 +271,8 @@ impl Reader {
     }
 }
 
-/// A poll under way: stores the position it came to when it ends, however it ends.
+/// A guard for a poll in progress. It stores the position reached when the poll ends, even by a
+/// panic.
 struct Progress<'a> {
     counter: &'a Word64,
     strides: &'a Strides,
@@ -275,13 +292,15 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Stores the position if it moved; the handler has given its slices back.
+    /// Stores the position if it has advanced. The handler's slices are no longer alive at this
+    /// point.
     #[inline]
     fn store(&mut self) {
         let position = self.frames.position();
-        // Right before the store: a closed reader's counter may belong to somebody else.
+        // Check just before the store, because a closed reader's counter may have been reused.
         if position > self.begin && !self.frames.closed.is_closed() {
-            // SYNC position-consumed: pairs with the Acquire of the counter by whoever cleans.
+            // SYNC position-consumed: pairs with the Acquire load of the counter that precedes
+            // cleaning.
             self.counter.store_release(position);
             self.strides.moved(self.begin, position);
             self.begin = position;
@@ -296,7 +315,7 @@ impl Drop for Progress<'_> {
     }
 }
 
-/// The committed fragments of one term, in order, without padding.
+/// An iterator over the committed fragments of one term, which skips padding.
 #[derive(Debug)]
 pub struct Frames<'a> {
     term: Term<'a>,
@@ -326,13 +345,14 @@ impl<'a> Frames<'a> {
         }
     }
 
-    /// Position behind the last fragment given out, and the padding passed over.
+    /// Returns the position after the last fragment returned and any padding skipped.
     #[inline]
     pub fn position(&self) -> i64 {
         self.term_begin.wrapping_add(i64::from(self.offset))
     }
 
-    /// Length of the frame at the offset. Closing counts from one frame to the next: the driver waits no longer then.
+    /// Returns the length of the committed frame at the current offset. The closed flag is checked
+    /// for every frame, because the driver does not wait for a closed reader.
     #[inline]
     fn committed(&self) -> Option<i32> {
         if self.offset >= self.end || self.closed.is_closed() {
@@ -341,8 +361,10 @@ impl<'a> Frames<'a> {
         self.term.committed(self.offset)
     }
 
+    /// Returns the frame at `offset` as a fragment.
+    ///
     /// # Safety
-    /// `frame_length` is what [`Self::committed`] gave for the frame at `offset`.
+    /// `frame_length` must be the value that [`Self::committed`] returned for that frame.
     #[inline]
     unsafe fn fragment(&self, offset: i32, frame_length: i32, words: HeaderWords) -> Fragment<'a> {
         let (_, session_id) = halves(words.offset_session);
@@ -360,8 +382,8 @@ impl<'a> Frames<'a> {
                 reserved_value: self.term.reserved(offset),
                 position: self.term_begin.wrapping_add(i64::from(end)),
             },
-            // SAFETY: seen as committed, with this length (caller), and `'a` borrows the reader, whose position moves past the
-            // frame only later.
+            // SAFETY: the caller saw the frame as committed with this length, and `'a` borrows the
+            // reader, so its position cannot move past the frame yet.
             payload: unsafe { self.term.payload(offset, frame_length) },
         }
     }
@@ -378,7 +400,8 @@ impl<'a> Iterator for Frames<'a> {
             self.offset += aligned(frame_length);
             let words = self.term.words(offset);
             if frame::type_of(words.kind) != TYPE_PAD {
-                // SAFETY: it stood there a moment ago, and nobody moves on before the reader does.
+                // SAFETY: `committed` has just returned this length for the frame at `offset`, and
+                // the frame cannot change until the reader passes it.
                 return Some(unsafe { self.fragment(offset, frame_length, words) });
             }
         }

@@ -9,27 +9,28 @@ use super::{
     term::Terms,
 };
 
-/// Scans a publication's log for committed frames, and names their bytes.
+/// Scans a publication's log for committed frames that are ready to send.
 #[derive(Clone, Debug)]
 pub struct Scanner {
     terms: Terms,
 }
 
-/// What a scan found.
+/// The result of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Available {
-    /// Nothing is committed there.
+    /// No frame is committed at the position.
     Nothing,
-    /// Whole frames of one term.
+    /// Complete frames from one term are available.
     Bytes {
-        /// Bytes to send; of a padding frame, which then is the last, only the header.
+        /// The number of bytes to send. A padding frame, which can only be last, contributes just
+        /// its header.
         length: i32,
-        /// Bytes of padding behind them, which the stream moves on by but which are not sent.
+        /// The number of padding bytes that follow. They advance the position but are not sent.
         padding: i32,
     },
-    /// The first frame needs more than the limit.
+    /// The first frame is longer than the limit.
     TooLong {
-        /// Bytes it needs.
+        /// The number of bytes that the frame needs.
         length: i32,
     },
 }
@@ -39,12 +40,13 @@ impl Scanner {
         Self { terms }
     }
 
-    /// The log's arithmetic.
+    /// Returns the geometry of the log buffer.
     pub fn shape(&self) -> &Shape {
         self.terms.shape()
     }
 
-    /// Sums whole frames from `position` on, up to `limit` bytes (the smaller of MTU and window) and the term's end.
+    /// Measures the complete frames from `position`, up to `limit` bytes (the smaller of the MTU
+    /// and the window) or the end of the term.
     #[inline]
     pub fn scan(&self, position: i64, limit: i32) -> Available {
         let place = self.shape().place(position);
@@ -66,7 +68,7 @@ impl Scanner {
                 break;
             }
             length += to_send;
-            // Padding of exactly a header leaves nothing out, so the scan goes on behind it.
+            // A padding frame that is only a header is sent in full, so the scan continues past it.
             if room > to_send {
                 let padding = room - to_send;
                 return Available::Bytes { length, padding };
@@ -81,14 +83,15 @@ impl Scanner {
         }
     }
 
-    /// A scan from `position` on is about to come: another core has that line, or none.
+    /// Prefetches the cache line at `position` before a scan. The line is otherwise in another
+    /// core's cache or in memory.
     #[inline]
     pub(crate) fn prefetch(&self, position: i64) {
         let place = self.shape().place(position);
         self.terms.term(place.partition).prefetch(place.offset);
     }
 
-    /// The bytes to send by name, cut at the term's end.
+    /// Returns the bytes to send as a `Span`, clamped to the end of the term.
     pub fn span(&self, position: i64, length: i32) -> Span {
         self.terms
             .span(position, length)

@@ -7,14 +7,16 @@ use crate::frame::limits::{
     FRAME_ALIGNMENT, TERM_MAX_LENGTH, TERM_MIN_LENGTH, is_term_length, max_message_length,
 };
 
-/// Number of term partitions of a log.
+/// The number of term partitions in a log.
 pub const PARTITIONS: usize = 3;
 
-/// Term length and initial term id of one log, and all arithmetic between positions, term ids and term offsets.
+/// The term length and initial term id of a log, with the conversions between positions, term ids
+/// and term offsets.
 ///
-/// A *position* is the number of bytes since the start of the stream; a *term id* counts terms from a random initial id and
-/// wraps through `i32::MAX` to `i32::MIN`; a *term count* is the number of terms since the start. Every function is total: a
-/// value that another process or a peer made up gives a place inside the log, never a panic.
+/// A *position* is the number of bytes since the start of the stream. A *term id* counts terms from
+/// a random initial id and wraps from `i32::MAX` to `i32::MIN`. A *term count* is the number of
+/// terms since the start. No function panics: even a corrupt value from another process or a peer
+/// maps to a location inside the log.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     term_length: i32,
@@ -23,10 +25,11 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// The shape of a log with terms of `term_length` bytes.
+    /// Creates the geometry of a log with terms of `term_length` bytes.
     ///
     /// # Errors
-    /// [`BadTermLength`] unless it is a power of two from [`TERM_MIN_LENGTH`] to [`TERM_MAX_LENGTH`].
+    /// [`BadTermLength`] unless the length is a power of two from [`TERM_MIN_LENGTH`] to
+    /// [`TERM_MAX_LENGTH`].
     pub fn new(term_length: i32, initial_term_id: i32) -> Result<Self, BadTermLength> {
         if !is_term_length(term_length) {
             return Err(BadTermLength(term_length));
@@ -38,66 +41,68 @@ impl Shape {
         })
     }
 
-    /// Length of a term in bytes.
+    /// Returns the term length in bytes.
     #[inline]
     pub fn term_length(&self) -> i32 {
         self.term_length
     }
 
-    /// Id of the stream's first term.
+    /// Returns the id of the stream's first term.
     #[inline]
     pub fn initial_term_id(&self) -> i32 {
         self.initial_term_id
     }
 
-    /// log2 of the term length, 16 to 30 (Aeron's `positionBitsToShift`).
+    /// Returns log2 of the term length, from 16 to 30 (Aeron's `positionBitsToShift`).
     #[inline]
     pub fn position_bits_to_shift(&self) -> u32 {
         self.bits
     }
 
-    /// The position at which a stream is used up: 2^31 terms.
+    /// Returns the maximum position of the stream, which is 2^31 terms.
     #[inline]
     pub fn max_position(&self) -> i64 {
         i64::from(self.term_length) << 31
     }
 
-    /// Longest message in bytes: an eighth of a term, at most 16 MiB (02 §4.1).
+    /// Returns the maximum message length in bytes: an eighth of a term, and at most 16 MiB
+    /// (02 §4.1).
     #[inline]
     pub fn max_message_length(&self) -> usize {
         max_message_length(self.term_length) as usize
     }
 
-    /// Number of terms since the start of the stream; negative for an id before the initial one.
+    /// Returns the number of terms before `term_id`. It is negative for an id that precedes the
+    /// initial one.
     #[inline]
     pub fn term_count(&self, term_id: i32) -> i32 {
         term_id.wrapping_sub(self.initial_term_id)
     }
 
-    /// Id of the term with `count` terms before it.
+    /// Returns the id of the term that has `count` terms before it.
     #[inline]
     pub fn term_id(&self, count: i32) -> i32 {
         self.initial_term_id.wrapping_add(count)
     }
 
-    /// Position of `term_offset` in the term `term_id`.
+    /// Returns the position of `term_offset` in the term `term_id`.
     #[inline]
     pub fn position(&self, term_id: i32, term_offset: i32) -> i64 {
         (i64::from(self.term_count(term_id)) << self.bits) + i64::from(term_offset)
     }
 
-    /// Position of a term id and offset that came from outside: `None` when the term lies before the initial one, or the
-    /// offset is negative, beyond the term, or not that of a frame.
+    /// Returns the position of an untrusted term id and offset. Returns `None` if the term precedes
+    /// the initial one, or the offset is negative, beyond the term or not frame-aligned.
     pub fn checked_position(&self, term_id: i32, term_offset: i32) -> Option<i64> {
         let is_offset =
             (0..self.term_length).contains(&term_offset) && term_offset % FRAME_ALIGNMENT == 0;
         (is_offset && self.term_count(term_id) >= 0).then(|| self.position(term_id, term_offset))
     }
 
-    /// Where the frame at a position lies in the log. A position where none can begin is rounded down.
+    /// Returns the partition, term and offset of `position`. An unaligned position is rounded down.
     #[inline]
     pub fn place(&self, position: i64) -> Place {
-        // The shift leaves the count in the low half: positions end at 2^31 terms.
+        // The term count fits in 32 bits, because positions end at 2^31 terms.
         let count = (position >> self.bits) as i32;
         Place {
             partition: Partition::of(count),
@@ -107,51 +112,52 @@ impl Shape {
         }
     }
 
-    /// Position of the first byte of the term that `position` lies in.
+    /// Returns the position at which the term containing `position` starts.
     #[inline]
     pub fn term_begin(&self, position: i64) -> i64 {
         position & !i64::from(self.term_length - 1)
     }
 
-    /// Bytes from the frame at `position` to the end of its term, 32 to the term length.
+    /// Returns the number of bytes from the frame at `position` to the end of its term, from 32 to
+    /// the term length.
     #[inline]
     pub fn left_in_term(&self, position: i64) -> i32 {
         self.term_length - self.offset(position)
     }
 
-    /// Whether `position` is one of a stream's, its end included, and a multiple of 32.
+    /// Returns whether `position` is a multiple of 32 from 0 to the maximum position inclusive.
     pub fn is_position(&self, position: i64) -> bool {
         (0..=self.max_position()).contains(&position) && self.is_frame_position(position)
     }
 
-    /// Whether a frame can begin at `position`.
+    /// Returns whether `position` is frame-aligned.
     #[inline]
     pub fn is_frame_position(&self, position: i64) -> bool {
         position & i64::from(FRAME_ALIGNMENT - 1) == 0
     }
 
-    /// Whether both positions lie in the same term.
+    /// Returns whether both positions lie in the same term.
     #[inline]
     pub fn same_term(&self, one: i64, other: i64) -> bool {
         one >> self.bits == other >> self.bits
     }
 
-    /// Byte of the log file at which the bytes of `position` lie.
+    /// Returns the offset of `place` in the log file.
     #[inline]
     pub fn file_offset(&self, place: Place) -> usize {
         self.partition_start(place.partition) + place.offset as usize
     }
 
-    /// Byte of the log file at which a partition starts.
+    /// Returns the offset in the log file at which a partition starts.
     #[inline]
     pub(super) fn partition_start(&self, partition: Partition) -> usize {
         partition.index() * self.term_length as usize
     }
 
-    /// Offset of the frame that begins at `position`, or before it when none can begin there.
+    /// Returns the term offset of `position`, rounded down to the frame alignment.
     #[inline]
     fn offset(&self, position: i64) -> i32 {
-        // Masked to less than a term, so it fits.
+        // The masked value is less than the term length, so it fits in an `i32`.
         (position & i64::from(self.term_length - FRAME_ALIGNMENT)) as i32
     }
 }
@@ -166,16 +172,16 @@ impl fmt::Debug for Shape {
     }
 }
 
-/// Where a position lies in a log.
+/// The location of a position in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The partition that holds the term.
     pub partition: Partition,
-    /// Terms before this one.
+    /// The number of terms before this one.
     pub term_count: i32,
-    /// Id of the term.
+    /// The id of the term.
     pub term_id: i32,
-    /// Bytes from the start of the term to the frame: a multiple of 32, less than the term's length.
+    /// The offset of the frame in the term, a multiple of 32 that is less than the term length.
     pub offset: i32,
 }
 
@@ -183,7 +189,7 @@ pub struct Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Partition(Third);
 
-/// Not a number, so that nobody has to look whether it is one below three.
+/// A partition index. It is an enum rather than a number, so that indexing needs no bounds check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Third {
     First,
@@ -192,13 +198,13 @@ enum Third {
 }
 
 impl Partition {
-    /// How many there are, as a difference of term ids.
+    /// The number of partitions as an `i32`, for arithmetic on term ids.
     pub(super) const COUNT: i32 = PARTITIONS as i32;
 
-    /// The partition of a term: its count modulo three.
+    /// Returns the partition of a term, which is its term count modulo three.
     #[inline]
     pub fn of(term_count: i32) -> Self {
-        // A count is never negative; one that was made up elsewhere still gives an index below three.
+        // A valid count is never negative, but a corrupt one still gives an index below three.
         Self(match term_count.cast_unsigned() % 3 {
             0 => Third::First,
             1 => Third::Second,
@@ -206,7 +212,7 @@ impl Partition {
         })
     }
 
-    /// The partition of the term after this one's.
+    /// Returns the partition of the next term.
     #[inline]
     pub fn next(self) -> Self {
         Self(match self.0 {
@@ -216,41 +222,43 @@ impl Partition {
         })
     }
 
-    /// 0, 1 or 2.
+    /// Returns the partition's index: 0, 1 or 2.
     #[inline]
     pub fn index(self) -> usize {
         self.0 as usize
     }
 }
 
-/// A raw tail as it stands in the metadata: the term id in the high half, the offset behind the last claim in the low half
-/// (unsigned; beyond the term's end once the term was tripped).
+/// A tail counter as stored in the metadata. The high half is the term id. The low half is the
+/// unsigned offset after the last claim, which exceeds the term length once a claim has overrun the
+/// term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RawTail(pub i64);
 
 impl RawTail {
-    /// The tail of term `term_id` at `offset`.
+    /// Packs a term id and an offset into a raw tail.
     #[inline]
     pub fn pack(term_id: i32, offset: i32) -> Self {
         Self((i64::from(term_id) << 32) | i64::from(offset.cast_unsigned()))
     }
 
-    /// Id of the term.
+    /// Returns the term id.
     #[inline]
     pub fn term_id(self) -> i32 {
         (self.0 >> 32) as i32
     }
 
-    /// Offset behind the last claim, at most the term's length. Claims are whole frames; what is none is rounded down.
+    /// Returns the offset after the last claim, clamped to the term length and rounded down to the
+    /// frame alignment.
     #[inline]
     pub fn offset(self, shape: &Shape) -> i32 {
-        // The low half, unsigned.
+        // The offset is the low half, read as unsigned.
         let low = self.0 as u32;
         low.min(shape.term_length.cast_unsigned()).cast_signed() & !(FRAME_ALIGNMENT - 1)
     }
 }
 
-/// A term length that no log has.
+/// The error for an invalid term length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "term length {0}: a term length is a power of two from {TERM_MIN_LENGTH} to {TERM_MAX_LENGTH}"
@@ -263,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// The obvious version: whole terms by division, in 128 bits.
+    /// A reference implementation of `Shape::place`, using 128-bit division.
     fn slow_place(term_length: i32, initial: i32, position: i64) -> (i128, i32, i128) {
         let term_length = i128::from(term_length);
         let count = i128::from(position) / term_length;
@@ -293,7 +301,7 @@ mod tests {
             ..ProptestConfig::default()
         })]
 
-        /// 02 §3.4
+        /// Checks the position arithmetic of spec 02 §3.4.
         #[test]
         fn a_place_and_its_position_agree_with_division(shape in shapes(), part in 0_i64..i64::MAX) {
             let position = (part % shape.max_position()) & !31;
@@ -309,7 +317,7 @@ mod tests {
             prop_assert_eq!(shape.left_in_term(position), shape.term_length() - place.offset);
         }
 
-        /// 02 §3.4, its trap on signs
+        /// Checks for the sign extension pitfall that spec 02 §3.4 describes.
         #[test]
         fn a_packed_tail_keeps_id_and_offset(term_id in any::<i32>(), frames in 0..=TERM_MAX_LENGTH / 32) {
             let offset = frames * 32;

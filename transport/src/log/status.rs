@@ -5,7 +5,8 @@ use taranis_runtime::mem::{OutOfRegion, Region, Word32, Word64};
 
 use super::layout;
 
-/// The state of a stream as the driver tells it through the log's metadata: for reading, from any thread.
+/// A read-only view of the stream status that the driver publishes in the log's metadata. It may be
+/// used from any thread.
 #[derive(Clone, Debug)]
 pub struct Status {
     end_of_stream_position: Word64,
@@ -24,32 +25,33 @@ impl Status {
         })
     }
 
-    /// Where the stream ends; `i64::MAX` until that is known.
+    /// Returns the end-of-stream position, or `i64::MAX` if it is not known yet.
     #[inline]
     pub fn end_of_stream_position(&self) -> i64 {
         self.end_of_stream_position.load_acquire()
     }
 
-    /// Whether somebody subscribes to the publication.
+    /// Returns whether the publication has a subscriber.
     #[inline]
     pub fn is_connected(&self) -> bool {
         self.is_connected.load_acquire() == 1
     }
 
-    /// Number of live sources of an image.
+    /// Returns the number of active transports of an image.
     #[inline]
     pub fn active_transport_count(&self) -> i32 {
         self.active_transport_count.load_acquire()
     }
 
-    /// Whether the publication was revoked.
+    /// Returns whether the publication was revoked.
     #[inline]
     pub fn is_publication_revoked(&self) -> bool {
         self.revoked.load_acquire() & 0xFF != 0
     }
 }
 
-/// The driver's end of [`Status`]: one writer per word, which agent is the driver's affair (table in `layout.rs`).
+/// The driver's handle for updating a [`Status`]. The driver must ensure that only one of its
+/// agents writes each field (see the table in `layout.rs`).
 #[derive(Clone, Debug)]
 pub struct StatusWriter {
     status: Status,
@@ -60,24 +62,25 @@ impl StatusWriter {
         Self { status }
     }
 
-    /// Tells where the stream ends.
+    /// Sets the end-of-stream position.
     pub fn set_end_of_stream_position(&self, position: i64) {
         self.status.end_of_stream_position.store_release(position);
     }
 
-    /// Tells whether somebody subscribes.
+    /// Sets whether the publication has a subscriber.
     pub fn set_connected(&self, connected: bool) {
         self.status.is_connected.store_release(connected.into());
     }
 
-    /// Tells the number of live sources.
+    /// Sets the number of active transports.
     pub fn set_active_transport_count(&self, count: i32) {
         self.status.active_transport_count.store_release(count);
     }
 
-    /// Marks the publication as revoked, for good.
+    /// Marks the publication as revoked, permanently.
     pub fn set_publication_revoked(&self) {
-        // The log kind shares the word and is constant; nobody but the caller writes here.
+        // The constant log kind shares this word. A load and a store suffice, because the caller is
+        // the only writer.
         let word = self.status.revoked.load_relaxed();
         self.status.revoked.store_release((word & !0xFF) | 1);
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use taranis_runtime::wakers::RemoteWaker;
 
-/// How far a reader gets before a driver that waits is to hear of it: an eighth of the way that its publisher may be ahead. Over IPC that
-/// is half a term at least; over a network it is the receiver's window, 128 KiB unless told, and no more than half a term.
+/// Returns the number of bytes that a reader consumes between wake-ups of a parked driver: an
+/// eighth of the publisher's window. For IPC the window is at least half a term. For a network
+/// stream it is the receiver window, 128 KiB by default and at most half a term.
 pub(super) fn stride(is_ipc: bool, term_length: i32) -> i32 {
     let stride = term_length / 16;
     if is_ipc {
@@ -16,16 +17,17 @@ pub(super) fn stride(is_ipc: bool, term_length: i32) -> i32 {
     }
 }
 
-/// Knocks at the driver's gate once a stride: then the driver raises limits and sends status messages before a window is used up.
+/// Wakes the driver once per stride, so that it raises limits and sends status messages before a
+/// window is exhausted.
 #[derive(Clone, Debug)]
 pub(super) struct Strides {
-    /// Positions of one stride are equal without that many bits.
+    /// The log2 of the stride. Positions in the same stride are equal when shifted right by this.
     shift: u32,
     remote_waker: Option<Arc<RemoteWaker>>,
 }
 
 impl Strides {
-    /// Nobody is to hear of them.
+    /// Creates an instance that never wakes a driver.
     pub(super) fn silent() -> Self {
         Self {
             shift: i64::BITS - 1,
@@ -33,7 +35,7 @@ impl Strides {
         }
     }
 
-    /// Strides of about so many bytes.
+    /// Creates an instance with a stride of `bytes`, rounded down to a power of two.
     pub(super) fn new(bytes: i32, remote_waker: Arc<RemoteWaker>) -> Self {
         Self {
             shift: bytes.cast_unsigned().max(1).ilog2(),
@@ -60,7 +62,8 @@ impl Strides {
 mod tests {
     use super::*;
 
-    /// A receiver's window, and what its driver promises anew at a time, are Aeron's defaults.
+    /// Assumes Aeron's defaults for the receiver window and for the progress that triggers a status
+    /// message.
     #[test]
     fn a_driver_that_waits_hears_of_all_it_may_promise() {
         for term_length in (16..=30).map(|power| 1 << power) {

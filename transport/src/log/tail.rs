@@ -8,7 +8,7 @@ use super::{
     shape::{PARTITIONS, Partition, RawTail, Shape},
 };
 
-/// The three raw tails and the active term count.
+/// A publication's three raw tail counters and its active term count.
 #[derive(Clone, Debug)]
 pub struct Tails {
     raw: [Word64; PARTITIONS],
@@ -30,28 +30,30 @@ impl Tails {
         })
     }
 
-    /// Position behind the last claim of the active term; what is claimed need not be committed.
+    /// Returns the position after the last claim in the active term. Claimed frames may not be
+    /// committed yet.
     #[inline]
     pub fn producer_position(&self) -> i64 {
         let raw = self.raw(Partition::of(self.active_term_count()));
         self.shape.position(raw.term_id(), raw.offset(&self.shape))
     }
 
-    /// Terms before the active one.
+    /// Returns the number of terms before the active one.
     #[inline]
     pub fn active_term_count(&self) -> i32 {
         // SYNC rotation: pairs with `rotate` and `rotate_exclusive`.
         self.active_term_count.load_acquire()
     }
 
-    /// A partition's tail.
+    /// Returns the raw tail of a partition.
     #[inline]
     pub(super) fn raw(&self, partition: Partition) -> RawTail {
         // SYNC tail: pairs with claims and rotations.
         RawTail(self.word(partition).load_acquire())
     }
 
-    /// Takes the next `length` bytes of a partition, whether or not they fit: returns the tail before.
+    /// Claims the next `length` bytes of a partition, whether or not they fit, and returns the
+    /// previous tail.
     #[inline]
     pub(super) fn claim(&self, partition: Partition, length: i32) -> RawTail {
         // SYNC tail: sequentially consistent, pairs with `raw`.
@@ -65,9 +67,9 @@ impl Tails {
         self.word(partition).store_release(tail.0);
     }
 
-    /// Begins the term after `term_count` (whose id is `term_id`), by whoever comes first of any number of publishers and
-    /// the unblocker. Returns whether the active count was moved by this call; failing to is harmless. Nothing follows a
-    /// stream's last term.
+    /// Rotates to the term after `term_count`, whose id is `term_id`. Any number of publishers and
+    /// the unblocker may race to do so. Returns whether this call advanced the active term count;
+    /// losing the race is harmless. There is no rotation after a stream's last term.
     pub(super) fn rotate(&self, term_count: i32, term_id: i32) -> bool {
         let Some(next_count) = term_count.checked_add(1) else {
             return false;
@@ -77,7 +79,7 @@ impl Tails {
         let expected = next_id.wrapping_sub(Partition::COUNT);
         loop {
             let raw = self.raw(next);
-            // Once another did it the id no longer matches; insisting would corrupt the tail.
+            // Another thread has already reset this tail. Resetting it again would corrupt it.
             if raw.term_id() != expected {
                 break;
             }
@@ -94,21 +96,21 @@ impl Tails {
             .compare_and_set(term_count, next_count)
     }
 
-    /// Begins the next term of an exclusive publication.
+    /// Rotates an exclusive publication to its next term.
     pub(super) fn rotate_exclusive(&self, next_count: i32, next_id: i32) {
-        // Relaxed: the count's Release publishes it.
+        // Relaxed: the Release store of the term count publishes it.
         self.word(Partition::of(next_count))
             .store_relaxed(RawTail::pack(next_id, 0).0);
         // SYNC rotation: Release, pairs with `active_term_count`.
         self.active_term_count.store_release(next_count);
     }
 
-    /// Writes a tail of a log nobody else knows yet; what announces the log publishes it.
+    /// Sets a tail in a log that is not shared yet. Announcing the log publishes the store.
     pub(super) fn initialise(&self, partition: Partition, tail: RawTail) {
         self.word(partition).store_relaxed(tail.0);
     }
 
-    /// As [`Tails::initialise`], for the count.
+    /// Like [`Tails::initialise`], for the active term count.
     pub(super) fn initialise_active_term_count(&self, term_count: i32) {
         self.active_term_count.store_relaxed(term_count);
     }
@@ -126,7 +128,7 @@ mod tests {
 
     const TERM_LENGTH: i32 = 64 * 1024;
 
-    /// Tails as the driver initialises them, for a first term with this id.
+    /// Returns tails initialised as the driver would for this initial term id.
     fn tails(initial_term_id: i32) -> Tails {
         let shape = Shape::new(TERM_LENGTH, initial_term_id).unwrap();
         let tails = Tails::new(&Region::heap(METADATA_LENGTH), shape).unwrap();
@@ -138,7 +140,8 @@ mod tests {
         tails
     }
 
-    /// 02 §3.5: every publisher that trips rotates; who comes late must not touch what the next term has claimed by then.
+    /// Every publisher that overruns the term tries to rotate. A late one must not reset claims
+    /// already made in the next term (02 §3.5).
     #[test]
     fn a_late_rotation_changes_nothing() {
         for initial in [0, -1, i32::MAX, i32::MIN] {
@@ -155,14 +158,15 @@ mod tests {
                 assert_eq!(tails.raw(next), RawTail::pack(term_id.wrapping_add(1), 96));
                 assert_eq!(tails.active_term_count(), count + 1);
             }
-            // Later by three terms: the partition is the same, the term is another.
+            // A rotation that is three terms late finds the same partition but a different term.
             let now = tails.raw(Partition::of(7));
             assert!(!tails.rotate(3, initial.wrapping_add(3)));
             assert_eq!(tails.raw(Partition::of(7)), now);
         }
     }
 
-    /// 02 §3.5: one who died between the two steps is completed by the next
+    /// If a publisher dies between the two steps of a rotation, the next attempt completes it
+    /// (02 §3.5).
     #[test]
     fn half_a_rotation_is_completed() {
         let tails = tails(5);
@@ -172,7 +176,7 @@ mod tests {
         assert_eq!(tails.raw(Partition::of(1)), RawTail::pack(6, 0));
     }
 
-    /// 02 §3.4: a tail beyond the term counts as the term's end
+    /// A tail beyond the term counts as the term's end (02 §3.4).
     #[test]
     fn the_producer_position_is_clamped_to_the_term() {
         let tails = tails(5);

@@ -35,7 +35,8 @@ const RESERVED_AT: usize = 24;
 /// The three terms of a log.
 ///
 /// # Soundness
-/// `base` points to at least three terms of `shape.term_length()` bytes, aligned to 8, which `region` keeps alive.
+/// `base` is 8-byte aligned and points to at least three terms of `shape.term_length()` bytes,
+/// which `region` keeps alive.
 #[derive(Clone, Debug)]
 pub(super) struct Terms {
     base: NonNull<u8>,
@@ -44,7 +45,7 @@ pub(super) struct Terms {
 }
 
 impl Terms {
-    /// The terms at the start of a log's region.
+    /// Creates a view of the terms at the start of a log's region.
     pub(super) fn new(region: &Region, shape: Shape) -> Result<Self, OutOfRegion> {
         let terms = region.part(0, PARTITIONS * shape.term_length() as usize)?;
         let base = NonNull::new(terms.as_ptr()).expect("a region's address is never 0");
@@ -60,10 +61,11 @@ impl Terms {
         &self.shape
     }
 
-    /// One partition's bytes.
+    /// Returns the term in `partition`.
     #[inline]
     pub(super) fn term(&self, partition: Partition) -> Term<'_> {
-        // SAFETY: a partition's index is below 3 by construction, so this is one of the three terms `base` points to.
+        // SAFETY: a partition's index is below 3 by construction, so this is one of the three terms
+        // that `base` points to.
         let base = unsafe { self.base.add(self.shape.partition_start(partition)) };
         Term {
             base,
@@ -72,7 +74,8 @@ impl Terms {
         }
     }
 
-    /// Bytes of the log by name, for the kernel; empty when they would not lie inside the terms.
+    /// Returns `length` bytes from `position` as a `Span` for kernel I/O, clamped to the end of the
+    /// term. Returns `None` if they lie outside the terms.
     pub(super) fn span(&self, position: i64, length: i32) -> Option<Span> {
         let place = self.shape.place(position);
         let length = length.clamp(0, self.shape.term_length() - place.offset);
@@ -82,16 +85,18 @@ impl Terms {
     }
 }
 
-// SAFETY: the pointer leads into the region, which may itself be sent and shared; all access goes through `Term`.
+// SAFETY: the pointer refers to the region, which is itself `Send` and `Sync`, and all access goes
+// through `Term`.
 unsafe impl Send for Terms {}
-// SAFETY: as above.
+// SAFETY: as for `Send` above.
 unsafe impl Sync for Terms {}
 
-/// One term's bytes.
+/// The bytes of one term.
 ///
 /// # Soundness
-/// `base` points to `length` bytes (a power of two, at least 64 KiB), aligned to 8, valid for `'a`. Every offset is masked to
-/// a multiple of 32 inside the term, so a frame always has its 32 header bytes inside, whatever was asked for.
+/// `base` is 8-byte aligned, valid for `'a`, and points to `length` bytes (a power of two, at least
+/// 64 KiB). Every offset is masked to a multiple of 32 within the term, so a frame's 32-byte header
+/// is in bounds for any input.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Term<'a> {
     base: NonNull<u8>,
@@ -100,25 +105,28 @@ pub(super) struct Term<'a> {
 }
 
 impl<'a> Term<'a> {
-    /// The frame word: 0 nothing there, negative claimed, positive committed. Acquire: whoever sees a positive length sees
-    /// the frame.
+    /// Loads the frame word, which is 0 if there is no frame, negative if it is claimed and
+    /// positive if it is committed. The load is Acquire, so a positive length makes the whole frame
+    /// visible.
     #[inline]
     pub(super) fn frame_word(self, offset: i32) -> i32 {
         // SYNC frame-committed: pairs with `publish`.
         self.word(offset).load(Ordering::Acquire)
     }
 
-    /// Length of the committed frame at `offset`, clamped once: at least a header, at most up to the term's end. `None`
-    /// where nothing is committed.
+    /// Returns the length of the committed frame at `offset`, or `None` if there is none. The
+    /// length is loaded once and clamped between the header length and the rest of the term.
     #[inline]
     pub(super) fn committed(self, offset: i32) -> Option<i32> {
         let length = self.frame_word(offset);
         (length > 0).then(|| self.clamp(offset, length))
     }
 
-    /// Where the committed frames end that begin at `offset`, are no padding and have `frame_length` each; not behind `end`.
+    /// Skips the committed non-padding frames from `offset` that each have `frame_length`, and
+    /// returns the offset after them, at most `end`.
     ///
-    /// Who follows lengths waits for each frame's line before it knows the next. Here the processor knows them all at once.
+    /// Following each frame's length makes every load wait for the previous cache line. With a
+    /// fixed length, the processor can issue the loads in parallel.
     #[inline]
     pub(super) fn behind_equals(self, mut offset: i32, frame_length: i32, end: i32) -> i32 {
         let room = aligned(frame_length);
@@ -131,52 +139,57 @@ impl<'a> Term<'a> {
         offset
     }
 
-    /// A frame length from outside, made to fit at `offset`.
+    /// Clamps an untrusted frame length, so that the frame at `offset` has a header and fits in the
+    /// term.
     #[inline]
     pub(super) fn clamp(self, offset: i32, length: i32) -> i32 {
-        // There is always room for a header; not `clamp`, which would look whether that is so.
+        // A header always fits. `Ord::clamp` is avoided because it would check that at run time.
         length
             .max(HEADER_LENGTH)
             .min(self.length - self.masked(offset))
     }
 
-    /// Announces a frame before anything else of it is written (02 §4.4): negative length, Release, then the header. An
-    /// unblocker that finds the negative length knows the size of the claim.
+    /// Starts a frame by storing its negated length with Release ordering and then its header
+    /// (02 §4.4). The negative length tells the unblocker the size of the claim.
     #[inline]
     pub(super) fn begin(self, offset: i32, length: i32, words: HeaderWords) {
         self.word(offset).store(-length, Ordering::Release);
-        // The stores below must not become visible before the one above; pairs with the Acquire of the frame word.
+        // The stores below must not become visible before the one above. This fence pairs with the
+        // Acquire load of the frame word.
         fence(Ordering::Release);
         self.store_words(offset, words);
     }
 
-    /// Commits the frame at `offset`: everything written to it before is visible to whoever sees the length.
+    /// Commits the frame at `offset`. A thread that sees the length also sees all earlier writes to
+    /// the frame.
     #[inline]
     pub(super) fn publish(self, offset: i32, length: i32) {
         // SYNC frame-committed: pairs with `frame_word`.
         self.word(offset).store(length, Ordering::Release);
     }
 
-    /// Writes a whole header over whatever stands there, and commits it.
+    /// Overwrites the whole header at `offset` and commits the frame.
     pub(super) fn publish_header(self, offset: i32, length: i32, words: HeaderWords) {
         self.store_words(offset, words);
         self.set_reserved(offset, 0);
         self.publish(offset, length);
     }
 
-    /// Version, flags and type. Relaxed: the frame word's Acquire came before, or the caller is the frame's writer.
+    /// Loads the version, flags and type. Relaxed suffices, because the caller has either loaded
+    /// the frame word with Acquire or written the frame itself.
     #[inline]
     pub(super) fn kind(self, offset: i32) -> u32 {
         self.field32(offset, KIND_AT).load(Ordering::Relaxed)
     }
 
-    /// Stores version, flags and type. Relaxed: the frame's commit publishes it.
+    /// Stores the version, flags and type. Relaxed suffices, because the frame's commit publishes
+    /// them.
     #[inline]
     pub(super) fn set_kind(self, offset: i32, kind: u32) {
         self.field32(offset, KIND_AT).store(kind, Ordering::Relaxed);
     }
 
-    /// The reserved value. Relaxed, as [`Term::kind`].
+    /// Loads the reserved value. It is Relaxed for the same reason as [`Term::kind`].
     #[inline]
     pub(super) fn reserved(self, offset: i32) -> i64 {
         self.field64(offset, RESERVED_AT)
@@ -184,14 +197,15 @@ impl<'a> Term<'a> {
             .cast_signed()
     }
 
-    /// Stores the reserved value. Relaxed, as [`Term::set_kind`].
+    /// Stores the reserved value. It is Relaxed for the same reason as [`Term::set_kind`].
     #[inline]
     pub(super) fn set_reserved(self, offset: i32, value: i64) {
         self.field64(offset, RESERVED_AT)
             .store(value.cast_unsigned(), Ordering::Relaxed);
     }
 
-    /// All header words but the reserved value. Relaxed, as [`Term::kind`].
+    /// Loads the header words between the length and the reserved value. They are Relaxed for the
+    /// same reason as [`Term::kind`].
     #[inline]
     pub(super) fn words(self, offset: i32) -> HeaderWords {
         HeaderWords {
@@ -213,26 +227,30 @@ impl<'a> Term<'a> {
             .store(words.stream_term, Ordering::Relaxed);
     }
 
-    /// `length` bytes from the frame at `offset` on, cut at the term's end.
+    /// Returns `length` bytes from the frame at `offset`, clamped to the end of the term.
     ///
     /// # Safety
-    /// They belong to frames seen as committed, and the position that keeps the cleaner away stays put for `'a`.
+    /// The bytes must belong to frames seen as committed, and the reader position that prevents
+    /// their cleaning must not advance during `'a`.
     #[inline]
     pub(super) unsafe fn bytes(self, offset: i32, length: i32) -> &'a [u8] {
         let length = length.clamp(0, self.length - self.masked(offset));
-        // SAFETY: inside the term by the clamp; nobody writes to committed frames before the cleaner does (caller).
+        // SAFETY: the clamp keeps the range within the term, and the caller guarantees that the
+        // frames are committed and not being cleaned.
         unsafe { slice::from_raw_parts(self.frame(offset), length as usize) }
     }
 
-    /// Payload of the committed frame at `offset`.
+    /// Returns the payload of the committed frame at `offset`.
     ///
     /// # Safety
-    /// As [`Term::bytes`], and `frame_length` is what [`Term::committed`] gave for this very frame: it was made to fit.
+    /// As [`Term::bytes`], and `frame_length` must be the clamped length that [`Term::committed`]
+    /// returned for this frame.
     #[inline]
     pub(super) unsafe fn payload(self, offset: i32, frame_length: i32) -> &'a [u8] {
         debug_assert_eq!(frame_length, self.clamp(offset, frame_length));
         let length = frame_length - HEADER_LENGTH;
-        // SAFETY: header and payload lie inside the term (caller); see `bytes` for the rest.
+        // SAFETY: the caller guarantees that the header and payload lie within the term. The rest
+        // is as in `bytes`.
         unsafe {
             slice::from_raw_parts(
                 self.frame(offset).add(HEADER_LENGTH as usize),
@@ -241,14 +259,16 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Payload of the claimed frame of `frame_length` bytes at `offset`.
+    /// Returns the payload of the claimed frame of `frame_length` bytes at `offset`.
     ///
     /// # Safety
-    /// The frame is the caller's: claimed by it and not committed for `'a`, and no other slice of it is alive.
+    /// The caller must have claimed the frame and must not commit it during `'a`. No other slice of
+    /// it may be alive.
     #[inline]
     pub(super) unsafe fn payload_mut(self, offset: i32, frame_length: i32) -> &'a mut [u8] {
         let length = self.clamp(offset, frame_length) - HEADER_LENGTH;
-        // SAFETY: inside the term by the clamp; exclusive by the caller's claim.
+        // SAFETY: the clamp keeps the range within the term, and the caller's claim makes it
+        // exclusive.
         unsafe {
             slice::from_raw_parts_mut(
                 self.frame(offset).add(HEADER_LENGTH as usize),
@@ -257,16 +277,17 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Writes the payload of the claimed frame at `offset` from its byte `at` on.
+    /// Copies `payload` into the claimed frame at `offset`, starting at payload byte `at`.
     ///
     /// # Safety
-    /// As [`Term::payload_mut`], and the frame, as long as this payload makes it, lies inside the term.
+    /// As [`Term::payload_mut`], and the frame including these bytes must lie within the term.
     #[inline]
     pub(super) unsafe fn fill(self, offset: i32, at: usize, payload: &[u8]) {
         debug_assert!(
             at + payload.len() <= (self.length - self.masked(offset) - HEADER_LENGTH) as usize
         );
-        // SAFETY: all of it lies inside the term (caller); exclusive by the claim, so `payload` lies elsewhere.
+        // SAFETY: the caller guarantees that the range lies within the term. The claim makes it
+        // exclusive, so `payload` cannot overlap it.
         unsafe {
             let into = self.frame(offset).add(HEADER_LENGTH as usize + at);
             copy(payload, into);
@@ -285,13 +306,14 @@ impl<'a> Term<'a> {
 
     #[inline]
     pub(super) fn frame(self, offset: i32) -> *mut u8 {
-        // SAFETY: masked to less than the term's length.
+        // SAFETY: the offset is masked to less than the term's length.
         unsafe { self.base.as_ptr().add(self.masked(offset) as usize) }
     }
 
     #[inline]
     pub(super) fn word(self, offset: i32) -> &'a AtomicI32 {
-        // SAFETY: a multiple of 32 from an 8-byte boundary, inside the term, and only ever accessed as this atomic.
+        // SAFETY: the word lies within the term, a multiple of 32 bytes from an 8-byte boundary,
+        // and is only ever accessed as this atomic.
         unsafe { AtomicI32::from_ptr(self.frame(offset).cast()) }
     }
 
@@ -308,13 +330,15 @@ impl<'a> Term<'a> {
     }
 }
 
-/// Copies a message. A call costs more than copying a short one: that goes in two pieces, which overlap as its length wants.
+/// Copies a message. For a short message a `memcpy` call costs more than the copy, so it is copied
+/// inline as two pieces that may overlap.
 ///
 /// # Safety
-/// `into` has room for it, and lies elsewhere.
+/// `into` must be valid for `message.len()` bytes and must not overlap `message`.
 #[inline]
 unsafe fn copy(message: &[u8], into: *mut u8) {
-    // SAFETY: the caller's promise; each length is from one to two times that of the pieces.
+    // SAFETY: the caller guarantees the destination, and each length is between one and two times
+    // the piece length.
     unsafe {
         match message.len() {
             16..=32 => copy_ends::<16>(message, into),
@@ -324,11 +348,14 @@ unsafe fn copy(message: &[u8], into: *mut u8) {
     }
 }
 
-/// Copies the first and the last `PIECE` bytes, word by word. A message has mostly been written a moment ago, field by field. A load
-/// that spans two such stores waits until they are in the cache, and they wait for the message before, whose line another core has.
+/// Copies the first and the last `PIECE` bytes, one word at a time.
+///
+/// A message has usually just been written field by field. A wider load that spans two such stores
+/// cannot use store forwarding, so it waits until they reach the cache. Those stores in turn wait
+/// for the previous message, whose cache line another core holds.
 ///
 /// # Safety
-/// As [`copy`], and the message has `PIECE` bytes at least, a multiple of 8.
+/// As [`copy`]. `PIECE` must be a multiple of 8, and the message must be at least that long.
 #[inline]
 unsafe fn copy_ends<const PIECE: usize>(message: &[u8], into: *mut u8) {
     #[repr(C, packed)]
@@ -336,8 +363,8 @@ unsafe fn copy_ends<const PIECE: usize>(message: &[u8], into: *mut u8) {
     for begin in [0, message.len() - PIECE] {
         for word in 0..PIECE / size_of::<Word>() {
             let at = begin + word * size_of::<Word>();
-            // SAFETY: the word lies inside the message and inside its room, and needs no alignment. Volatile, or the compiler
-            // joins the loads again.
+            // SAFETY: the word lies within both the message and the destination, and needs no
+            // alignment. The load is volatile so that the compiler does not merge the loads again.
             unsafe {
                 let word = message.as_ptr().add(at).cast::<Word>().read_volatile();
                 into.add(at).cast::<Word>().write(word);

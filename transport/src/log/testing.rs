@@ -10,18 +10,20 @@ use taranis_runtime::mem::Region;
 
 use super::{Constants, LogBuffer, LogError};
 
-/// A new log in zeroed memory (see [`layout::log_length`](super::layout::log_length)), whose stream begins at `position`.
+/// Creates a log in zeroed memory (see [`layout::log_length`](super::layout::log_length)), with a
+/// stream that starts at `position`.
 ///
 /// # Errors
-/// [`LogError`] when a constant or the memory's length is none of a log's, or the position none of its stream's.
+/// [`LogError`] if a constant, the length of the memory or the position is invalid.
 pub fn create(region: Region, constants: Constants, position: i64) -> Result<LogBuffer, LogError> {
     LogBuffer::create(region, constants, position)
 }
 
-/// A log that another made. Once per role: two attachments don't know of each other.
+/// Attaches to an existing log. Attach only once per role, because each attachment provides its own
+/// exclusive handles.
 ///
 /// # Errors
-/// [`LogError`]: what is wrong, with the value and the limit.
+/// [`LogError`] with the invalid value and its limit.
 pub fn attach(region: Region) -> Result<LogBuffer, LogError> {
     LogBuffer::attach(region)
 }

@@ -8,11 +8,11 @@ use super::{
     term::Terms,
 };
 
-/// The driver's handle on a publication whose consumers don't get on.
+/// The driver's handle for unblocking a publication whose consumers cannot advance.
 ///
-/// When to use it is the caller's to judge: the consumers' position has not moved for the unblock timeout although
-/// [`Unblocker::is_possibly_blocked`]. A publisher that is only slow, and wakes up after that, writes into what has become
-/// padding.
+/// The caller decides when to use it: when [`Unblocker::is_possibly_blocked`] holds and the
+/// consumers' position has not moved for the unblock timeout. A publisher that was merely slow and
+/// resumes afterwards writes into what is now padding.
 #[derive(Debug)]
 pub struct Unblocker {
     terms: Terms,
@@ -29,20 +29,22 @@ impl Unblocker {
         }
     }
 
-    /// Whether consumers at `position` may be waiting for somebody: there is a claim behind it, or a rotation to come.
+    /// Returns whether consumers at `position` may be blocked, because space beyond it is claimed
+    /// or a rotation is pending.
     pub fn is_possibly_blocked(&self, position: i64) -> bool {
         let term_count = self.terms.shape().place(position).term_count;
         self.tails.active_term_count() != term_count || self.tails.producer_position() > position
     }
 
-    /// Makes padding of what blocks consumers at `position`, or rotates where a publisher died between filling a term and
-    /// beginning the next. Returns whether it did either.
+    /// Pads over the claim that blocks consumers at `position`, or rotates the term if a publisher
+    /// died between filling it and starting the next. Returns whether it did either.
     pub fn unblock(&self, position: i64) -> bool {
         self.pass(position, false)
     }
 
-    /// As [`Self::unblock`], for a publication whose publishers are all gone: a claim of which nothing was written and that
-    /// nothing follows ends where the tail stands. While somebody may still write, its size can't be known.
+    /// Like [`Self::unblock`], for a publication that has no publishers left. A final claim to
+    /// which nothing was written is then padded up to the tail. While a publisher may still write,
+    /// the size of such a claim cannot be known.
     pub fn unblock_abandoned(&self, position: i64) -> bool {
         self.pass(position, true)
     }
@@ -59,7 +61,7 @@ impl Unblocker {
         }
         let tail = self.tails.raw(blocked.partition);
         let tail_offset = tail.offset(shape);
-        // Nothing is claimed there, or the partition holds another term by now.
+        // Nothing is claimed at this position, or the partition now holds a different term.
         if tail.term_id() != blocked.term_id || tail_offset <= blocked.offset {
             return false;
         }
@@ -73,8 +75,8 @@ impl Unblocker {
         frame_word == 0 && self.unblock_unwritten(blocked, tail_offset, is_abandoned)
     }
 
-    /// The claim's header was never written, so its size is unknown: it ends where the next frame begins, or, when none does
-    /// and the term was tripped, with the term.
+    /// Unblocks a claim whose header was never written, so that its size is unknown. It ends where
+    /// the next frame starts or, if there is none and the term was overrun, at the end of the term.
     fn unblock_unwritten(&self, blocked: Place, tail_offset: i32, is_abandoned: bool) -> bool {
         let term = self.terms.term(blocked.partition);
         let mut end = blocked.offset + FRAME_ALIGNMENT;
@@ -85,7 +87,7 @@ impl Unblocker {
         if end >= tail_offset && !is_to_end && !is_abandoned {
             return false;
         }
-        // The publisher may have come back meanwhile.
+        // The publisher may have resumed during the scan.
         if !self.is_still_unwritten(blocked, end) {
             return false;
         }
@@ -122,7 +124,7 @@ mod tests {
 
     use crate::log::{Constants, LogBuffer, layout::LOG_LENGTH_MIN};
 
-    /// 02 §5.4: scanning back finds a publisher that came back while the scan went forward
+    /// The backward scan detects a publisher that resumed during the forward scan (02 §5.4).
     #[test]
     fn an_unwritten_claim_is_looked_at_again() {
         let region = Region::heap(LOG_LENGTH_MIN);

@@ -1,14 +1,15 @@
-//! The security configuration (`AccessControl`) of an archive or a consensus module: an authenticator
-//! together with an authorisation service.
+//! The security configuration (`AccessControl`) of an archive or a consensus module: an
+//! authenticator together with an authorisation service.
 
 use super::{Authenticator, AuthorisationService};
 
-/// What guards the sessions of an archive or of a consensus module. By default whoever connects gets one, and may do what
-/// Aeron's defaults allow: in an archive everything, in a cluster no administration.
+/// The authentication and authorisation of an archive's or a consensus module's sessions. By
+/// default every client gets a session with Aeron's default permissions: all archive requests, but
+/// no cluster admin requests.
 #[derive(Debug, Default)]
 pub struct AccessControl {
-    /// Decides who gets a session.
+    /// The authenticator, which decides whether a client gets a session.
     pub authenticator: Option<Box<dyn Authenticator>>,
-    /// Decides what they may ask for.
+    /// The authorisation service, which decides which requests a client may make.
     pub authorisation: Option<Box<dyn AuthorisationService>>,
 }

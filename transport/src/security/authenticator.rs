@@ -3,21 +3,23 @@
 
 use std::fmt;
 
-/// The longest principal, as in Aeron.
+/// The maximum length of an encoded principal in bytes, as in Aeron.
 pub const PRINCIPAL_MAX: usize = 4096;
 
-/// Decides who gets a session.
+/// Decides whether a client gets a session.
 ///
-/// It has its calls in the turns of the agent that it guards, so it must not wait: what takes time is done elsewhere, and the
-/// verdict is [`Verdict::Undecided`] meanwhile. Times are milliseconds since 1970.
+/// The methods are called in the duty cycle of the archive or consensus module, so they must not
+/// block. Do slow work on another thread and return [`Verdict::Undecided`] in the meantime. Times
+/// are in milliseconds since the Unix epoch.
 pub trait Authenticator: Send {
-    /// A client asks for a session of that id. Credentials may be empty.
+    /// Called when a client requests a session. The credentials may be empty.
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], now_ms: i64);
 
-    /// What is known of a client that listens to its answer by now. Asked again while it is [`Verdict::Undecided`].
+    /// Returns the verdict on a client whose response channel is now connected. It is called
+    /// repeatedly while it returns [`Verdict::Undecided`].
     fn on_connected_session(&mut self, session_id: i64, now_ms: i64) -> Verdict;
 
-    /// A client answers its challenge.
+    /// Called when a client responds to its challenge.
     fn on_challenge_response(
         &mut self,
         _session_id: i64,
@@ -26,12 +28,14 @@ pub trait Authenticator: Send {
     ) {
     }
 
-    /// What is known of a client that was challenged. Asked again while it is [`Verdict::Undecided`], also before it has answered.
+    /// Returns the verdict on a client that was challenged. It is called repeatedly while it
+    /// returns [`Verdict::Undecided`], even before the client has responded.
     fn on_challenged_session(&mut self, _session_id: i64, _now_ms: i64) -> Verdict {
         Verdict::Rejected
     }
 
-    /// Nothing more will be asked about this session: it is open, rejected, or its client gave up.
+    /// Called when the session was opened, rejected or abandoned by its client. No further calls
+    /// are made for it.
     fn on_decided_session(&mut self, _session_id: i64) {}
 }
 
@@ -41,15 +45,17 @@ impl fmt::Debug for dyn Authenticator {
     }
 }
 
-/// What an [`Authenticator`] says of a client.
+/// An [`Authenticator`]'s decision about a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Not known yet: ask again in the next turn.
+    /// There is no decision yet. The authenticator is polled again in the next duty cycle.
     Undecided,
-    /// The client is to answer this first.
+    /// The client must first respond to this challenge.
     Challenge(Vec<u8>),
-    /// It is this principal, of at most [`PRINCIPAL_MAX`] bytes. Services see it, and the [`AuthorisationService`](super::AuthorisationService).
+    /// The client is authenticated as this principal, which has at most [`PRINCIPAL_MAX`] bytes.
+    /// The principal is passed to clustered services and to the
+    /// [`AuthorisationService`](super::AuthorisationService).
     Authenticated(Vec<u8>),
-    /// It gets no session.
+    /// The client is denied a session.
     Rejected,
 }

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-/// Decides what an authenticated client may ask for.
+/// Decides which requests an authenticated client may make.
 pub trait AuthorisationService: Send {
-    /// Whether a principal may do this: a message's schema (111 is the cluster's, 101 the archive's), its template, and its type
-    /// where it has several.
+    /// Returns whether the principal may make a request. `protocol_id` is the message's SBE schema
+    /// id (111 for the cluster, 101 for the archive), `action_id` is its template id, and
+    /// `request_type` is its subtype if it has one.
     fn is_authorised(
         &mut self,
         protocol_id: i32,

@@ -1,9 +1,10 @@
 //! Authentication and authorisation of archive and cluster sessions (06 §5.6, 08 §7.4).
 //!
 //! ```text
-//!   client: CredentialsSupplier ── credentials ──► server: Authenticator ── principal ──► AuthorisationService
-//!                               ◄─ challenge ────
-//!                               ── answer ───────►
+//! client                                 server
+//! CredentialsSupplier ── credentials ──► Authenticator ── principal ──► AuthorisationService
+//!                     ◄─ challenge ────
+//!                     ── response ─────►
 //! ```
 //!
 //! The traits have Aeron's names. None of them may block: an [`Authenticator`] is polled once per

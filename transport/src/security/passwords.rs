@@ -12,10 +12,11 @@ use taranis_runtime::{
 
 use super::{Authenticator, Users, Verdict};
 
-/// Checks that may wait at the desk. Who comes then is asked again.
+/// The capacity of the worker's request queue. When it is full, the authenticator retries at its
+/// next poll.
 const QUEUE: usize = 64;
 
-/// Checks passwords for [`UserAuthenticator`]s, one per turn.
+/// An agent that verifies passwords for [`UserAuthenticator`]s, one per duty cycle.
 ///
 /// It skips requests whose session has been decided, and takes the newest of the others. Under
 /// overload, the oldest request is the one whose client is about to time out, or has done so
@@ -23,11 +24,11 @@ const QUEUE: usize = 64;
 #[derive(Debug)]
 pub struct PasswordWorker {
     requests: Receiver<Request>,
-    /// The oldest comes first.
+    /// The dequeued requests, oldest first.
     waiting: Vec<Request>,
 }
 
-/// Where authenticators bring what is to be checked.
+/// A handle through which authenticators submit passwords to a `PasswordWorker`.
 #[derive(Clone, Debug)]
 pub struct PasswordCounter {
     requests: Sender<Request>,
@@ -37,7 +38,7 @@ struct Request {
     session_id: i64,
     users: Arc<Users>,
     encoded_credentials: Vec<u8>,
-    /// It is alive for as long as the authenticator waits for the verdict.
+    /// A token that stays alive while the authenticator waits for the verdict.
     interest: Weak<()>,
     reply: Sender<(i64, Verdict)>,
 }
@@ -49,7 +50,7 @@ impl std::fmt::Debug for Request {
 }
 
 impl PasswordWorker {
-    /// A desk, and the way to it.
+    /// Creates a worker and the handle for submitting requests to it.
     pub fn new() -> (Self, PasswordCounter) {
         let (sender, requests) = bounded(QUEUE);
         let waiting = Vec::new();
@@ -69,7 +70,8 @@ impl PasswordWorker {
         let verdict = user.map_or(Verdict::Rejected, |user| {
             Verdict::Authenticated(user.as_bytes().to_vec())
         });
-        // If whoever asked is gone, nobody wants to know.
+        // The send fails only if the authenticator is gone, in which case the verdict is not
+        // needed.
         let _ = request.reply.send((request.session_id, verdict));
         1
     }
@@ -90,7 +92,8 @@ impl Agent for PasswordWorker {
     }
 }
 
-/// Lets in who shows `user:password` of one of the users, as that user.
+/// An authenticator that accepts the credentials `user:password` of a known user. The user's name
+/// becomes the principal.
 #[derive(Debug)]
 pub struct UserAuthenticator {
     users: Arc<Users>,
@@ -101,7 +104,8 @@ pub struct UserAuthenticator {
 }
 
 enum Asked {
-    /// Its client is not known to listen yet, or the desk had no room.
+    /// The credentials are not submitted yet, because the client's response channel is not
+    /// connected or the worker's queue was full.
     Waiting(Vec<u8>),
     AtDesk(#[expect(dead_code, reason = "held for its drop")] Arc<()>),
     Known(Verdict),
@@ -118,7 +122,8 @@ impl std::fmt::Debug for Asked {
 }
 
 impl UserAuthenticator {
-    /// For these users, whose passwords are checked at that desk.
+    /// Creates an authenticator for `users`, whose passwords are verified by the worker behind the
+    /// given handle.
     pub fn new(users: Users, desk: PasswordCounter) -> Self {
         let (reply, replies) = unbounded();
         Self {
@@ -210,14 +215,14 @@ mod tests {
             door.on_connect_request(id, credentials.as_bytes(), 0);
             assert_eq!(door.on_connected_session(id, 0), Verdict::Undecided);
         }
-        // One gives up before its turn.
+        // One client abandons its session before its password is checked.
         door.on_decided_session(0);
         while desk.turn() > 0 {}
         assert_eq!(door.on_connected_session(0, 0), Verdict::Rejected);
         assert_eq!(door.on_connected_session(1, 0), Verdict::Rejected);
         let ann = Verdict::Authenticated(b"ann".to_vec());
         assert_eq!(door.on_connected_session(2, 0), ann);
-        // There was no room for the last ones.
+        // The last requests found the queue full, so they are submitted only now.
         assert_eq!(door.on_connected_session(last - 1, 0), Verdict::Undecided);
         assert_eq!(desk.turn(), 1);
         assert_eq!(door.on_connected_session(last - 1, 0), ann);

@@ -4,12 +4,12 @@ use std::fmt;
 
 use taranis_runtime::config::Setting;
 
-/// A text that is not shown where a program prints what it holds.
+/// A string whose value is hidden in `Debug` output.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(pub String);
 
 impl Secret {
-    /// As it is sent.
+    /// Returns the value as bytes, as it is sent on the wire.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }

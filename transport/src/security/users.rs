@@ -5,39 +5,41 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use bcrypt::HashParts;
 
-/// The dearest hash that is taken, about a second's work: others wait for it.
+/// The maximum accepted bcrypt cost. It takes about a second to verify, during which other logins
+/// wait.
 const COST_MAX: u32 = 14;
 
-/// Users by name.
+/// A set of user names with their bcrypt password hashes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Users {
     hashes: BTreeMap<String, String>,
-    /// Checked for who is none of them: how long that takes must not tell.
+    /// The hash that is verified for unknown users, so that timing does not reveal whether a user
+    /// exists.
     first: String,
 }
 
-/// Why a file of users can't be taken.
+/// An error from parsing a users file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UsersError {
-    /// It is not UTF-8, or has nobody in it.
+    /// The file is not UTF-8, or contains no users.
     #[error("{0}")]
     File(&'static str),
-    /// A line that can't be read. What stands there is not told: it may be a password.
+    /// A line is invalid. The error omits the line's text, which may contain a password.
     #[error("line {line}: {fault}; allowed is NAME:HASH as `htpasswd -B` writes it")]
     Line {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
+        /// A description of the defect.
         fault: String,
     },
 }
 
 impl Users {
-    /// Reads a file. Empty lines, and those that begin with `#`, say nothing.
+    /// Parses a users file. Empty lines and lines that start with `#` are ignored.
     ///
     /// # Errors
-    /// [`UsersError`], for the first line that can't be taken.
+    /// [`UsersError`] for the first invalid line, or if the file is not UTF-8 or has no users.
     pub fn parse(file: &[u8]) -> Result<Self, UsersError> {
         let text = std::str::from_utf8(file)
             .map_err(|_| UsersError::File("it is no UTF-8 text; allowed are lines NAME:HASH"))?;
@@ -64,7 +66,8 @@ impl Users {
         Ok(Self { hashes, first })
     }
 
-    /// The user that these credentials, `user:password`, are of. Takes as long as the hash is dear.
+    /// Verifies credentials of the form `user:password` and returns the user's name if they are
+    /// valid. This blocks for a time that depends on the hash's cost.
     pub fn find<'c>(&self, encoded_credentials: &'c [u8]) -> Option<&'c str> {
         let credentials = std::str::from_utf8(encoded_credentials).ok()?;
         let (name, password) = credentials.split_once(':')?;
@@ -100,7 +103,7 @@ fn read_line(line: &str) -> Result<(&str, &str), String> {
 mod tests {
     use super::*;
 
-    /// Of `secret`, by `htpasswd -B -C 4`.
+    /// The hash of `secret`, created with `htpasswd -B -C 4`.
     const SECRET: &str = "$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG";
 
     fn hash_of(password: &str) -> String {

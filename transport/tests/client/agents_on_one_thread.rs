@@ -1,4 +1,5 @@
-//! Agents that use a client in their turns, the client's conductor beside them on the same thread, a real driver below.
+//! Tests agents that use a client in their duty cycles and share a thread with its conductor,
+//! against a Java driver.
 
 use std::sync::{
     Arc,
@@ -23,7 +24,7 @@ use crate::harness::{JavaDriver, until, wait_for};
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
 const PINGS: u32 = 1_000;
 
-/// Sends numbers one after the other, each after the echo of the one before.
+/// An agent that sends consecutive numbers, each after receiving the echo of the previous one.
 struct Pinger {
     stage: Stage,
     tell: Sender<u32>,
@@ -109,7 +110,7 @@ impl Agent for Pinger {
     }
 }
 
-/// Sends back what comes, from an image that it took out of its subscription.
+/// An agent that echoes messages from an image that it has taken out of its subscription.
 struct Echo {
     asked: Option<Pending<Subscription>>,
     subscription: Option<Subscription>,

@@ -1,6 +1,7 @@
-//! Messages that both sides of a test compute (`Content` in `DriverPeer.java` is the same).
+//! Deterministic messages that both sides of a test can compute. `Content` in `DriverPeer.java`
+//! generates the same bytes.
 
-/// Longest message.
+/// The maximum message length.
 pub(crate) const MAX: usize = 64 * 1024;
 
 pub(crate) struct Content {
@@ -22,7 +23,8 @@ impl Content {
         }
     }
 
-    /// The message of that number: 32 bytes to 64 KiB, each power of two as likely.
+    /// Returns the message with this number. Lengths range from 32 bytes to 64 KiB, and each power
+    /// of two is equally likely.
     pub(crate) fn message(&mut self, number: u32) -> &[u8] {
         let random = mix(self.seed ^ (u64::from(number) << 20));
         let base = 32_usize << (random % 11);

@@ -1,4 +1,4 @@
-//! A real driver dies, or loses patience, under a running client (05 §1.11).
+//! Tests a running client whose Java driver dies or times the client out (05 §1.11).
 
 use std::{
     process::Command,
@@ -16,7 +16,7 @@ use crate::{
 
 const QUICK: &[&str] = &["timer-interval-ns=100000000"];
 
-/// A client with one of each, while its traffic flows.
+/// A client with a subscription, a publication and a counter, and with traffic flowing.
 struct Running {
     client: Client,
     subscription: Subscription,
@@ -26,7 +26,7 @@ struct Running {
 }
 
 impl Running {
-    /// The same settings, a new client: the documented way back.
+    /// Launches a new client with the same settings, which is the documented way to recover.
     fn start(driver: &JavaDriver) -> Self {
         let (tell, told) = channel();
         let context = Context {
@@ -60,7 +60,8 @@ impl Running {
         }
     }
 
-    /// Goes on until everything is closed; gives the one error that the handler was told.
+    /// Runs until all handles are closed, and returns the only error that the error handler
+    /// received.
     fn end(&mut self) -> String {
         wait_for("offers are refused", || {
             self.subscription.poll(10, |_| {});
@@ -77,7 +78,7 @@ impl Running {
     }
 }
 
-/// Whoever tries meanwhile learns that there is no driver to be had.
+/// Asserts that launching a client fails while the driver is unavailable.
 fn refuses_to_launch(driver: &JavaDriver) {
     let context = Context {
         driver_timeout: Millis(300),
@@ -126,7 +127,7 @@ fn a_driver_that_shuts_down_ends_the_client_at_once_and_traffic_resumes_on_the_n
     Running::start(&driver);
 }
 
-/// It stands still for longer than either side waits for the other, and goes on as if nothing had been.
+/// The driver is suspended for longer than both liveness timeouts, and then resumes.
 #[test]
 fn a_driver_that_was_stopped_for_long_has_lost_its_clients_and_takes_new_ones() {
     let settings = [
@@ -191,7 +192,7 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     }
     let errors: Vec<String> = told.try_iter().collect();
     assert_eq!(errors.len(), 1, "{errors:?}");
-    // Whichever it sees first: that it slept, or what the driver says of it.
+    // The client may first detect either its own stall or the driver's timeout event.
     let says = |part| errors[0].contains(part);
     assert!(
         says("service interval exceeded") || says("client timeout from driver"),

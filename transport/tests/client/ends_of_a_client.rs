@@ -1,4 +1,5 @@
-//! Whatever ends a client, everything it gave out is closed, and its error handler is told once (05 §1.10, §1.11).
+//! Tests that however a client ends, all its handles are closed and its error handler is called
+//! once (05 §1.10, §1.11).
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -21,7 +22,7 @@ use crate::scripted_driver::{DIR, LIVENESS_MS, MS, ScriptedDriver};
 
 const CHANNEL: &str = "aeron:ipc";
 
-/// A client with one of each, and what its handlers were told.
+/// A client with a publication, a subscription and a counter, and a record of its handler calls.
 struct World {
     driver: ScriptedDriver,
     conductor: ClientConductor,
@@ -76,7 +77,7 @@ impl World {
         self.told.try_iter().collect()
     }
 
-    /// Everything is closed, and stays so.
+    /// Asserts that all handles are closed and reject further use.
     fn assert_closed(&mut self) {
         assert_eq!(self.publication.offer(b"two"), Err(Refused::Closed));
         assert!(self.publication.try_claim(8).is_err());
@@ -191,7 +192,7 @@ fn events_that_were_lost_end_it() {
     assert_eq!(world.told()[0], "ERROR - unable to keep up with broadcast");
 }
 
-/// Whoever asks whether to launch another client learns that it has to.
+/// `is_fatal` must be true, so that the application knows to launch a new client.
 #[test]
 fn a_broadcast_that_no_driver_writes_is_fatal() {
     let mut driver = ScriptedDriver::start();
@@ -264,7 +265,8 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
     );
 }
 
-/// 05 §3.8: what was not sent is not sent, although the client's end alone would have the driver send it.
+/// Revocation discards unsent data, which the driver would send if the client merely closed
+/// (05 §3.8).
 #[test]
 fn a_publication_revoked_right_before_the_close_is_revoked() {
     for is_ring_full in [false, true] {
@@ -360,7 +362,7 @@ fn panics_when_an_image_goes() -> ImageHandlers {
     }
 }
 
-/// What panics is called in the midst of closing, whatever began it.
+/// The handler panics in the middle of closing, for each way in which closing can start.
 #[test]
 fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
     type End = fn(&ScriptedDriver, &Aeron, &mut Option<ClientConductor>);
@@ -403,7 +405,8 @@ fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
     }
 }
 
-/// Their images may be read elsewhere, and the driver no longer waits for them.
+/// Images of released subscriptions must be closed, because another thread may be reading them and
+/// the driver no longer waits for them.
 #[test]
 fn a_panic_in_a_handler_leaves_no_image_open_of_what_was_given_back() {
     let mut driver = ScriptedDriver::start();
@@ -435,7 +438,7 @@ fn a_handler_can_ask_but_not_wait() {
         let inner = Arc::clone(&inner);
         let (now, names) = (driver.now(), driver.names.clone());
         Box::new(move |_: &ImageInfo| {
-            // Another client's turn inside this one's makes no difference.
+            // Running another client's duty cycle here must not reset the reentrancy check.
             others_conductor.turn(now, &names);
             let asked = inner
                 .get()

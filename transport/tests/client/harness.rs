@@ -1,4 +1,4 @@
-//! Drivers to test against, and waiting for conditions.
+//! A Java media driver to test against, and helpers that wait for conditions.
 
 use std::path::PathBuf;
 
@@ -10,23 +10,23 @@ use taranis_transport::client::{Client, Context, Handlers};
 
 pub(crate) use taranis_runtime::testing::{until, wait_for};
 
-/// A Java driver in a directory of its own.
+/// A Java driver running in its own temporary directory.
 pub(crate) struct JavaDriver {
     pub(crate) peer: Peer,
     pub(crate) dir: PathBuf,
-    // Removed after the driver has ended.
+    // Declared last, so that the directory is removed after the driver has ended.
     fresh: FreshDir,
 }
 
 impl JavaDriver {
-    /// Starts one; `None` where there is no Java, which has been said.
+    /// Starts a driver. If Java is not available, prints a notice and returns `None`.
     pub(crate) fn start(test: &str) -> Option<Self> {
         Self::start_with(test, &[])
     }
 
     pub(crate) fn start_with(test: &str, settings: &[&str]) -> Option<Self> {
         let fresh = FreshDir::in_shm(test);
-        // Made anew by the driver, which also removes it when it closes.
+        // The driver recreates this directory, and removes it when it closes.
         let dir = fresh.path().to_owned();
         let peer = start_peer(&dir, settings)?;
         Some(Self { peer, dir, fresh })
@@ -47,13 +47,14 @@ impl JavaDriver {
         Client::launch(self.context(), handlers).unwrap()
     }
 
-    /// Sends a command and waits for the line that begins with `answer`; returns the rest of it.
+    /// Sends a command to the driver process and returns the rest of the response line, which must
+    /// start with `answer`.
     pub(crate) fn ask(&mut self, command: &str, answer: &str) -> String {
         self.peer.send(command).unwrap();
         self.answer(answer)
     }
 
-    /// Ends it as a crash would; its directory stays.
+    /// Kills the driver as in a crash, leaving its directory in place.
     pub(crate) fn kill(self) -> DeadDriver {
         self.peer.kill().unwrap();
         DeadDriver {
@@ -62,7 +63,8 @@ impl JavaDriver {
         }
     }
 
-    /// Waits for the line that begins with `answer`.
+    /// Reads the driver's next output line, which must start with `answer`, and returns the rest of
+    /// it.
     pub(crate) fn answer(&mut self, answer: &str) -> String {
         let line = self.peer.line(TIMEOUT * 3).unwrap();
         match line.strip_prefix(answer) {
@@ -72,14 +74,14 @@ impl JavaDriver {
     }
 }
 
-/// What a killed driver leaves.
+/// The directory that a killed driver leaves behind.
 pub(crate) struct DeadDriver {
     dir: PathBuf,
     fresh: FreshDir,
 }
 
 impl DeadDriver {
-    /// A new driver in the same directory.
+    /// Starts a new driver in the same directory.
     pub(crate) fn restart(self, settings: &[&str]) -> JavaDriver {
         let peer = start_peer(&self.dir, settings).expect("there was a driver before");
         JavaDriver {

@@ -1,4 +1,4 @@
-//! Images that come, go and are read, as the driver tells of them (05 §1.6, §5).
+//! Tests how a client adds, removes and polls the images that the driver announces (05 §1.6, §5).
 
 use std::sync::mpsc::channel;
 
@@ -29,7 +29,7 @@ fn more_images_than_a_poller_has_room_for_all_arrive() {
         driver.announce_image(id, 1_000 + image);
         driver.turn(&mut conductor);
     }
-    // Gone before its poller ever saw it.
+    // This image is removed before the subscription has ever polled it.
     driver.remove_image(id, 1_099);
     driver.turn(&mut conductor);
     for _ in 0..3 {
@@ -68,7 +68,7 @@ fn a_closed_image_keeps_its_last_values_and_stores_no_position() {
         .set_end_of_stream_position(96);
     driver.remove_image(id, 500);
     driver.turn(&mut conductor);
-    // Log and counter serve others now.
+    // Simulate the reuse of the log buffer and the counter.
     driver
         .log(500)
         .status_writer()
@@ -102,7 +102,7 @@ fn an_agent_asks_for_images_that_came_and_went() {
     driver.turn(&mut conductor);
     let mut taken = subscription.take_image(500).unwrap();
     assert!(subscription.take_image(500).is_none());
-    // 500 was taken out, 502 never seen by a poll.
+    // Image 500 was taken out of the subscription, and image 502 was never polled.
     for gone in [500, 502] {
         driver.remove_image(id, gone);
     }
@@ -128,7 +128,7 @@ fn an_agent_asks_for_images_that_came_and_went() {
     assert_eq!(subscription.images().len(), 1);
 }
 
-/// 05 §4.3: an untethered reader that comes back has an image of the same correlation id.
+/// An untethered subscriber that rejoins gets a new image with the same correlation id (05 §4.3).
 #[test]
 fn an_image_that_went_is_told_before_the_one_that_came_in_its_place() {
     let mut driver = ScriptedDriver::start();

@@ -1,7 +1,9 @@
-//! The client against Java's media driver, and against a scripted one for what a real one does not do on demand.
+//! Tests the client against Java's media driver, and against a scripted driver for behaviour that a
+//! real one cannot produce on demand.
 //!
-//! Tests with Java need Java and Aeron's jar; without them they are skipped, saying so. `TARANIS_REQUIRE_PEERS=1` makes that
-//! a failure. Traffic is 100,000 messages a row; `TARANIS_PEER_MESSAGES` sets another number.
+//! The Java tests need Java and Aeron's jar, and are skipped with a notice without them.
+//! `TARANIS_REQUIRE_PEERS=1` turns such a skip into a failure. Each traffic test sends 100,000
+//! messages, or the number in `TARANIS_PEER_MESSAGES`.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,5 @@
-//! Where a conductor is an agent, others share its thread: what may block there is a chore.
+//! Tests that a client conductor running as an agent maps and unmaps log buffers through blocking
+//! operations, because other agents share its thread.
 
 use taranis_runtime::{
     agent::Agent,
@@ -19,7 +20,7 @@ use taranis_transport::{
 use crate::{harness::until, held_files::mappings_below};
 
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
-/// Cycles in which everything happens that needs no chore.
+/// Enough duty cycles to complete everything that needs no blocking operation.
 const ENOUGH: usize = 100;
 
 fn invoker(agents: Vec<Box<dyn Agent>>, chores: Option<BlockingOpCounter>) -> Invoker {
@@ -106,7 +107,7 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
         "{in_use} mappings, {of_driver} of the driver"
     );
 
-    // Who keeps this keeps the last values, not the log.
+    // A cloned `ImageInfo` keeps the image's final values, but not its log buffer mapping.
     let image = subscription.images()[0].info().clone();
     drop((publication, subscription));
     others();

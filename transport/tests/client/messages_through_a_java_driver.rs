@@ -1,4 +1,4 @@
-//! What may not be lost, doubled or mixed on the way through a real driver.
+//! Tests that messages sent through a Java driver are never lost, duplicated or mixed up.
 
 #![expect(
     clippy::disallowed_methods,
@@ -14,7 +14,7 @@ use crate::{
     harness::{JavaDriver, until, wait_for},
 };
 
-/// Offers until it is accepted.
+/// Retries an offer until it succeeds.
 fn insist(mut offer: impl FnMut() -> Result<i64, Refused>) {
     loop {
         match offer() {
@@ -25,7 +25,8 @@ fn insist(mut offer: impl FnMut() -> Result<i64, Refused>) {
     }
 }
 
-/// Bytes of which no two parts are alike, nor those of two numbers: whoever swaps fragments is found out.
+/// Fills `into` with bytes that depend on both `number` and their offset, so that swapped fragments
+/// are detected.
 fn fill(number: u64, into: &mut [u8]) {
     for (at, bytes) in into.chunks_mut(8).enumerate() {
         let word = (number << 16 | at as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -33,8 +34,8 @@ fn fill(number: u64, into: &mut [u8]) {
     }
 }
 
-/// Case: reassembly at term ends, aborts and loss. Messages of 1 to 8,192 bytes in terms of 64 KiB; handlers abort, break and
-/// commit at random.
+/// Tests reassembly across term ends and aborts. Messages have up to 8,192 bytes, terms have 64
+/// KiB, and the handler aborts, breaks and commits at random.
 #[test]
 fn aborted_messages_come_again_whole_and_once() {
     const COUNT: u64 = 50_000;
@@ -92,7 +93,7 @@ fn aborted_messages_come_again_whole_and_once() {
     assert_eq!(subscription.poll(10, |_| panic!("one too many")), 0);
 }
 
-/// Case: last messages lost when the sender closes.
+/// The last messages must not be lost when the publisher closes right after offering them.
 #[test]
 fn what_was_offered_before_closing_arrives() {
     const COUNT: u32 = 10_000;
@@ -114,7 +115,7 @@ fn what_was_offered_before_closing_arrives() {
             for number in 0..COUNT {
                 insist(|| publication.offer(&number.to_le_bytes()));
             }
-            // Nothing lingers and nobody waits: the client is gone at once.
+            // Close the client immediately, without lingering or waiting for delivery.
             let end = publication.position();
             drop((publication, publisher));
             end
@@ -143,7 +144,8 @@ fn what_was_offered_before_closing_arrives() {
     }
 }
 
-/// Several threads here and one in another process, one stream, terms of 64 KiB: each one's messages in its order.
+/// Several local threads and a Java process publish to one stream. Each publisher's messages must
+/// arrive in order.
 #[test]
 fn producers_of_two_processes_share_a_stream() {
     const COUNT: u32 = 20_000;
@@ -179,7 +181,7 @@ fn producers_of_two_processes_share_a_stream() {
     let (mut next, mut java_next) = ([0; 3], 0);
     wait_for("all messages of all arrived", || {
         subscription.poll(50, |message| {
-            // Java's have 32 bytes and more.
+            // The Java publisher's messages have at least 32 bytes.
             if message.payload.len() == 25 {
                 let next = &mut next[usize::from(message.payload[24])];
                 assert_eq!(message.payload[..4], u32::to_le_bytes(*next));
@@ -197,7 +199,8 @@ fn producers_of_two_processes_share_a_stream() {
     driver.answer("PUBLISHED");
 }
 
-/// Closing under a thread that offers or polls in a tight loop: it sees that it is closed, and nothing worse.
+/// A thread that offers or polls in a tight loop while the client closes must simply find its
+/// handle closed.
 #[test]
 fn a_client_closes_while_other_threads_use_what_it_gave_out() {
     let Some(driver) = JavaDriver::start("racing") else {

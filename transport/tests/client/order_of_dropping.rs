@@ -1,5 +1,5 @@
-//! Handles may be dropped in any order, the driver alive or dead, and a claim that is dropped blocks nobody (case: order of
-//! dropping, leaks, double frees; 05 §9.2).
+//! Tests that handles can be dropped in any order, with the driver alive or dead, without leaks or
+//! double frees, and that a dropped claim does not block the stream (05 §9.2).
 
 use taranis_runtime::agent::WorkStatus;
 use taranis_transport::client::{
@@ -11,7 +11,7 @@ use crate::scripted_driver::ScriptedDriver;
 
 const CHANNEL: &str = "aeron:ipc";
 
-/// One of each handle; the conductor among them, as an agent that ends before those it serves.
+/// One handle of each kind. The conductor is included, because that agent may end before its users.
 struct Handles {
     aeron: Option<Aeron>,
     conductor: Option<ClientConductor>,
@@ -65,7 +65,7 @@ impl Handles {
         }
     }
 
-    /// Whatever is left can be used.
+    /// Uses every remaining handle, to check that it still works safely.
     fn use_all(&mut self, driver: &mut ScriptedDriver, is_alive: bool) {
         if let Some(publication) = &self.publication {
             let _ = publication.offer(b"message");

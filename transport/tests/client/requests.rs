@@ -1,4 +1,5 @@
-//! What happens to requests when the driver is slow, refuses, or answers what nobody can use (05 §1.6, §2.3, §2.4).
+//! Tests requests to a driver that is slow, rejects them or sends unusable responses (05 §1.6,
+//! §2.3, §2.4).
 
 use std::{path::Path, sync::mpsc::channel};
 
@@ -118,7 +119,7 @@ fn what_nobody_waits_for_any_more_is_given_back() {
 fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
-    // A ring of 1 MiB takes eight commands of nearly 128 KiB.
+    // A ring buffer of 1 MiB holds eight commands of nearly 128 KiB.
     let channel = format!("aeron:ipc?alias={}", "x".repeat(130_000));
     let mut pending: Vec<_> = (0..20)
         .map(|stream| aeron.async_add_publication(&channel, stream).unwrap())
@@ -137,7 +138,8 @@ fn requests_wait_for_room_in_the_ring_and_none_is_lost() {
     assert_eq!(arrived, 20 - first);
 }
 
-/// 05 §2.4: whoever opens a port anew before closing the old one keeps its socket, and whoever closes first gets it free.
+/// Order matters for sockets: adding a subscription before closing the old one keeps the socket
+/// open, whereas closing first frees the port (05 §2.4).
 #[test]
 fn the_driver_is_asked_in_the_order_of_the_calls() {
     let mut driver = ScriptedDriver::start();
@@ -186,7 +188,7 @@ fn a_full_queue_and_a_command_too_long_are_errors_at_once() {
 
     let channel = "aeron:ipc?alias=".to_owned() + &"x".repeat(140_000);
     let mut pending = aeron.async_add_publication(&channel, 7).unwrap();
-    // The counters were dropped, and are given back first.
+    // The counters were dropped, and their removals are sent first.
     for _ in 0..40 {
         driver.turn(&mut conductor);
         driver.serve();
@@ -284,7 +286,7 @@ fn events_that_no_driver_sends_harm_nobody() {
             "the driver is to take it back"
         );
     }
-    // An answer to something else than what was asked.
+    // Send a response of the wrong type for the request.
     let mut pending = aeron.async_add_publication(CHANNEL, 9).unwrap();
     driver.turn(&mut conductor);
     driver.ignore();

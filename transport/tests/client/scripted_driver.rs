@@ -1,6 +1,7 @@
-//! A driver that does what a test tells it, in virtual time and heap memory: for what a real one does not do on demand.
+//! A mock driver that tests control step by step, in virtual time and heap memory. It produces
+//! behaviour that a real driver cannot produce on demand.
 //!
-//! It serves IPC streams without cleaning, so a stream ends with its three terms.
+//! It serves IPC streams without cleaning terms, so a stream cannot outlast its three terms.
 
 #![expect(
     clippy::disallowed_types,
@@ -38,7 +39,7 @@ pub(crate) const LIVENESS_MS: i64 = 10_000;
 const EPOCH_MS: i64 = 1_700_000_000_000;
 const TERM_LENGTH: i32 = 64 * 1024;
 
-/// A file system of heap blocks.
+/// An in-memory file system whose files are heap regions.
 #[derive(Default)]
 struct HeapNames(Mutex<BTreeMap<PathBuf, Region>>);
 
@@ -74,7 +75,7 @@ pub(crate) struct ScriptedDriver {
     commands: Consumer,
     events: Transmitter,
     pub(crate) counters: CountersManager,
-    /// What was asked, in order: for tests to look at.
+    /// The commands received so far, in order, for tests to inspect.
     pub(crate) asked: Vec<String>,
     publications: BTreeMap<i64, ServedPublication>,
     subscriptions: BTreeMap<i64, ServedSubscription>,
@@ -147,7 +148,7 @@ impl ScriptedDriver {
         }
     }
 
-    /// A client of this driver, and its conductor to be turned.
+    /// Connects a client to this driver. The test must run the returned conductor.
     pub(crate) fn connect(&self, handlers: Handlers) -> (Aeron, ClientConductor) {
         self.try_connect(Context::new(DIR), handlers).unwrap()
     }
@@ -163,7 +164,7 @@ impl ScriptedDriver {
             .expect("the driver is there"))
     }
 
-    /// Time passes for the driver, which gives its heartbeat.
+    /// Advances virtual time by `ms` and updates the driver's heartbeat.
     pub(crate) fn pass(&mut self, ms: i64) {
         self.pass_in_silence(ms);
         self.cnc.heartbeat(EPOCH_MS + self.now_ms);
@@ -173,12 +174,12 @@ impl ScriptedDriver {
         self.now_ms += ms;
     }
 
-    /// A turn of the conductor, and nothing of the driver.
+    /// Runs one duty cycle of the client conductor, without serving any command.
     pub(crate) fn turn(&self, conductor: &mut ClientConductor) -> WorkStatus {
         conductor.turn(self.now(), &self.names)
     }
 
-    /// Gives turns to the client and serves its commands until the answer is there.
+    /// Runs the client conductor and serves its commands until `pending` completes.
     pub(crate) fn complete<T>(
         &mut self,
         conductor: &mut ClientConductor,
@@ -195,7 +196,7 @@ impl ScriptedDriver {
         panic!("no answer; asked: {:?}", self.asked);
     }
 
-    /// Turns and serves until nothing is left to do.
+    /// Runs the client conductor and serves its commands for enough rounds to finish pending work.
     pub(crate) fn settle(&mut self, conductor: &mut ClientConductor) {
         for _ in 0..5 {
             self.turn(conductor);
@@ -204,7 +205,7 @@ impl ScriptedDriver {
         self.turn(conductor);
     }
 
-    /// Reads what was asked, and answers nothing. Returns how many commands there were.
+    /// Reads the queued commands without responding, and returns their number.
     pub(crate) fn ignore(&mut self) -> usize {
         let asked = &mut self.asked;
         self.commands
@@ -214,7 +215,7 @@ impl ScriptedDriver {
             .unwrap()
     }
 
-    /// Leaves no room for commands until they are read.
+    /// Fills the to-driver ring buffer, so that no command fits until it is read.
     pub(crate) fn fill_ring(&self) {
         let ring = Producer::open(self.cnc.cnc().to_driver().clone()).unwrap();
         let keepalive = Command {
@@ -228,7 +229,7 @@ impl ScriptedDriver {
         while ring.write(type_id, &message).is_ok() {}
     }
 
-    /// Answers what was asked.
+    /// Reads and responds to the queued commands.
     pub(crate) fn serve(&mut self) {
         let mut messages = Vec::new();
         self.commands
@@ -259,7 +260,8 @@ impl ScriptedDriver {
         }
     }
 
-    /// Tells a subscription of an image that has a log and a counter of its own.
+    /// Announces an image with its own log buffer to a subscription. Returns the id of its position
+    /// counter.
     pub(crate) fn announce_image(&mut self, subscription_id: i64, image_id: i64) -> i32 {
         let path = self.make_log(image_id, 7, Kind::Image);
         let position = self.counter(type_id::SUBSCRIBER_POSITION, image_id);
@@ -275,7 +277,7 @@ impl ScriptedDriver {
         position
     }
 
-    /// Tells a subscription that an image is gone.
+    /// Notifies a subscription that an image is unavailable.
     pub(crate) fn remove_image(&mut self, subscription_id: i64, image_id: i64) {
         self.send(Event::UnavailableImage {
             image_correlation_id: image_id,
@@ -285,7 +287,7 @@ impl ScriptedDriver {
         });
     }
 
-    /// The log of a publication or image, as the driver has it.
+    /// Returns the driver's view of a publication's or image's log buffer.
     pub(crate) fn log(&self, id: i64) -> LogBuffer {
         testing::attach(self.source.open(&log_path(id)).unwrap()).unwrap()
     }
@@ -407,7 +409,7 @@ impl ScriptedDriver {
         }
     }
 
-    /// A client is known from its first add on (02 §6.1).
+    /// Registers a client and allocates its heartbeat counter on its first add command (02 §6.1).
     fn know(&mut self, client_id: i64, body: &CommandBody<'_>) {
         let makes_known = matches!(
             body,
@@ -475,7 +477,8 @@ impl ScriptedDriver {
         }
     }
 
-    /// Each subscription gets an image of each publication of its stream that it does not have.
+    /// Announces the missing IPC images, so that each subscription has one per publication of its
+    /// stream.
     fn link_images(&mut self) {
         let mut links = Vec::new();
         for (subscription_id, subscription) in &self.subscriptions {

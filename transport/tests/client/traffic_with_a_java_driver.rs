@@ -1,4 +1,5 @@
-//! Messages between our client and Java's, through Java's driver, every byte checked on the other side (05 §3, §4).
+//! Tests traffic between a Taranis client and a Java client through a Java driver. The receiver
+//! checks every byte (05 §3, §4).
 
 use taranis_transport::client::Client;
 
@@ -7,7 +8,7 @@ use crate::{
     rows::{Row, SEED},
 };
 
-/// Tests of several processes run side by side: the system chooses the port.
+/// The OS chooses the port, because several test processes may run at the same time.
 const ANY_PORT: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
 
 #[test]
@@ -58,7 +59,7 @@ fn we_publish(transport: &str, channel: &str) {
     let count = row.count;
     let order = format!("subscribe {channel} 1001 {count} {SEED}");
     let channel = &driver.ask(&order, "SUBSCRIBED");
-    // Both kinds of publication, one after the other in the two transports.
+    // Cover both kinds of publication: concurrent over IPC, and exclusive over UDP.
     let bytes = if transport == "ipc" {
         let publication = client.add_publication(channel, 1001).unwrap();
         row.send(|message| publication.offer(message))

@@ -1,4 +1,5 @@
-//! What a client does with a real driver: Java's (05 §11). One driver serves the tests that leave it alone.
+//! Tests the client API against a Java driver (05 §11). These tests do not disturb the driver, so
+//! they share one.
 
 #![expect(
     clippy::disallowed_types,
@@ -29,7 +30,8 @@ use taranis_transport::{
 
 use crate::harness::{JavaDriver, until, wait_for};
 
-/// The driver of all tests here; its directory goes with it when this process ends.
+/// Locks and returns the driver that these tests share. It ends, and its directory is removed, when
+/// this process ends.
 fn driver() -> Option<MutexGuard<'static, JavaDriver>> {
     static DRIVER: OnceLock<Option<Mutex<JavaDriver>>> = OnceLock::new();
     let driver = DRIVER.get_or_init(|| JavaDriver::start("shared").map(Mutex::new));
@@ -355,7 +357,8 @@ fn destinations_are_added_and_removed() {
     let same = client.add_publication("aeron:udp?tags=9001", 8).unwrap();
     assert!(!same.is_original());
     let destination = format!("aeron:udp?endpoint={address}");
-    // By the second handle: drivers know the stream by its first registration only.
+    // Use the second handle, because drivers know the publication only by its original registration
+    // id.
     let pending = same.async_add_destination(&destination).unwrap();
     let destination_id = pending.registration_id();
     client.wait(pending).unwrap();

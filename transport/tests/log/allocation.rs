@@ -1,6 +1,7 @@
-//! The data path allocates nothing once it is warm (05 §8.1).
+//! Tests that the data path does not allocate after warm-up (05 §8.1).
 //!
-//! Not for Miri, which looks for something else: these fill whole terms.
+//! These tests do not run under Miri, because they fill whole terms and do not target undefined
+//! behaviour.
 #![cfg(not(miri))]
 
 use taranis_runtime::testing::allocations;
@@ -8,7 +9,8 @@ use taranis_transport::log::{Action, Assembler, Available, Kind, Refused};
 
 use crate::harness::{MTU, TERM, frame_bytes, log, reader_at};
 
-/// Publish in every way, read in every way, scan, clean, reassemble: three terms, then three more that are counted.
+/// Exercises every kind of publishing and polling, plus scanning, cleaning and reassembly. Three
+/// terms warm up, and allocations are counted over the next three.
 #[test]
 fn publishing_and_reading_allocate_nothing() {
     let mut log = log(Kind::Exclusive);
@@ -48,7 +50,7 @@ fn publishing_and_reading_allocate_nothing() {
     assert_eq!(allocations(|| turn(6 * TERM)).here, 0);
 }
 
-/// Receive, rebuild, fill.
+/// Exercises inserting a packet, scanning for a gap and filling it.
 #[test]
 fn receiving_allocates_nothing() {
     let mut source = log(Kind::Exclusive);

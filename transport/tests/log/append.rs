@@ -1,4 +1,4 @@
-//! Producing: offers, claims, term ends and refusals, for both kinds of publication.
+//! Tests offers, claims, term ends and offer errors, for both kinds of publication.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -14,7 +14,7 @@ use crate::harness::{
     cases, drain, frame_bytes, frame_word, log, log_at, reader_at,
 };
 
-/// 02 §4.1, §4.4
+/// Checks the bytes of an unfragmented frame against the format (02 §4.1, §4.4).
 #[test]
 fn a_message_is_one_frame_with_every_header_field() {
     for kind in PUBLICATIONS {
@@ -50,7 +50,7 @@ fn short_messages_of_every_length_are_copied_whole_and_nothing_behind_them() {
     }
 }
 
-/// 02 §4.4: an empty message is legal
+/// An empty message is legal, and consists of a header alone (02 §4.4).
 #[test]
 fn an_empty_message_is_a_header() {
     for kind in PUBLICATIONS {
@@ -65,7 +65,7 @@ fn an_empty_message_is_a_header() {
     }
 }
 
-/// 02 §4.1, §4.9
+/// A message longer than the maximum payload is fragmented (02 §4.1, §4.9).
 #[test]
 fn a_long_message_is_cut_at_max_payload() {
     for kind in PUBLICATIONS {
@@ -78,13 +78,15 @@ fn a_long_message_is_cut_at_max_payload() {
         assert_eq!(flags, [FLAG_BEGIN, 0, FLAG_END]);
         let payload: Vec<u8> = fragments.into_iter().flat_map(|(_, part)| part).collect();
         assert_eq!(payload, message);
-        // An exact multiple has no empty last fragment.
+        // A length that is an exact multiple of the maximum payload produces no empty last
+        // fragment.
         let end = producer.must_offer(&message[..2 * MAX_PAYLOAD]);
         assert_eq!(end, 2 * (2 * 1408) + 64);
     }
 }
 
-/// 02 §4.4: each frame's own place, once its payload is there (C passes the first's for all)
+/// The supplier sees each frame's own offset, once its payload is written (02 §4.4). Aeron's C
+/// client passes the first frame's for all fragments.
 #[test]
 fn the_supplier_sees_every_fragment_in_place() {
     for kind in PUBLICATIONS {
@@ -112,7 +114,7 @@ fn the_supplier_sees_every_fragment_in_place() {
     }
 }
 
-/// A supplier is the application's code: what it leaves behind by panicking must not block the stream.
+/// A reserved value supplier is application code, and a panic in it must not block the stream.
 #[test]
 fn a_supplier_that_panics_leaves_padding() {
     for kind in PUBLICATIONS {
@@ -137,7 +139,8 @@ fn a_supplier_that_panics_leaves_padding() {
     }
 }
 
-/// 02 §4.5, §4.8, check 13
+/// A message that does not fit pads the term, rotates it and returns `AdminAction` (02 §4.5, §4.8,
+/// check 13).
 #[test]
 fn a_term_ends_with_one_padding_frame_and_admin_action() {
     for kind in PUBLICATIONS {
@@ -164,7 +167,7 @@ fn a_term_ends_with_one_padding_frame_and_admin_action() {
     }
 }
 
-/// Check 13
+/// A frame that ends exactly at the term's end needs no padding (spec 02, check 13).
 #[test]
 fn an_exact_fit_leaves_no_padding() {
     for kind in PUBLICATIONS {
@@ -180,7 +183,8 @@ fn an_exact_fit_leaves_no_padding() {
     }
 }
 
-/// 02 §3.4, check 11: three rotations over the wrap of the term id, from any partition on
+/// Rotates three times across the wrap-around of the term id, starting from each partition
+/// (02 §3.4, check 11).
 #[test]
 fn terms_rotate_over_the_wrap_of_their_ids() {
     for kind in PUBLICATIONS {
@@ -207,7 +211,8 @@ fn terms_rotate_over_the_wrap_of_their_ids() {
     }
 }
 
-/// 02 §4.2, §4.6: each reason for a failed offer has its own result, in this order.
+/// Each reason for a failed offer has its own error, and they are checked in this order (02 §4.2,
+/// §4.6).
 #[test]
 fn refusals_are_told_apart() {
     for kind in PUBLICATIONS {
@@ -236,12 +241,12 @@ fn refusals_are_told_apart() {
             too_long.to_string(),
             "8193 bytes: at most 8192 can be appended at once"
         );
-        // One before the limit is enough room for any message.
+        // Any message is accepted while the position is below the limit, even by one byte.
         assert!(producer.offer(&long[1..], 1).is_ok());
     }
 }
 
-/// 02 §3.4, §4.5, check 14
+/// Offers fail with `MaxPositionExceeded` once the last term is full (02 §3.4, §4.5, check 14).
 #[test]
 fn the_last_term_ends_the_stream() {
     for kind in PUBLICATIONS {
@@ -271,7 +276,7 @@ fn the_last_term_ends_the_stream() {
     }
 }
 
-/// 02 §3.3: a channel may say that its stream begins where streams end
+/// A channel may specify an initial position that equals the maximum position (02 §3.3).
 #[test]
 fn a_stream_that_begins_at_its_end_takes_nothing() {
     for kind in PUBLICATIONS {
@@ -287,7 +292,7 @@ fn a_stream_that_begins_at_its_end_takes_nothing() {
     }
 }
 
-/// 02 §4.7, check 15
+/// Readers see a committed claim, but never an open, aborted or dropped one (02 §4.7, check 15).
 #[test]
 fn a_claim_is_seen_when_it_is_committed_and_never_when_it_is_not() {
     for kind in PUBLICATIONS {
@@ -319,7 +324,7 @@ fn a_claim_is_seen_when_it_is_committed_and_never_when_it_is_not() {
     }
 }
 
-/// 02 §4.8: an exclusive publication goes on from its tail; only one producer exists
+/// An exclusive publication has only one appender, which continues from the stored tail (02 §4.8).
 #[test]
 fn an_exclusive_producer_continues_from_the_tail() {
     let mut first = log(Kind::Exclusive);
@@ -337,7 +342,7 @@ fn an_exclusive_producer_continues_from_the_tail() {
     assert_eq!(second.tails().unwrap().producer_position(), end);
 }
 
-/// 02 §4.8
+/// Readers skip padding that an exclusive publication appends (02 §4.8).
 #[test]
 fn appended_padding_is_passed_over() {
     let mut log = log(Kind::Exclusive);
@@ -356,7 +361,7 @@ fn appended_padding_is_passed_over() {
     assert_eq!(drain(&mut reader_at(&log, 0)), [(0xC0, b"x".to_vec())]);
 }
 
-/// 02 §4.8, check 17
+/// A block is appended completely or not at all (02 §4.8, check 17).
 #[test]
 fn a_block_goes_in_whole_or_is_refused() {
     let mut source = log(Kind::Exclusive);
@@ -391,7 +396,7 @@ fn a_block_goes_in_whole_or_is_refused() {
         drain(&mut reader_at(&target, 0)),
         drain(&mut reader_at(&source, 0))
     );
-    // At exactly the end of a term the next block rotates by itself.
+    // A block offered exactly at the end of a term rotates the term without an `AdminAction`.
     assert_eq!(from.offer(&[1; 992], i64::MAX), Err(Refused::AdminAction));
     from.offer(&[1; 992], i64::MAX).unwrap();
     let next = frame_bytes(&source, TERM, 1024);
@@ -401,7 +406,8 @@ fn a_block_goes_in_whole_or_is_refused() {
 proptest! {
     #![proptest_config(cases(64, 2))]
 
-    /// 02 §4.9: cut anywhere, the parts are one message; and both kinds of publication write the same bytes.
+    /// A message offered in arbitrary parts gives the same frames as the whole message, and both
+    /// kinds of publication write the same bytes (02 §4.9).
     #[test]
     fn parts_make_the_same_frames_as_the_whole(
         messages in prop::collection::vec((0_usize..8192, any::<u8>(), any::<[u16; 3]>()), 1..30),

@@ -1,4 +1,4 @@
-//! Reassembly of messages across aborts, losses and term ends.
+//! Tests the reassembly of messages across aborts, losses and term ends.
 
 use proptest::prelude::*;
 use taranis_transport::log::{
@@ -10,7 +10,7 @@ use crate::harness::{
     INITIAL_TERM_ID, MAX_PAYLOAD, MTU, SESSION, STREAM, TERM, cases, frame_bytes, log, reader_at,
 };
 
-/// A fragment out of nowhere, beginning at `begin`.
+/// Builds a fragment that starts at position `begin`, without a log buffer.
 fn part(session_id: i32, flags: u8, begin: i64, payload: &[u8]) -> Fragment<'_> {
     let frame_length = 32 + payload.len() as i32;
     Fragment {
@@ -29,7 +29,8 @@ fn part(session_id: i32, flags: u8, begin: i64, payload: &[u8]) -> Fragment<'_> 
     }
 }
 
-/// Everything an assembler delivered, as (begin of the first frame, payload).
+/// Feeds fragments to the assembler. Returns each delivered message as its start position and
+/// payload.
 fn deliver(assembler: &mut Assembler, parts: &[Fragment<'_>]) -> Vec<(i64, Vec<u8>)> {
     let mut delivered = Vec::new();
     for fragment in parts {
@@ -40,7 +41,8 @@ fn deliver(assembler: &mut Assembler, parts: &[Fragment<'_>]) -> Vec<(i64, Vec<u
     delivered
 }
 
-/// 02 §5.3, 05 §4.4, §4.5
+/// A reassembled message has the first fragment's header with the last fragment's position
+/// (02 §5.3, 05 §4.4, §4.5).
 #[test]
 fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
     let mut assembler = ImageAssembler::default();
@@ -64,7 +66,7 @@ fn the_header_is_that_of_the_first_with_the_end_of_the_last() {
     assert_eq!(header.position, 384);
 }
 
-/// 05 §4.5: its table
+/// Covers the table of fragment sequences in spec 05 §4.5.
 #[test]
 fn fragments_that_do_not_follow_are_dropped() {
     let mut assembler = Assembler::default();
@@ -74,14 +76,14 @@ fn fragments_that_do_not_follow_are_dropped() {
     let whole = part(1, FLAGS_UNFRAGMENTED, 640, &[9; 32]);
     assert_eq!(deliver(&mut assembler, &[middle, last]), []);
     assert_eq!(deliver(&mut assembler, &[first, last]), []);
-    // The mismatch dropped what was begun.
+    // The non-contiguous fragment discarded the partial message.
     assert_eq!(deliver(&mut assembler, &[middle, last]), []);
     let message = [[1_u8; 32], [2; 32], [3; 32]].concat();
     assert_eq!(
         deliver(&mut assembler, &[first, first, middle, last]),
         [(0, message.clone())]
     );
-    // A whole message leaves the one begun as it is; another session has nothing to do with it.
+    // Neither an unfragmented message nor another session's fragment disturbs a partial message.
     let other = part(2, FLAG_END, 64, &[7; 32]);
     assert_eq!(
         deliver(&mut assembler, &[first, whole, other, middle, last]),
@@ -102,8 +104,8 @@ fn the_same_offset_a_term_later_does_not_follow() {
     assert_eq!(deliver(&mut assembler, &[first, stranger]), []);
 }
 
-/// Publishers never let a message span terms. One that did could make its reader buffer everything
-/// it sends.
+/// Publishers never let a message span terms. A peer that did could make the reader buffer
+/// everything it sends.
 #[test]
 fn a_message_does_not_go_on_in_the_next_term() {
     let mut assembler = Assembler::default();
@@ -112,7 +114,7 @@ fn a_message_does_not_go_on_in_the_next_term() {
     assert_eq!(deliver(&mut assembler, &[first, last]), []);
 }
 
-/// 02 §4.1: a peer that begins a message and never ends it fills nobody's memory
+/// A peer that starts a message and never ends it cannot exhaust the reader's memory (02 §4.1).
 #[test]
 #[cfg_attr(miri, ignore = "copies 32 MiB")]
 fn a_message_longer_than_any_is_dropped() {
@@ -132,7 +134,7 @@ fn a_message_longer_than_any_is_dropped() {
             };
             let begin = (sent / PAYLOAD * 32 * 1024) as i64;
             let mut fragment = part(1, begins | ends, begin, &payload[..length]);
-            // Of a term long enough for it.
+            // Simulate a term that is long enough for the whole message.
             fragment.header.term_id = INITIAL_TERM_ID;
             assembler.on_fragment(fragment, |message| delivered = Some(message.payload.len()));
             sent += length;
@@ -141,7 +143,8 @@ fn a_message_longer_than_any_is_dropped() {
     }
 }
 
-/// 05 §4.5: a reassembly case that Aeron fixed in 1.51.0.
+/// An aborted message is redelivered in full, a reassembly case that Aeron fixed in 1.51.0
+/// (05 §4.5).
 #[test]
 fn an_aborted_message_comes_again_whole() {
     let mut assembler = ImageAssembler::with_capacity(16);
@@ -162,7 +165,7 @@ fn an_aborted_message_comes_again_whole() {
     assert_eq!(seen, vec![[[1_u8; 32], [2; 32]].concat(); 3]);
 }
 
-/// A message that says which it is, in every byte.
+/// Returns a message in which every byte depends on `number`.
 fn numbered(number: u32, length: usize) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.extend((0..length).map(|at| (number as u8).wrapping_mul(31).wrapping_add(at as u8)));
@@ -172,8 +175,8 @@ fn numbered(number: u32, length: usize) -> Vec<u8> {
 proptest! {
     #![proptest_config(cases(60, 0))]
 
-    /// Across term ends, with random aborts, breaks and commits, every message arrives once, whole
-    /// and in order.
+    /// Across term ends, with random aborts, breaks and commits, every message arrives once,
+    /// complete and in order.
     #[test]
     #[cfg_attr(miri, ignore = "slow, and there is no unsafe code in an assembler")]
     fn every_message_arrives_once_whatever_the_handler_answers(
@@ -217,8 +220,8 @@ proptest! {
         prop_assert_eq!(received as usize, lengths.len());
     }
 
-    /// 03 §4.8: when gaps are filled instead of repaired, only whole messages arrive, each as it
-    /// was sent.
+    /// When gaps are padded instead of retransmitted, only complete and unaltered messages arrive
+    /// (03 §4.8).
     #[test]
     #[cfg_attr(miri, ignore = "slow, and there is no unsafe code in an assembler")]
     fn an_unreliable_stream_delivers_whole_messages_only(

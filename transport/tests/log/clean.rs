@@ -1,14 +1,16 @@
-//! A publisher that zeroes the room ahead of itself, in terms that are full of what was there before.
+//! Tests an exclusive publisher that zeroes the space ahead of itself, in terms that are full of
+//! stale data.
 
 use proptest::prelude::*;
 use taranis_transport::log::{Appender, Kind, LogBuffer, Refused};
 
 use crate::harness::{MAX_PAYLOAD, TERM, cases, drain, frame_bytes, frame_word, log_at, reader_at};
 
-/// A log whose every word looks like the length of a frame, but where its stream begins; its publisher has taken the cleaning on.
+/// Returns a log filled with words that look like frame lengths, except at `position`, and an
+/// appender that has taken over cleaning.
 fn dirty(position: i64) -> (LogBuffer, Appender) {
     let mut log = log_at(Kind::Exclusive, position);
-    // An interpreter takes a minute over a term.
+    // Miri takes about a minute per term.
     let length = if cfg!(miri) { 8192 } else { 3 * TERM };
     let frames = 64_i32.to_le_bytes().repeat(8);
     for at in (position + 32..position + length).step_by(32) {
@@ -23,7 +25,7 @@ fn dirty(position: i64) -> (LogBuffer, Appender) {
     (log, appender)
 }
 
-/// Appends in one of the ways there are; what is not taken at a term's end is offered again.
+/// Appends with the method that `way` selects, retrying after a term rotation.
 fn append(to: &mut Appender, way: u8, message: &[u8]) -> i64 {
     let short = &message[..message.len().min(MAX_PAYLOAD)];
     let (first, second) = message.split_at(message.len() / 3);
@@ -46,7 +48,7 @@ fn append(to: &mut Appender, way: u8, message: &[u8]) -> i64 {
 proptest! {
     #![proptest_config(cases(16, 1))]
 
-    /// Reserved values, what fills a frame up, and what a claimant leaves out are zero, too.
+    /// Reserved values, alignment padding and the unwritten bytes of a claim must also be zero.
     #[test]
     fn frames_are_byte_for_byte_those_of_a_new_log_and_nothing_follows_them(
         steps in prop::collection::vec((0..4_u8, prop_oneof![0..100_usize, 0..3_000_usize]), if cfg!(miri) { 3 } else { 1_000 }),
@@ -75,7 +77,7 @@ fn nothing_follows_blocks_and_loaded_frames() {
     let bytes = frame_bytes(&source, begin, 6 * 1024);
     for is_loaded in [false, true] {
         let (log, mut to) = dirty(begin);
-        // The second ends with its term.
+        // The second block ends exactly at the end of its term.
         for frames in [&bytes[..2048], &bytes[2048..3072], &bytes[3072..]] {
             if is_loaded {
                 let (first, rest) = frames.split_first_chunk().unwrap();

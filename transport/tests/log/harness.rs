@@ -1,4 +1,4 @@
-//! A log of the shortest terms in heap memory, and what tests do with it again and again.
+//! A heap-backed log buffer with the minimum term length, and helpers that the log tests share.
 
 use proptest::test_runner::Config as ProptestConfig;
 use taranis_runtime::mem::{Region, Word64};
@@ -12,7 +12,7 @@ pub(crate) const MTU: i32 = 1408;
 pub(crate) const MAX_PAYLOAD: usize = 1376;
 pub(crate) const SESSION: i32 = -77;
 pub(crate) const STREAM: i32 = 1001;
-/// Close to the wrap, so that tests cross it.
+/// An initial term id close to `i32::MAX`, so that tests cross the wrap-around.
 pub(crate) const INITIAL_TERM_ID: i32 = i32::MAX - 1;
 
 pub(crate) fn constants(kind: Kind) -> Constants {
@@ -37,7 +37,8 @@ pub(crate) fn log_at(kind: Kind, position: i64) -> LogBuffer {
     testing::create(region, constants, position).unwrap()
 }
 
-/// How many cases of a property: few under Miri. Nothing is written to files.
+/// Returns a proptest configuration with `cases` cases, or `miri` cases under Miri. Failures are
+/// not persisted to files.
 pub(crate) fn cases(cases: u32, miri: u32) -> ProptestConfig {
     ProptestConfig {
         cases: if cfg!(miri) { miri } else { cases },
@@ -47,7 +48,7 @@ pub(crate) fn cases(cases: u32, miri: u32) -> ProptestConfig {
     }
 }
 
-/// A position counter of its own.
+/// Returns a standalone position counter.
 pub(crate) fn counter(position: i64) -> Word64 {
     Word64::alone(position)
 }
@@ -56,7 +57,8 @@ pub(crate) fn reader_at(log: &LogBuffer, position: i64) -> Reader {
     log.reader(counter(position), Latch::new())
 }
 
-/// Everything from the reader's position on, as (flags, payload), over term ends.
+/// Polls all fragments from the reader's position, across term ends, and returns their flags and
+/// payloads.
 pub(crate) fn drain(reader: &mut Reader) -> Vec<(u8, Vec<u8>)> {
     let mut fragments = Vec::new();
     loop {
@@ -70,8 +72,8 @@ pub(crate) fn drain(reader: &mut Reader) -> Vec<(u8, Vec<u8>)> {
     }
 }
 
-/// `length` bytes of committed frames from `position` on, headers and alignment included; of padding only the header has
-/// bytes, the rest is given as zeros.
+/// Returns `length` bytes of committed frames from `position`, including headers and alignment. The
+/// body of a padding frame is returned as zeros.
 pub(crate) fn frame_bytes(log: &LogBuffer, position: i64, length: usize) -> Vec<u8> {
     let mut reader = reader_at(log, position);
     let mut bytes = Vec::new();
@@ -86,13 +88,13 @@ pub(crate) fn frame_bytes(log: &LogBuffer, position: i64, length: usize) -> Vec<
     bytes
 }
 
-/// The frame word at `position`.
+/// Returns the frame length field at `position`.
 pub(crate) fn frame_word(log: &LogBuffer, position: i64) -> i32 {
     let offset = log.shape().file_offset(log.shape().place(position));
     log.region().word32(offset).unwrap().load_acquire()
 }
 
-/// A producer of either kind, so that what holds for both is tested on both.
+/// A concurrent or exclusive appender, so that common behaviour is tested on both.
 pub(crate) enum Producer {
     Concurrent(taranis_transport::log::ConcurrentAppender),
     Exclusive(taranis_transport::log::Appender),
@@ -146,7 +148,7 @@ impl Producer {
         }
     }
 
-    /// Offers until it is taken, through term ends.
+    /// Offers a message, retrying after term rotations.
     pub(crate) fn must_offer(&mut self, message: &[u8]) -> i64 {
         loop {
             match self.offer(message, i64::MAX) {

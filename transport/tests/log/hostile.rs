@@ -1,4 +1,5 @@
-//! What another process may do to the memory: nothing it writes panics, or leads outside.
+//! Tests that nothing another process writes to a log buffer causes a panic or an out-of-bounds
+//! access.
 
 use proptest::prelude::*;
 use taranis_runtime::mem::Region;
@@ -17,7 +18,8 @@ fn attach(constants: &Constants) -> Region {
     region
 }
 
-/// 02 §3.2, §3.3, check 10: every field comes back, from where the format says
+/// Every metadata field round-trips and is stored at the offset that the format specifies (02 §3.2,
+/// §3.3, check 10).
 #[test]
 fn constants_are_written_and_read_field_by_field() {
     let constants = Constants {
@@ -71,7 +73,7 @@ fn constants_are_written_and_read_field_by_field() {
     assert_eq!(log.status().end_of_stream_position(), i64::MAX);
 }
 
-/// 02 §5.5
+/// The status that the driver writes is visible through another attachment (02 §5.5).
 #[test]
 fn the_drivers_words_reach_every_attachment() {
     let mut constants = constants(Kind::Exclusive);
@@ -91,12 +93,13 @@ fn the_drivers_words_reach_every_attachment() {
     assert_eq!(status.active_transport_count(), 2);
     writer.set_connected(false);
     assert!(!status.is_connected());
-    // The kind shares the revoked flag's word.
+    // The log kind shares a word with the revoked flag, and must be unchanged.
     let again = testing::attach(region).unwrap();
     assert_eq!(*again.constants(), constants);
 }
 
-/// 02 §3.1, 05 «Changes»: refused with the value and the limit
+/// Invalid metadata is rejected with an error that gives the value and the limit (02 §3.1, 05
+/// "Changes").
 #[test]
 fn metadata_that_no_log_has_is_refused() {
     let refused = |at: usize, value: i32| {
@@ -135,11 +138,11 @@ fn metadata_that_no_log_has_is_refused() {
             min: LOG_LENGTH_MIN
         }
     );
-    // Nobody wrote anything yet.
+    // A region that is still all zeros is not a valid log.
     assert!(testing::attach(Region::heap(LOG_LENGTH_MIN)).is_err());
 }
 
-/// 02 §3.1: with large pages the metadata is not behind the terms
+/// With large pages, padding separates the metadata from the terms (02 §3.1).
 #[test]
 fn large_pages_put_the_metadata_at_the_files_end() {
     let constants = Constants {
@@ -154,7 +157,7 @@ fn large_pages_put_the_metadata_at_the_files_end() {
     assert!(testing::create(Region::heap(1 << 17), constants, 0).is_err());
 }
 
-/// 02 §4.8: an exclusive producer whose tail contradicts itself is refused
+/// An exclusive appender cannot be taken if the tail is inconsistent (02 §4.8).
 #[test]
 fn a_tail_that_contradicts_itself_is_refused() {
     for (count, tail) in [(1, 0_i64), (0, 33), (-1, 0), (0, TERM + 32)] {
@@ -171,7 +174,7 @@ fn a_tail_that_contradicts_itself_is_refused() {
     }
 }
 
-/// Everything a reader, a driver and a publisher do, on whatever the memory says.
+/// Runs the reader, driver and publisher operations on a log with arbitrary contents.
 fn use_everything(log: &mut LogBuffer, position: i64, other: i64) {
     let mut reader: Reader = reader_at(log, position);
     let mut bytes = 0;
@@ -258,7 +261,8 @@ fn frame_words() -> impl Strategy<Value = i32> {
 proptest! {
     #![proptest_config(cases(300, 4))]
 
-    /// The words another process writes: frame lengths, types, tails, counts.
+    /// Corrupts the words that another process can write: frame lengths, frame types, tails and the
+    /// term count.
     #[test]
     fn scribbled_words_lead_nowhere(
         kind in kinds(),
@@ -276,7 +280,7 @@ proptest! {
             region.word32(at).unwrap().store_relaxed(length);
             region.word32(at + 4).unwrap().store_relaxed(kind);
         }
-        // The words at a term's very start decide most.
+        // Always corrupt the first frame word, which has the most influence on scans.
         region.word32(0).unwrap().store_relaxed(position as i32);
         let metadata = region.len() - METADATA_LENGTH;
         for (index, tail) in tails.into_iter().enumerate() {
@@ -292,7 +296,7 @@ proptest! {
 proptest! {
     #![proptest_config(cases(300, 1))]
 
-    /// Any metadata section at all is refused or gives a log whose use stays inside.
+    /// Corrupt metadata is either rejected or gives a log whose accesses all stay in bounds.
     #[test]
     fn scribbled_constants_are_refused_or_harmless(
         kind in kinds(),

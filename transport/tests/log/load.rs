@@ -1,4 +1,4 @@
-//! Frames that are read from a file straight into a term.
+//! Tests loading frames directly into a term, as a replay does from a file.
 
 use taranis_transport::log::{
     Appender, Kind, LogBuffer, Refused,
@@ -9,7 +9,8 @@ use crate::harness::{TERM_LENGTH, drain, frame_bytes, log, reader_at};
 
 const TERM: usize = TERM_LENGTH as usize;
 
-/// Puts frames where the appender wants them, as a file's reader would, and publishes those that begin before `wanted`.
+/// Copies frames into the appender's load space, as a file read would, and publishes those that
+/// start before `wanted` bytes.
 fn load(to: &mut Appender, frames: &[u8], wanted: i64) -> Result<Loaded, NoFrame> {
     let (first, rest) = frames.split_first_chunk::<32>().unwrap();
     let first: &FirstHeader = first;
@@ -17,7 +18,8 @@ fn load(to: &mut Appender, frames: &[u8], wanted: i64) -> Result<Loaded, NoFrame
     to.publish_loaded(first, frames.len(), wanted)
 }
 
-/// A term with messages of 992, 960 and 0 bytes, and a padding frame after each three.
+/// Returns a log whose first term repeats messages of 992, 960 and 0 bytes followed by a padding
+/// frame.
 fn source() -> LogBuffer {
     let mut source = log(Kind::Exclusive);
     let mut from = source.take_appender().unwrap();
@@ -31,7 +33,7 @@ fn source() -> LogBuffer {
 }
 
 fn is_zero_behind(log: &LogBuffer, at: usize) -> bool {
-    // An interpreter takes a minute over a term; nothing here is loaded beyond 4 KiB.
+    // Miri takes about a minute per term, and these tests load nothing beyond 4 KiB.
     let end = if cfg!(miri) { 4096 + 64 } else { TERM };
     let mut rest = vec![1; end - at];
     log.region().read(at, &mut rest).unwrap();
@@ -59,7 +61,7 @@ fn whole_frames_are_published_and_what_is_cut_leaves_no_trace() {
     assert!(is_zero_behind(&target, 2048));
     assert_eq!(to.position(), 2048);
     to.append_padding(32, i64::MAX).unwrap();
-    // Of two frames only the first begins before the end.
+    // Two frames are loaded, but only the first starts within the wanted length.
     assert_eq!(
         load(&mut to, &bytes[2112..4096], 1),
         part(1024, Next::Unread)

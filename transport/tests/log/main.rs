@@ -1,4 +1,5 @@
-//! One log buffer, both sides of it, on heap regions (also under Miri).
+//! Tests the producer and consumer sides of a log buffer on heap regions. The tests also run under
+//! Miri.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

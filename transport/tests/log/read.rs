@@ -1,4 +1,4 @@
-//! Consuming: polls, blocks, and when the position moves.
+//! Tests polls and blocks, and when a reader's position advances.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -6,7 +6,7 @@ use taranis_transport::log::{Action, Appender, Available, Kind, Latch, LogBuffer
 
 use crate::harness::{TERM, counter, drain, log, reader_at};
 
-/// Four messages of 64 bytes each in the log, "0" to "3".
+/// Returns a log with the four messages "0" to "3", each in a 64-byte frame.
 fn four() -> (LogBuffer, Appender) {
     let mut log = log(Kind::Exclusive);
     let mut appender = log.take_appender().unwrap();
@@ -16,7 +16,7 @@ fn four() -> (LogBuffer, Appender) {
     (log, appender)
 }
 
-/// 02 §5.2
+/// The position counter is unchanged while the handler runs (02 §5.2).
 #[test]
 fn a_poll_stores_its_position_once_at_the_end() {
     let (log, _) = four();
@@ -36,7 +36,7 @@ fn a_poll_stores_its_position_once_at_the_end() {
     assert_eq!(position.load_acquire(), 256);
 }
 
-/// 02 §5.2, 05 §4.3: the fragment a handler failed on is consumed
+/// The fragment on which a handler panics is consumed (02 §5.2, 05 §4.3).
 #[test]
 fn a_panicking_handler_consumes_its_fragment() {
     let (log, _) = four();
@@ -58,7 +58,7 @@ fn a_panicking_handler_consumes_its_fragment() {
     assert_eq!(reader.position(), 256);
 }
 
-/// 02 §5.2, check 18
+/// Checks the effect of each `Action` on the position and the fragment count (02 §5.2, check 18).
 #[test]
 fn a_controlled_handler_decides_about_its_fragment() {
     let (log, _) = four();
@@ -85,7 +85,7 @@ fn a_controlled_handler_decides_about_its_fragment() {
     assert_eq!(poll(|_| Action::Continue).2, 256);
 }
 
-/// 02 §5.2: padding before an aborted fragment stays passed over, and costs no fragment
+/// Padding before an aborted fragment stays consumed, and does not count as a fragment (02 §5.2).
 #[test]
 fn an_abort_takes_back_the_fragment_alone() {
     let (log, mut appender) = four();
@@ -96,7 +96,8 @@ fn an_abort_takes_back_the_fragment_alone() {
     assert_eq!(reader.position(), 256 + 160);
 }
 
-/// 02 §5.2, check 18
+/// A fragment that starts before the limit position is delivered even if it ends after it (02 §5.2,
+/// check 18).
 #[test]
 fn a_bounded_poll_delivers_what_begins_before_the_bound() {
     let (log, _) = four();
@@ -111,7 +112,8 @@ fn a_bounded_poll_delivers_what_begins_before_the_bound() {
     assert_eq!(reader.position(), 192);
 }
 
-/// 02 §5.2: a poll that only passes over padding still moves, or the stream stalls
+/// A poll that finds only padding must still advance the position, or the stream would stall
+/// (02 §5.2).
 #[test]
 fn padding_alone_moves_the_position() {
     let mut log = log(Kind::Exclusive);
@@ -122,7 +124,7 @@ fn padding_alone_moves_the_position() {
     assert_eq!(reader.position(), 544);
 }
 
-/// 02 §5.2: one call never crosses a term end
+/// A single poll never crosses the end of a term (02 §5.2).
 #[test]
 fn a_poll_stops_at_the_terms_end() {
     let mut log = log(Kind::Exclusive);
@@ -136,7 +138,7 @@ fn a_poll_stops_at_the_terms_end() {
     assert_eq!(reader.poll(1000, |_| {}), 5);
 }
 
-/// 02 §5.2, 05 §9.2: a closed reader reads nothing and leaves its counter alone
+/// A closed reader reads nothing and does not write its position counter (02 §5.2, 05 §9.2).
 #[test]
 fn a_closed_reader_stores_no_position() {
     let (log, _) = four();
@@ -158,7 +160,7 @@ fn a_closed_reader_stores_no_position() {
     assert_eq!(position.load_acquire(), 0);
 }
 
-/// 02 §5.4, check 19
+/// A block holds either complete data frames or a single padding frame (02 §5.4, check 19).
 #[test]
 fn a_block_is_whole_frames_or_one_padding() {
     let (log, mut appender) = four();
@@ -197,7 +199,8 @@ fn a_padding_as_long_as_the_frames_before_it_is_not_taken_for_one_of_them() {
     );
 }
 
-/// Several blocks in flight: each from where the last ended, over a term's end; the position moves on commit alone.
+/// Several consecutive blocks can be in flight, even across a term's end. Only a commit advances
+/// the position.
 #[test]
 fn blocks_are_peeked_ahead_of_the_position() {
     let mut log = log(Kind::Exclusive);
@@ -225,14 +228,16 @@ fn blocks_are_peeked_ahead_of_the_position() {
     assert_eq!(firsts, [62, 63, 64, 65]);
     reader.commit(TERM);
     assert_eq!(reader.position(), TERM);
-    // Not back, not before its own, not off a frame, not where the previous term may be.
+    // A commit cannot move backwards. A block cannot start behind the reader, off a frame boundary,
+    // or in the previous term's partition.
     reader.commit(0);
     assert_eq!(reader.position(), TERM);
     assert!(reader.block(TERM - 1024, 1024).is_none());
     assert!(reader.block(TERM + 8, 1024).is_none());
     assert!(reader.block(3 * TERM, 1024).is_none());
     assert!(reader.block(i64::MIN, 1024).is_none());
-    // Nor does it move there: the driver would clean what other readers are looking at.
+    // A commit to such positions is ignored too, or the driver would clean data that other readers
+    // are using.
     for position in [TERM + 8, 3 * TERM + 32, i64::MAX, i64::MAX - 31, i64::MIN] {
         reader.commit(position);
         assert_eq!(reader.position(), TERM, "{position}");
@@ -240,7 +245,8 @@ fn blocks_are_peeked_ahead_of_the_position() {
     assert_eq!(drain(&mut reader).len(), 2);
 }
 
-/// The driver cleans what all readers have passed: that must not be a frame that is still being written.
+/// The driver cleans what all readers have passed, so a reader must not pass a frame that is still
+/// being written.
 #[test]
 fn a_commit_goes_as_far_as_what_is_committed() {
     let (log, mut appender) = four();
@@ -250,12 +256,12 @@ fn a_commit_goes_as_far_as_what_is_committed() {
     assert_eq!(reader.position(), 0);
     reader.commit(128 + 32);
     assert_eq!(reader.position(), 0, "inside a frame");
-    // What looks like a frame inside the claim is none.
+    // Payload bytes that look like a frame header must not be treated as one.
     claim.payload()[..4].copy_from_slice(&96_i32.to_le_bytes());
     let _ = reader.block(256 + 32, 96);
     reader.commit(claim.position());
     assert_eq!(reader.position(), 0);
-    // Nobody has looked at these, but they are there.
+    // These frames were never read, but they are committed, so the reader may pass them.
     reader.commit(256);
     assert_eq!(reader.position(), 256);
     let end = claim.commit();

@@ -1,4 +1,5 @@
-//! The receiver's side: inserting, finding gaps, filling them; what a sender scans.
+//! Tests the receiver's operations (inserting packets, finding and filling gaps) and the sender's
+//! scan.
 
 use proptest::prelude::*;
 use taranis_transport::log::{
@@ -11,7 +12,7 @@ use crate::harness::{
     frame_word, log, reader_at,
 };
 
-/// A frame as it comes in a datagram, in whole 32s.
+/// Builds a frame as it appears in a datagram, padded to a multiple of 32 bytes.
 fn frame(offset: i32, frame_type: u16, payload: &[u8], frame_length: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     bytes.extend(frame_length.to_le_bytes());
@@ -37,7 +38,8 @@ fn image() -> (LogBuffer, Inserter) {
     (log, inserter)
 }
 
-/// What happened to a stream between two drivers, one datagram at a time, as the sender scans it.
+/// Splits a log into the datagrams that a sender would send, each as its position, its bytes and
+/// its unsent padding.
 fn datagrams(from: &LogBuffer, end: i64) -> Vec<(i64, Vec<u8>, i32)> {
     datagrams_from(from, 0, end)
 }
@@ -62,7 +64,8 @@ fn datagrams_from(from: &LogBuffer, begin: i64, end: i64) -> Vec<(i64, Vec<u8>, 
     found
 }
 
-/// 03 §4.6
+/// An inserted packet is readable in full, and a second insert at one of its frames is a duplicate
+/// (03 §4.6).
 #[test]
 fn a_packet_of_several_frames_is_visible_at_once() {
     let (log, mut inserter) = image();
@@ -85,7 +88,7 @@ fn a_packet_of_several_frames_is_visible_at_once() {
     );
 }
 
-/// 03 §1.11.2: memory bounds hold whatever the packet
+/// Memory bounds hold for any packet (03 §1.11.2).
 #[test]
 fn a_packet_that_does_not_fit_leaves_the_log_alone() {
     let (log, mut inserter) = image();
@@ -112,7 +115,7 @@ fn a_packet_that_does_not_fit_leaves_the_log_alone() {
     assert_eq!(inserter.insert(TERM - 64, &last), Inserted::Copied);
 }
 
-/// 02 §5.4: a length that reaches beyond the term is cut there for every reader
+/// Every kind of reader clamps a frame length that extends beyond the term (02 §5.4).
 #[test]
 fn an_over_long_frame_length_ends_with_the_term() {
     let (log, mut inserter) = image();
@@ -140,8 +143,8 @@ fn an_over_long_frame_length_ends_with_the_term() {
     );
 }
 
-/// Loss at the end of a term: the last data frame, the term's padding, the next term's first frame,
-/// and all three.
+/// Loses packets around a term's end: the last data frame, the padding, the next term's first
+/// frame, and all three.
 #[test]
 #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
 fn losses_around_a_terms_end_are_found_and_repaired() {
@@ -196,7 +199,7 @@ fn losses_around_a_terms_end_are_found_and_repaired() {
     }
 }
 
-/// 02 §5.4, 03 §4.8
+/// A gap is padded only if no frame has arrived in it since the scan (02 §5.4, 03 §4.8).
 #[test]
 fn a_gap_is_filled_unless_something_came_meanwhile() {
     let (log, mut inserter) = image();
@@ -221,7 +224,7 @@ fn a_gap_is_filled_unless_something_came_meanwhile() {
     assert_eq!(&filler[20..24], &INITIAL_TERM_ID.to_le_bytes());
     let payloads: Vec<_> = drain(&mut reader_at(&log, 0));
     assert_eq!(payloads.len(), 2);
-    // A late packet for a filled gap is a duplicate; a gap that is none is refused.
+    // A late packet for a filled gap is a duplicate, and an invalid gap is not filled.
     assert_eq!(inserter.insert(0, &data(0, b"late")), Inserted::Duplicate);
     for (term_id, term_offset, length) in [
         (INITIAL_TERM_ID - 1, 0, 32),
@@ -240,7 +243,8 @@ fn a_gap_is_filled_unless_something_came_meanwhile() {
     }
 }
 
-/// 02 §5.4: padding sends its header alone; one of exactly a header does not end the scan
+/// Only the header of a padding frame is sent, and padding that is only a header does not end the
+/// scan (02 §5.4).
 #[test]
 fn a_sender_scans_whole_frames_up_to_its_limit() {
     let mut log = log(Kind::Exclusive);
@@ -264,7 +268,7 @@ fn a_sender_scans_whole_frames_up_to_its_limit() {
     assert_eq!(scanner.scan(appender.position(), MTU), Available::Nothing);
 }
 
-/// Aligned frame lengths in the order they lie in a term, the holes between them, and which are padding.
+/// One piece of a term's layout: a data frame, a padding frame or a hole.
 #[derive(Clone, Debug)]
 enum Piece {
     Data(i32),
@@ -281,7 +285,7 @@ fn pieces() -> impl Strategy<Value = Vec<Piece>> {
     prop::collection::vec(piece, 1..40)
 }
 
-/// Builds an image from the pieces. Returns the end.
+/// Inserts the pieces into an image and returns the end position.
 fn build(inserter: &mut Inserter, pieces: &[Piece]) -> i64 {
     let mut at = 0;
     for piece in pieces {
@@ -305,7 +309,7 @@ fn build(inserter: &mut Inserter, pieces: &[Piece]) -> i64 {
     i64::from(at)
 }
 
-/// The obvious gap scan: over a list of pieces, in bytes.
+/// A reference implementation of the gap scan, over a list of pieces.
 fn slow_gap(pieces: &[Piece], from: i64, limit: i64) -> (i64, Option<(i64, i64)>) {
     let mut at = 0_i64;
     let mut spans = Vec::new();
@@ -319,7 +323,7 @@ fn slow_gap(pieces: &[Piece], from: i64, limit: i64) -> (i64, Option<(i64, i64)>
         at += room;
     }
     let mut position = from;
-    // One frame is looked at even at the limit.
+    // The first frame is examined even if it starts at the limit.
     loop {
         let next = spans
             .iter()
@@ -337,7 +341,7 @@ fn slow_gap(pieces: &[Piece], from: i64, limit: i64) -> (i64, Option<(i64, i64)>
     (position, (position < limit).then_some((position, end)))
 }
 
-/// The obvious sender scan: frames one by one, then as many as fit.
+/// A reference implementation of the sender's scan, which adds frames one at a time while they fit.
 fn slow_scan(pieces: &[Piece], limit: i32) -> Available {
     let mut length = 0;
     for piece in pieces {
@@ -373,7 +377,7 @@ fn slow_scan(pieces: &[Piece], limit: i32) -> Available {
 proptest! {
     #![proptest_config(cases(400, 3))]
 
-    /// 02 §5.4, 03 §4.8, against the slow twin
+    /// Compares the gap scanner with its reference implementation (02 §5.4, 03 §4.8).
     #[test]
     fn the_gap_scan_agrees_with_its_slow_twin(pieces in pieces(), beyond in 0_i64..20) {
         let (log, mut inserter) = image();
@@ -389,7 +393,7 @@ proptest! {
                     (begin, begin + i64::from(gap.length))
                 });
                 prop_assert_eq!(found, gap);
-                // As if the gap had been repaired.
+                // Continue as if the gap had been repaired.
                 position = gap.map_or(expected, |(_, end)| end);
                 if position >= limit {
                     break;
@@ -398,7 +402,7 @@ proptest! {
         }
     }
 
-    /// 02 §5.4, 03 §2.5, against the slow twin
+    /// Compares the sender's scanner with its reference implementation (02 §5.4, 03 §2.5).
     #[test]
     fn the_sender_scan_agrees_with_its_slow_twin(pieces in pieces(), limit in 0_i32..2000) {
         let (log, mut inserter) = image();
@@ -408,7 +412,8 @@ proptest! {
         }
     }
 
-    /// 03 §4.6, §4.7: in any order, with duplicates, an image becomes the publication
+    /// An image reproduces the publication from datagrams in any order and with duplicates
+    /// (03 §4.6, §4.7).
     #[test]
     fn an_image_is_rebuilt_from_datagrams_in_any_order(
         lengths in prop::collection::vec(0_usize..4000, 1..40),
@@ -445,7 +450,8 @@ proptest! {
 proptest! {
     #![proptest_config(cases(30, 1))]
 
-    /// 03 §4.6, §4.8: nobody cleans, and yet what was there a round ago is never seen, by readers nor by scans for gaps
+    /// An image has no cleaner, yet neither readers nor gap scans see data from the previous
+    /// rotation (03 §4.6, §4.8).
     #[test]
     fn a_stream_goes_round_in_terms_that_nobody_cleans(
         lengths in prop::collection::vec(0_usize..3000, 1..8),
@@ -463,7 +469,7 @@ proptest! {
         };
         let mut begin = 0;
         while begin < 5 * TERM {
-            // Enough that there is something to swap.
+            // Append enough data for several datagrams to be reordered.
             while appender.position() < begin + 8 * 1024 {
                 for length in &lengths {
                     while appender.offer(&vec![*length as u8; *length], i64::MAX).is_err() {}
@@ -496,7 +502,7 @@ proptest! {
                     })
                     .collect();
                 missing.sort_unstable();
-                // Behind the furthest there is nothing.
+                // The frame word after the furthest received data is zero.
                 prop_assert_eq!(frame_word(&image, high), 0);
                 let first = missing.first().map_or(high, |(gap, _)| *gap);
                 let mut at = begin;

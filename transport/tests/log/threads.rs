@@ -1,4 +1,4 @@
-//! Publishers, readers, cleaners and receivers on threads of their own, over many terms.
+//! Tests publishers, readers, cleaners and receivers on separate threads, over many terms.
 
 use std::thread;
 
@@ -11,7 +11,8 @@ use crate::harness::{MTU, TERM, counter, frame_bytes, log};
 
 const WINDOW: i64 = TERM / 2;
 
-/// What the driver's conductor does for an IPC publication: cleans behind the slowest reader, then moves the limit.
+/// Emulates the driver conductor for an IPC publication: it cleans behind the slowest reader, then
+/// advances the limit.
 struct Conductor {
     cleaner: Cleaner,
     limit: Word64,
@@ -31,7 +32,8 @@ impl Conductor {
     }
 }
 
-/// Idle turns of one thread. A test ends, instead of hanging, when another thread failed or must have stopped.
+/// Bounds one thread's waiting, so that a test fails instead of hanging when another thread has
+/// failed or stalled.
 struct WaitPolicy<'a> {
     failed: &'a Latch,
     left: u64,
@@ -52,7 +54,7 @@ impl<'a> WaitPolicy<'a> {
         thread::yield_now();
     }
 
-    /// Offers until taken.
+    /// Retries an offer until it succeeds.
     fn persistently(&mut self, mut offer: impl FnMut() -> Result<i64, Refused>) -> i64 {
         loop {
             match offer() {
@@ -73,7 +75,8 @@ impl Drop for WaitPolicy<'_> {
     }
 }
 
-/// A message whose every byte follows from publisher, number and place, at least `pad` long.
+/// Returns a message of at least `pad` bytes, each determined by the publisher, the message number
+/// and its offset.
 fn message(publisher: u8, number: u32, pad: usize) -> Vec<u8> {
     let length = 5 + (number as usize * 37 + usize::from(publisher) * 101) % 3000 + pad;
     let first = publisher.wrapping_add(number as u8);
@@ -85,12 +88,14 @@ fn message(publisher: u8, number: u32, pad: usize) -> Vec<u8> {
     bytes
 }
 
-/// Fills the stream with big messages first, so that under Miri too a few messages cross term ends.
+/// Returns the message count and padding. Miri gets a few large messages, so that they still cross
+/// term ends.
 fn counts() -> (u32, usize) {
     if cfg!(miri) { (12, 2_600) } else { (6_000, 0) }
 }
 
-/// Check 12: every message once, whole, in per-publisher order, over many rotations
+/// Every message arrives once, complete and in its publisher's order, over many rotations (spec 02,
+/// check 12).
 #[test]
 fn concurrent_publishers_and_a_reader_over_many_terms() {
     const PUBLISHERS: u8 = 3;
@@ -115,7 +120,7 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
                 let mut timeout = WaitPolicy::new(failed);
                 for number in 0..count {
                     let message = message(publisher, number, pad);
-                    // Both ways of appending, where the message fits into a frame.
+                    // Alternate between claims and offers for messages that fit in one frame.
                     if number % 2 == 0 && message.len() <= appender.max_payload_length() {
                         timeout.persistently(|| {
                             let mut claim =
@@ -157,7 +162,8 @@ fn concurrent_publishers_and_a_reader_over_many_terms() {
     assert!(reader.position() > TERM, "the terms were rotated");
 }
 
-/// Three readers of one exclusive publication at their own pace, the cleaner behind the slowest; one peeks blocks ahead.
+/// Three readers consume an exclusive publication at their own pace, one of them by peeking at
+/// blocks. The cleaner follows the slowest.
 #[test]
 fn an_exclusive_publisher_and_readers_of_three_kinds() {
     with_readers_of_three_kinds(|_| {});
@@ -237,7 +243,7 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
             let mut timeout = WaitPolicy::new(failed);
             let mut at = 0;
             while !is_over {
-                // Two blocks in flight, then both are done with.
+                // Read two blocks ahead, then commit both.
                 for _ in 0..2 {
                     if let Some(block) = peeking.block(at, 4096) {
                         at = block.next_position();
@@ -260,7 +266,7 @@ fn with_readers_of_three_kinds(prepare: fn(&mut Cleaner)) {
     assert!(end > TERM / 2);
 }
 
-/// Appends the payloads of a block to `read`; returns whether the last says that it is.
+/// Appends the payloads of a block to `read`, and returns whether the last one is the end marker.
 fn read_frames(bytes: &[u8], read: &mut Vec<u8>) -> bool {
     let mut at = 0;
     let mut is_over = false;
@@ -274,12 +280,13 @@ fn read_frames(bytes: &[u8], read: &mut Vec<u8>) -> bool {
     is_over
 }
 
-/// Receiver, conductor and subscriber of an image: gaps are looked for while packets are inserted out of order.
+/// Runs an image's receiver, conductor and subscriber concurrently, so that gap scans race with
+/// out-of-order inserts.
 #[test]
 fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
     let (count, pad) = counts();
     let count = count / 4;
-    // Several datagrams a message, so that there is something to swap.
+    // Make each message span several datagrams, so that they can be reordered.
     let pad = pad + 2000;
     let mut image = log(Kind::Image);
     let mut inserter = image.take_inserter().unwrap();
@@ -295,7 +302,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
     thread::scope(|scope| {
         let (window_begin, high, scans) = (&window_begin, &high, &scans);
         let (finished, failed) = (&finished, &failed);
-        // The receiver: takes frames from a log next door, every pair in swapped order.
+        // The receiver takes frames from a local source log and inserts each pair in swapped order.
         scope.spawn(move || {
             let mut source = log(Kind::Exclusive);
             let mut appender = source.take_appender().unwrap();
@@ -315,7 +322,8 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
                     if let Some((position, earlier)) = held.take() {
                         assert_eq!(inserter.insert(at, &packet), Inserted::Copied);
                         high.propose_max_release(at + i64::from(length + padding));
-                        // Two whole scans see the gap before it is closed. Relaxed: they are not to be ordered.
+                        // Let two full scans see the gap before closing it. The loads are Relaxed
+                        // so that they add no synchronisation.
                         let before = scans.load_relaxed();
                         while scans.load_relaxed() < before + 2 {
                             timeout.wait("a scan");
@@ -333,7 +341,8 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
                 source_cleaner.clean(at);
             }
         });
-        // The conductor: rebuilds, cleans a term behind the subscriber, then opens the window.
+        // The conductor scans for gaps, cleans one term behind the subscriber, then advances the
+        // window.
         scope.spawn(move || {
             let mut rebuilt = 0;
             let _timeout = WaitPolicy::new(failed);
@@ -367,7 +376,7 @@ fn an_image_is_rebuilt_while_it_is_scanned_and_read() {
     });
 }
 
-/// A late reader of the region's memory finds it alive although everything else is gone.
+/// Handles keep the memory alive after the `LogBuffer` and its region are dropped.
 #[test]
 fn handles_outlive_the_log_buffer() {
     let mut log = log(Kind::Exclusive);

@@ -1,4 +1,4 @@
-//! What a dead publisher leaves, and cleaning behind consumers.
+//! Tests unblocking after a publisher has died, and cleaning behind consumers.
 
 use std::mem::forget;
 
@@ -15,14 +15,14 @@ fn concurrent() -> (LogBuffer, ConcurrentAppender, Unblocker) {
     (log, appender, unblocker)
 }
 
-/// Moves a raw tail as a publisher does that dies right after: claimed, nothing written.
+/// Advances a raw tail without writing anything, like a publisher that dies right after its claim.
 fn claim_and_die(log: &LogBuffer, partition: usize, length: i64) {
     let metadata = log.region().len() - METADATA_LENGTH;
     let tail = log.region().word64(metadata + 8 * partition).unwrap();
     tail.fetch_add(length);
 }
 
-/// 02 §5.4, check 16: the negative length says how much was claimed
+/// The negative frame length gives the size of the claim (02 §5.4, check 16).
 #[test]
 fn a_claim_never_committed_becomes_padding_of_its_size() {
     let (log, appender, unblocker) = concurrent();
@@ -41,12 +41,12 @@ fn a_claim_never_committed_becomes_padding_of_its_size() {
     assert!(!unblocker.unblock(reader.position()));
 }
 
-/// 02 §5.4, check 16: no length at all; the next frame shows where the claim ends
+/// If the claim has no length, the next frame shows where it ends (02 §5.4, check 16).
 #[test]
 fn a_claim_without_a_header_ends_at_the_next_frame() {
     let (log, appender, unblocker) = concurrent();
     claim_and_die(&log, 0, 320);
-    // Nothing behind it yet: its size can't be known.
+    // No frame follows the claim yet, so its size is unknown.
     assert!(unblocker.is_possibly_blocked(0));
     assert!(!unblocker.unblock(0));
     appender.offer(b"after", i64::MAX).unwrap();
@@ -56,7 +56,7 @@ fn a_claim_without_a_header_ends_at_the_next_frame() {
     assert_eq!(drain(&mut reader), [(0xC0, b"after".to_vec())]);
 }
 
-/// Nobody will write there any more, so that the stream can end.
+/// With no publishers left, the last claim can be padded up to the tail so that the stream can end.
 #[test]
 fn a_last_claim_without_a_header_ends_with_the_tail_once_all_are_gone() {
     let (log, appender, unblocker) = concurrent();
@@ -71,7 +71,7 @@ fn a_last_claim_without_a_header_ends_with_the_tail_once_all_are_gone() {
     assert_eq!(reader.position(), log.tails().unwrap().producer_position());
 }
 
-/// 02 §5.4: a claim behind it, not committed yet, also ends it
+/// A later claim marks the end of a dead one even before it is committed (02 §5.4).
 #[test]
 fn an_open_claim_also_shows_where_a_dead_one_ends() {
     let (log, appender, unblocker) = concurrent();
@@ -84,7 +84,8 @@ fn an_open_claim_also_shows_where_a_dead_one_ends() {
     assert_eq!(drain(&mut reader_at(&log, 0)).len(), 1);
 }
 
-/// 02 §5.4: the publisher that tripped the term died before the padding, and the others came too late to write it
+/// The publisher that overran the term died before writing the padding, which no later publisher
+/// writes (02 §5.4).
 #[test]
 fn a_tripped_term_without_padding_is_padded_and_rotated() {
     let (log, appender, unblocker) = concurrent();
@@ -97,7 +98,7 @@ fn a_tripped_term_without_padding_is_padded_and_rotated() {
     assert_eq!(drain(&mut reader_at(&log, 0)).len(), 2);
 }
 
-/// 02 §5.4: the very last slot of a term
+/// Unblocks a claim in the last 32 bytes of a term (02 §5.4).
 #[test]
 fn a_dead_claim_in_the_last_slot_is_padded_and_rotated() {
     let (log, appender, unblocker) = concurrent();
@@ -106,7 +107,7 @@ fn a_dead_claim_in_the_last_slot_is_padded_and_rotated() {
     }
     appender.offer(&[1; 960], i64::MAX).unwrap();
     let last = TERM - 32;
-    // Not claimed: there is nothing to unblock.
+    // Nothing is claimed yet, so there is nothing to unblock.
     assert!(!unblocker.unblock(last));
     claim_and_die(&log, 0, 32);
     assert!(unblocker.unblock(last));
@@ -114,7 +115,7 @@ fn a_dead_claim_in_the_last_slot_is_padded_and_rotated() {
     assert_eq!(log.tails().unwrap().active_term_count(), 1);
 }
 
-/// 02 §5.4, check 16: the padding is there, the rotation is not
+/// The term is full, but no publisher has rotated it (02 §5.4, check 16).
 #[test]
 fn a_publisher_that_died_before_the_rotation_is_helped() {
     let (log, appender, unblocker) = concurrent();
@@ -131,7 +132,7 @@ fn a_publisher_that_died_before_the_rotation_is_helped() {
     assert_eq!(appender.offer(b"next", i64::MAX), Ok(TERM + 64));
 }
 
-/// A consumer at the end of the last term waits for nobody, and a dead claim there has nothing behind it.
+/// Unblocking at the end of the last term does not rotate, even after padding a dead claim there.
 #[test]
 fn no_term_is_begun_after_the_last() {
     let max = log(Kind::Concurrent).shape().max_position();
@@ -154,7 +155,7 @@ fn no_term_is_begun_after_the_last() {
     }
 }
 
-/// A position that is none of the stream's, or whose partition holds another term, moves nothing.
+/// Unblocking does nothing at an invalid position, or one whose partition holds a different term.
 #[test]
 fn nothing_is_unblocked_in_the_wrong_term() {
     let (log, appender, unblocker) = concurrent();
@@ -166,7 +167,7 @@ fn nothing_is_unblocked_in_the_wrong_term() {
     assert_eq!(log.tails().unwrap().active_term_count(), 0);
 }
 
-/// 02 §3.6: zeros behind the consumers, one term at most per step
+/// The cleaner zeroes behind the consumers, at most to the end of one term per call (02 §3.6).
 #[test]
 fn cleaning_zeroes_up_to_the_position_step_by_step() {
     let mut log = log(Kind::Exclusive);
@@ -190,7 +191,7 @@ fn cleaning_zeroes_up_to_the_position_step_by_step() {
     }
 }
 
-/// 02 §3.6, check 22: terms used again show nothing of what was there
+/// A reused term exposes no stale data (02 §3.6, check 22).
 #[test]
 #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
 fn a_reused_term_shows_nothing_stale() {
@@ -218,7 +219,7 @@ fn a_reused_term_shows_nothing_stale() {
     assert_eq!(frame_word(&log, ahead), 0);
 }
 
-/// Each exclusive capability exists once, and only where it belongs.
+/// Each exclusive handle can be taken only once, and only from the right kind of log.
 #[test]
 fn handles_are_given_out_once_and_to_their_kind_of_log() {
     let mut publication = log(Kind::Concurrent);

@@ -29,10 +29,11 @@ use crate::{
 };
 
 impl Core {
-    /// One record of the broadcast. It is put off while the log is being mapped that it needs, or one before it.
+    /// Handles one event from the driver's broadcast. The event is deferred while a log buffer that
+    /// it or an earlier event needs is still being mapped.
     ///
     /// # Errors
-    /// What ends the client. All else goes to who asked, or to the error handler.
+    /// Returns only fatal errors. Other errors go to the requester or to the error handler.
     pub(super) fn on_event(
         &mut self,
         type_id: i32,
@@ -41,7 +42,8 @@ impl Core {
     ) -> Result<(), ClientError> {
         match Event::decode(type_id, message) {
             Ok(Some(event)) => {
-                // Asked also behind others, so that logs are mapped together.
+                // Start mapping even if earlier events are deferred, so that log buffers are mapped
+                // concurrently.
                 let has_log = self.has_log_for(&event, mapper);
                 if has_log && self.put_off.is_empty() {
                     return self.apply(event);
@@ -49,7 +51,7 @@ impl Core {
                 self.put_off.push_back((type_id, message.into()));
                 Ok(())
             }
-            // Of a later version: not meant for us.
+            // Ignore unknown event types, which come from a later protocol version.
             Ok(None) => Ok(()),
             Err(malformed) => {
                 self.report(&ClientError::Malformed {
@@ -61,7 +63,8 @@ impl Core {
         }
     }
 
-    /// Applies what was put off and need not wait any longer. Returns how much.
+    /// Applies deferred events in order, up to the first whose log buffer is not mapped yet.
+    /// Returns the number applied.
     ///
     /// # Errors
     /// As [`Self::on_event`].
@@ -81,7 +84,8 @@ impl Core {
         Ok(done)
     }
 
-    /// Whether the log is mapped that an event needs, if any; has it mapped if not.
+    /// Returns whether the log buffer that `event` needs, if any, is mapped. Starts mapping it if
+    /// not.
     fn has_log_for(&mut self, event: &Event<'_>, mapper: &mut Mapper<'_>) -> bool {
         let (id, path) = match event {
             Event::AvailableImage(image)
@@ -224,7 +228,7 @@ impl Core {
         }
     }
 
-    /// As [`Self::open_publication`], for one writer.
+    /// Like [`Self::open_publication`], for an exclusive publication.
     fn open_exclusive(
         &mut self,
         ready: &PublicationReady<'_>,
@@ -365,7 +369,8 @@ impl Core {
         let Some(entry) = self.resources.subscriptions.get_mut(&event.subscription_id) else {
             return;
         };
-        // A driver that announces an image twice means a new one: an untethered subscriber that comes back.
+        // If the driver announces an image again, the new one replaces the old. This happens when
+        // an untethered subscriber rejoins.
         entry.remove_image(
             event.correlation_id,
             &mut self.logs,
@@ -471,7 +476,7 @@ impl Core {
         }
     }
 
-    /// The driver answered something else than what was asked.
+    /// Fails a request to which the driver sent the wrong type of response.
     fn wrong_answer(&mut self, correlation_id: i64, ask: Ask) {
         let why = format!(
             "the answer to command {correlation_id} ({ask:?}) is one to another kind of command"
@@ -492,7 +497,8 @@ impl Core {
     }
 }
 
-/// Returns whether it was made; if not, the driver is to take it back.
+/// Completes the request with `made` and returns whether it succeeded. After a failure the caller
+/// must remove the publication from the driver.
 fn answer<T>(reply: Reply<T>, made: Result<T, ClientError>) -> bool {
     let is_made = made.is_ok();
     match made {

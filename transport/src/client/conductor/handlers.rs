@@ -18,54 +18,59 @@ use crate::{
     command::{ErrorCode, PublicationError},
 };
 
-/// An error that a receiver sent about a publication of this client: its image was rejected, for one.
+/// An error that a receiver sent about one of this client's publications, for example because a
+/// subscriber rejected the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicationErrorFrame {
-    /// Original registration id of the publication.
+    /// The original registration id of the publication.
     pub registration_id: i64,
-    /// The destination it came from, if that was added by hand.
+    /// The id of the destination that sent the error, if the destination was added manually.
     pub destination_id: Option<i64>,
-    /// Session of the publication.
+    /// The session id of the publication.
     pub session_id: i32,
-    /// Stream of the publication.
+    /// The stream id of the publication.
     pub stream_id: i32,
-    /// The receiver; −1 for IPC.
+    /// The id of the receiver, or −1 for IPC.
     pub receiver_id: i64,
-    /// Group tag of the receiver, if it has one.
+    /// The group tag of the receiver, if it has one.
     pub group_tag: Option<i64>,
-    /// Where it came from, if known.
+    /// The address that the error came from, if known.
     pub source: Option<SocketAddr>,
-    /// Why.
+    /// The error code.
     pub code: ErrorCode,
-    /// Why, in the receiver's words.
+    /// The receiver's error message.
     pub text: String,
 }
 
-/// Is told of errors that no call returns.
+/// A callback for errors that no call returns, such as timeouts that the conductor detects.
 pub type ErrorHandler = Box<dyn FnMut(&ClientError) + Send>;
 
-/// Is told of errors that receivers sent.
+/// A callback for error frames that receivers send about this client's publications.
 pub type PublicationErrorHandler = Box<dyn FnMut(&PublicationErrorFrame) + Send>;
 
-/// Handlers of a client. Where there is none, errors are logged and the rest is dropped.
+/// The callbacks of a client. Without an error handler, errors are logged. Other events that have
+/// no handler are ignored.
 #[derive(Default)]
 pub struct Handlers {
-    /// Errors that no call returns: time-outs, log buffers that can't be mapped.
+    /// Called with errors that no call returns, such as timeouts and log buffers that cannot be
+    /// mapped.
     pub error: Option<ErrorHandler>,
-    /// Called for subscriptions without a handler of their own.
+    /// Called when an image becomes available, unless its subscription has its own handler.
     pub available_image: Option<ImageHandler>,
-    /// Called for subscriptions without a handler of their own.
+    /// Called when an image becomes unavailable, unless its subscription has its own handler.
     pub unavailable_image: Option<ImageHandler>,
-    /// All counters of the driver that come and go.
+    /// Called when any of the driver's counters becomes available or unavailable.
     pub counters: Option<CounterListener>,
-    /// Errors that receivers sent, once per publication of this client that it concerns.
+    /// Called with an error frame from a receiver, once for each affected publication of this
+    /// client.
     pub publication_error: Option<PublicationErrorHandler>,
-    /// The client is at its end, whatever ended it.
+    /// Called once when the client closes, for any reason.
     pub close: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Handlers {
-    /// Without a handler it goes to the log, where the same is said now and then alone.
+    /// Passes `error` to the error handler. Without a handler the error is logged, and repeats are
+    /// rate-limited.
     pub(super) fn error(&mut self, error: &ClientError, (said, now_ns): (&mut LogLimiter, i64)) {
         if let Some(handler) = &mut self.error {
             handler(error);
@@ -115,7 +120,7 @@ impl fmt::Debug for Handlers {
     }
 }
 
-/// Listeners to counters: the one of the client's handlers, and those added later.
+/// The counter listeners by id: the one from the client's `Handlers`, and any added later.
 #[derive(Default)]
 pub(super) struct CounterListeners(Vec<(i64, CounterListener)>);
 

@@ -8,7 +8,7 @@ use crate::{
     counters::{VERSION_INFO, heartbeat_client_id, type_id},
 };
 
-/// Finds the counter, then keeps it up.
+/// Finds the client's heartbeat counter and keeps it updated.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     client_id: i64,
@@ -25,10 +25,11 @@ impl Heartbeat {
         }
     }
 
-    /// Gives a sign of life; `false` while there is no counter yet.
+    /// Updates the heartbeat counter. Returns `false` if the driver has not allocated it yet.
     ///
     /// # Errors
-    /// [`ClientError::HeartbeatCounterGone`] when the driver has taken it away: it is somebody else's to write now.
+    /// [`ClientError::HeartbeatCounterGone`] if the driver has freed the counter. It must not be
+    /// written then, because its id may have been reused.
     pub(super) fn beat(
         &mut self,
         counters: &CountersReader,
@@ -46,7 +47,8 @@ impl Heartbeat {
         Ok(true)
     }
 
-    /// Takes up the counter, once it is there, and says in its label who this is: our driver chooses IPC windows by that.
+    /// Looks up the heartbeat counter unless it is already known, and appends the client's name and
+    /// version to its label. A Taranis driver uses the label to choose IPC window lengths.
     pub(super) fn introduce(&mut self, counters: &CountersReader) {
         if self.counter.is_some() {
             return;
@@ -65,7 +67,7 @@ impl Heartbeat {
     }
 }
 
-/// The counter of a client, once the driver has allocated it.
+/// Returns the heartbeat counter of a client, if the driver has allocated it.
 pub(super) fn find(counters: &CountersReader, client_id: i64) -> Option<AtomicCounter> {
     let mut of_type = counters
         .iter()

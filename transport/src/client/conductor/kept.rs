@@ -8,11 +8,13 @@ use taranis_runtime::{clock::Now, heartbeat::HeartbeatWriter, mem::Word64};
 use super::heartbeat::find;
 use crate::client::link::Link;
 
-/// When the heartbeat was given in the conductor's place last, in monotonic nanoseconds: what the conductor is told when it has turns again.
+/// The time of the last stand-in heartbeat, in monotonic nanoseconds. The conductor reads it when
+/// it resumes after a stall.
 #[derive(Clone, Debug)]
 pub(super) struct Kept(Word64);
 
-/// Gives the heartbeat. It needs no handle on the client, which may end at any time.
+/// Writes the stand-in heartbeat. It holds only a weak reference, because the client may close at
+/// any time.
 #[derive(Debug)]
 struct Keeper {
     link: Weak<Link>,
@@ -28,7 +30,7 @@ impl Kept {
         self.0.load_acquire()
     }
 
-    /// Who gives it from now on.
+    /// Returns the writer that another thread uses to update this client's heartbeat.
     pub(super) fn keeper(&self, link: &Arc<Link>) -> Box<dyn HeartbeatWriter> {
         Box::new(Keeper {
             link: Arc::downgrade(link),
@@ -43,7 +45,7 @@ impl HeartbeatWriter for Keeper {
         let Some(link) = link.filter(|link| !link.signals.is_closed()) else {
             return false;
         };
-        // A client that has not asked for anything yet has no counter, and is missed by nobody.
+        // A client that has sent no command yet has no counter, and cannot be timed out.
         if let Some(counter) = find(&link.counters, link.client_id) {
             counter.set(now.epoch_ms());
         }

@@ -5,44 +5,46 @@ use crate::cnc::layout::HEARTBEAT_CLOSED;
 
 const NS_PER_MS: i64 = 1_000_000;
 
-/// How long things may take, in nanoseconds.
+/// The intervals and timeouts of the liveness checks, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Between two looks.
+    /// The interval between liveness checks.
     pub(super) idle_sleep_ns: i64,
-    /// Between two heartbeats of this client.
+    /// The interval between this client's heartbeats.
     pub(super) keep_alive_interval_ns: i64,
-    /// Between two turns of this client's conductor: after that the driver has given it up.
+    /// The longest allowed gap between the conductor's duty cycles. After it, the driver has timed
+    /// the client out.
     pub(super) inter_service_timeout_ns: i64,
-    /// Between two signs of life of the driver.
+    /// The longest allowed gap between the driver's heartbeats.
     pub(super) driver_timeout_ns: i64,
 }
 
-/// What a turn has to do about liveness.
+/// The liveness work that is due in a duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
-    /// Nothing yet.
+    /// No check is due yet.
     Nothing,
-    /// Look at time-outs.
+    /// Check for timeouts.
     TimeOuts,
-    /// Look at time-outs, and give a heartbeat.
+    /// Check for timeouts and update the client's heartbeat.
     KeepAlive,
 }
 
-/// Why the client is at its end.
+/// The liveness failure that forces the client to close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Death {
-    /// No turn for that long.
+    /// The conductor ran no duty cycle for `interval_ns`.
     NotServiced { interval_ns: i64 },
-    /// The driver says it has closed.
+    /// The driver has marked its heartbeat as closed.
     DriverShutdown,
-    /// No sign of life of the driver for that long.
+    /// The driver's heartbeat has not changed for `age_ms`.
     DriverSilent { age_ms: i64 },
 }
 
-/// Watches the clock of the conductor's own turns and the driver's heartbeat.
+/// Monitors the gaps between the conductor's duty cycles, and the driver's heartbeat.
 ///
-/// The driver's age is the monotonic time since its heartbeat last changed, so a step of the wall clock kills nobody.
+/// The heartbeat's age is the monotonic time since its value last changed, so a step of the wall
+/// clock cannot cause a timeout.
 #[derive(Debug)]
 pub(super) struct Liveness {
     limits: Limits,
@@ -63,7 +65,8 @@ impl Liveness {
         }
     }
 
-    /// For how long this client's thread was held up before this turn, while its heartbeat was given by somebody else, last at `kept_ns`.
+    /// Returns how long the conductor was stalled before this duty cycle, if a stand-in heartbeat
+    /// (last written at `kept_ns`) covered the stall. Otherwise returns 0.
     pub(super) fn held_up_ns(&self, now_ns: i64, kept_ns: i64) -> i64 {
         if kept_ns > self.last_service_ns {
             now_ns.saturating_sub(self.last_service_ns)
@@ -72,7 +75,7 @@ impl Liveness {
         }
     }
 
-    /// Once per turn.
+    /// Checks liveness and returns the work that is due. Call it once per duty cycle.
     pub(super) fn turn(
         &mut self,
         (now_ns, kept_ns): (i64, i64),
@@ -95,12 +98,13 @@ impl Liveness {
         Ok(Due::TimeOuts)
     }
 
-    /// The heartbeat was given; until then every look asks for it.
+    /// Records that the heartbeat was updated. Until this is called, every check returns
+    /// `Due::KeepAlive`.
     pub(super) fn kept_alive(&mut self, now_ns: i64) {
         self.last_keep_alive_ns = now_ns;
     }
 
-    /// When the next look is due.
+    /// Returns the time at which the next liveness check is due.
     pub(super) fn next_look_ns(&self) -> i64 {
         self.last_service_ns
             .saturating_add(self.limits.idle_sleep_ns)
@@ -174,7 +178,7 @@ mod tests {
     #[test]
     fn the_driver_counts_by_when_its_heartbeat_last_changed() {
         let mut liveness = Liveness::new(LIMITS, 1_000_000, 0);
-        // The wall clock of the driver steps back an hour: still a sign of life.
+        // The driver's wall clock steps back. The changed value still counts as a heartbeat.
         assert_eq!(liveness.turn((9_000, NEVER), || 5), Ok(Due::KeepAlive));
         assert_eq!(liveness.turn((19_000, NEVER), || 5), Ok(Due::KeepAlive));
         assert_eq!(
@@ -188,7 +192,8 @@ mod tests {
         );
     }
 
-    /// Its heartbeat was given meanwhile, so the driver has not given it up.
+    /// A stand-in updated the heartbeat during the stall, so the driver has not timed the client
+    /// out.
     #[test]
     fn a_client_whose_thread_was_held_up_goes_on_if_somebody_gave_its_heartbeat() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);

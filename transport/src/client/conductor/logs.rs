@@ -15,13 +15,14 @@ use taranis_runtime::{
 
 use crate::{client::error::ClientError, log::LogBuffer};
 
-/// Log buffers by their id: original registration id of a publication, correlation id of an image.
+/// The mapped log buffers, keyed by a publication's original registration id or an image's
+/// correlation id.
 ///
-/// Memory lives as long as any handle on it, so dropping here is always safe. What is released lingers, so that as a rule it
-/// is the conductor that unmaps, not a thread that polls.
+/// A mapping lives as long as any handle to it, so removing an entry is always safe. Released
+/// mappings linger, so that the conductor normally does the unmapping rather than a polling thread.
 #[derive(Debug)]
 pub(super) struct Logs {
-    /// Asked for, and not used yet.
+    /// Mappings that were requested but not yet acquired.
     arriving: BTreeMap<i64, Arrival>,
     in_use: BTreeMap<i64, Shared>,
     lingering: VecDeque<(i64, Region)>,
@@ -29,12 +30,12 @@ pub(super) struct Logs {
     pre_touch: bool,
 }
 
-/// How a conductor has its logs mapped and unmapped, which may block.
+/// How the conductor maps and unmaps log buffers, which may block.
 #[derive(Debug)]
 pub(super) enum Mapper<'a> {
-    /// By itself: nobody but its own client waits meanwhile.
+    /// Directly on the conductor's thread. Only its own client is delayed.
     Now(&'a RegionMapper),
-    /// As a chore, where it shares its thread.
+    /// Through blocking operations, for a conductor that shares its thread with other agents.
     Later(&'a mut BlockingOps),
 }
 
@@ -62,7 +63,8 @@ impl Logs {
         }
     }
 
-    /// Whether [`Self::acquire`] may be called; has the file mapped if not.
+    /// Returns whether [`Self::acquire`] may be called for this log buffer. Starts mapping the file
+    /// if needed.
     pub(super) fn prepare(&mut self, id: i64, path: &Path, mapper: &mut Mapper<'_>) -> bool {
         if self.in_use.contains_key(&id) {
             return true;
@@ -81,7 +83,7 @@ impl Logs {
             }
             Mapper::Later(chores) => {
                 let path = path.to_owned();
-                // With too many under way, it is asked for in a later turn.
+                // If too many operations are in flight, a later duty cycle retries.
                 if let Ok(ticket) = chores.ask(BlockingOp::OpenShared { path }) {
                     self.arriving.insert(id, Arrival::Mapping(ticket));
                 }
@@ -90,7 +92,7 @@ impl Logs {
         }
     }
 
-    /// Takes what came of the chores.
+    /// Collects the completions of the blocking operations that map and pre-touch log buffers.
     pub(super) fn take_arrivals(&mut self, mail: &mut CompletionQueue, chores: &mut BlockingOps) {
         for arrival in self.arriving.values_mut() {
             let (Arrival::Mapping(ticket) | Arrival::Touching(ticket, _)) = arrival else {
@@ -111,12 +113,13 @@ impl Logs {
         }
     }
 
-    /// Nobody wants any more what came and was not used.
+    /// Drops the mappings that were requested but never acquired.
     pub(super) fn forget_arrivals(&mut self) {
         self.arriving.clear();
     }
 
-    /// Shares a mapping that [`Self::prepare`] said is here; checks that it is a log.
+    /// Adds a user to a mapping that [`Self::prepare`] reported as ready, and validates it as a log
+    /// buffer.
     pub(super) fn acquire(&mut self, id: i64, path: &Path) -> Result<LogBuffer, ClientError> {
         let region = match (self.in_use.get(&id), self.arriving.remove(&id)) {
             (Some(shared), _) => Ok(shared.region.clone()),
@@ -136,7 +139,7 @@ impl Logs {
         Ok(log)
     }
 
-    /// One user less; the last one's mapping lingers.
+    /// Removes one user of a mapping. After the last user is gone, the mapping lingers.
     pub(super) fn release(&mut self, id: i64, now_ns: i64) {
         let Some(shared) = self.in_use.get_mut(&id) else {
             return;
@@ -150,20 +153,20 @@ impl Logs {
         }
     }
 
-    /// Lets go what has lingered long enough.
+    /// Drops the mappings whose linger time has elapsed.
     pub(super) fn expire(&mut self, now_ns: i64, mapper: &mut Mapper<'_>) {
         while let Some((until_ns, _)) = self.lingering.front()
             && *until_ns <= now_ns
             && let Some((_, region)) = self.lingering.pop_front()
         {
             if let Mapper::Later(chores) = mapper {
-                // With too many under way, it goes here.
+                // If too many operations are in flight, the region is dropped on this thread.
                 let _ = chores.ask(BlockingOp::Free { region });
             }
         }
     }
 
-    /// Nothing is in use any more, and nothing lingers beyond the next [`Self::expire`].
+    /// Releases all mappings, so that the next [`Self::expire`] drops them without lingering.
     pub(super) fn release_all(&mut self) {
         self.arriving.clear();
         let in_use = std::mem::take(&mut self.in_use).into_values();
@@ -180,7 +183,8 @@ impl Arrival {
         let its = region.clone();
         match chores.ask(BlockingOp::Touch { region: its }) {
             Ok(ticket) => Self::Touching(ticket, region),
-            // With too many under way, its page faults come later.
+            // If too many operations are in flight, skip pre-touching and take the page faults
+            // later.
             Err(_) => Self::Here(Ok(region)),
         }
     }

@@ -69,17 +69,19 @@ use crate::{
 
 pub use handlers::{ErrorHandler, Handlers, PublicationErrorFrame, PublicationErrorHandler};
 
-/// Events read in one turn.
+/// The maximum number of driver events read per duty cycle.
 const EVENTS_PER_TURN: usize = 16;
-/// Commands written in one turn.
+/// The maximum number of commands written per duty cycle.
 const COMMANDS_PER_TURN: usize = 16;
-/// Turns in which a closing client tries to tell the driver.
+/// The number of duty cycles for which a closing client tries to notify the driver.
 const CLOSE_TURNS: u32 = 10;
 
-/// The agent behind a client's handles. It needs a turn at least once per client liveness timeout of the driver (10 s by
-/// default); commands and images are as quick as its turns.
+/// The agent that serves a client's handles. It must run at least once per client liveness timeout
+/// of the driver (10 s by default). How often it runs determines the latency of commands and of
+/// image notifications.
 ///
-/// Its end (closed, the driver gone, timed out) closes every handle: they then answer that they are closed, forever.
+/// When the client is closed, loses its driver or times out, the conductor permanently closes every
+/// handle.
 #[derive(Debug)]
 pub struct ClientConductor {
     events: broadcast::Receiver,
@@ -97,14 +99,15 @@ struct Core {
     resources: Resources,
     given_back: i64,
     logs: Logs,
-    /// Events that wait for a log to be mapped, and those behind them.
+    /// Events that wait for a log buffer to be mapped, and all events received after them.
     put_off: VecDeque<(i32, Box<[u8]>)>,
     handlers: Handlers,
     said: LogLimiter,
     listeners: CounterListeners,
     liveness: Liveness,
     heartbeat: Heartbeat,
-    /// Given by somebody else while this client's thread was held up; `None` until somebody was asked to.
+    /// The time of the last stand-in heartbeat, which another thread writes while this one is
+    /// stalled. `None` until a stand-in is registered.
     kept: Option<Kept>,
     now_ns: i64,
     scratch: Vec<u8>,
@@ -114,7 +117,8 @@ struct Core {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// Everything is closed; the driver is still to be told, in at most that many turns.
+    /// All handles are closed. The conductor has `turns_left` more duty cycles to notify the
+    /// driver.
     Closing {
         turns_left: u32,
     },
@@ -122,7 +126,7 @@ enum Phase {
 }
 
 impl ClientConductor {
-    /// A conductor over an attached CnC file, and the link for its handles.
+    /// Creates a conductor for an attached CnC file, and the link that its handles use.
     pub(super) fn new(
         context: Context,
         mut handlers: Handlers,
@@ -177,7 +181,8 @@ impl ClientConductor {
         Ok((Self { events, core }, link))
     }
 
-    /// The bells of a thread that it has for itself, which its handles ring from now on.
+    /// Creates the wakers for a dedicated conductor thread. From now on the client's handles wake
+    /// that thread.
     pub(super) fn register_wakers(&self) -> Wakers {
         let wakers = Wakers::new();
         wakers.waker_registry().expect_strangers(false);
@@ -186,8 +191,9 @@ impl ClientConductor {
         wakers
     }
 
-    /// One turn: for who has no cycle to give. It maps and unmaps log buffers by itself, which takes a moment; as an agent the
-    /// conductor asks for chores.
+    /// Runs one duty cycle, for callers that have no `Cycle`. Log buffers are mapped and unmapped
+    /// inline, which blocks briefly. When the conductor runs as an agent, it submits blocking
+    /// operations instead.
     pub fn turn(&mut self, now: Now, names: &RegionMapper) -> WorkStatus {
         self.turn_with(now, Mapper::Now(names))
     }
@@ -230,7 +236,8 @@ impl ClientConductor {
         }
     }
 
-    /// Closes everything at once; the driver is told in the turns that follow, until one answers [`WorkStatus::Finished`].
+    /// Closes all handles immediately. The driver is notified in the following duty cycles, so keep
+    /// running them until one returns [`WorkStatus::Finished`].
     pub fn close(&mut self) -> WorkStatus {
         if self.core.phase == Phase::Running {
             let closing = UnderWay::begin(self);
@@ -242,7 +249,7 @@ impl ClientConductor {
         WorkStatus::Worked(1)
     }
 
-    /// Whether everything is closed and the driver told.
+    /// Returns whether all handles are closed and the conductor has finished notifying the driver.
     pub fn is_at_end(&self) -> bool {
         self.core.phase == Phase::Ended
     }
@@ -287,7 +294,7 @@ impl Agent for ClientConductor {
         let turn = self.turn_in(cycle);
         let next_ns = self.core.liveness.next_look_ns();
         match self.core.link.alarm.get() {
-            // Its thread has no other reason to wake.
+            // A dedicated thread has no other reason to wake, so it sleeps until the next check.
             Some(_) => cycle.wake.at(next_ns),
             None => cycle.wake.tick_from(next_ns),
         }
@@ -304,7 +311,8 @@ impl Agent for ClientConductor {
 }
 
 thread_local! {
-    /// Whether this thread is inside a turn of a conductor: a handler that waits for an answer there would wait for itself.
+    /// Whether this thread is inside a conductor's duty cycle. A handler that blocked for a
+    /// response there would deadlock.
     static IN_TURN: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -312,10 +320,12 @@ pub(super) fn is_in_turn() -> bool {
     IN_TURN.get()
 }
 
-/// A turn or the closing under way. A panic that leaves it (a handler's) closes everything, and calls no more handlers.
+/// A guard for a duty cycle or a close in progress. If a handler panics, the guard removes all
+/// handlers and closes the client.
 struct UnderWay<'a> {
     conductor: &'a mut ClientConductor,
-    /// A handler may give another client's conductor a turn.
+    /// Whether this runs inside another duty cycle. A handler may invoke another client's
+    /// conductor.
     is_nested: bool,
 }
 
@@ -339,7 +349,8 @@ impl Drop for UnderWay<'_> {
 }
 
 impl Drop for ClientConductor {
-    /// Handles outlive their conductor; they must not go on as if the driver still knew them.
+    /// Closes all handles, which can outlive the conductor and must not behave as if they were
+    /// still registered with the driver.
     fn drop(&mut self) {
         self.close();
     }
@@ -353,7 +364,7 @@ impl Core {
     ) -> Result<usize, ClientError> {
         let cnc = &self.link.cnc;
         let kept_ns = self.kept.as_ref().map_or(i64::MIN, Kept::last_ns);
-        // Nobody has looked for answers meanwhile.
+        // No responses were read during a stall, so extend the deadlines by its length.
         self.awaited
             .postpone(self.liveness.held_up_ns(now.mono_ns, kept_ns));
         let due = self
@@ -415,7 +426,7 @@ impl Core {
         }
     }
 
-    /// The driver is to take something back that no handle holds.
+    /// Queues a command that removes a resource for which no handle exists.
     fn remove(&mut self, ask: Ask) {
         self.outbox.push(Request {
             correlation_id: self.link.cnc.next_correlation_id(),
@@ -437,8 +448,9 @@ impl Core {
         COMMANDS_PER_TURN
     }
 
-    /// What was asked for first. Whatever was asked for before something that is seen here must be seen, too: so the queue is
-    /// looked at after the lifelines, and they once more after a request has come out of it.
+    /// Returns the oldest request. Once a request or a released handle is visible, every earlier
+    /// one must be visible too. The queue is therefore read after the released handles, and those
+    /// are read again after a request is dequeued.
     fn next_request(&mut self) -> Option<Request> {
         self.take_given_back();
         if self.outbox.look_at_queue() {
@@ -447,7 +459,8 @@ impl Core {
         self.outbox.pop()
     }
 
-    /// Gives the request back when the driver's ring is full.
+    /// Writes a request's command to the driver, or applies a listener change locally. Returns the
+    /// request as an error if the to-driver ring buffer is full.
     fn forward(&mut self, request: Request) -> Result<(), Request> {
         match request.ask {
             Ask::AddCounterListener { id, listener } => {
@@ -478,7 +491,7 @@ impl Core {
         Ok(())
     }
 
-    /// Tells the application of an error that no call returns.
+    /// Reports an error that no call returns to the application's error handler.
     fn report(&mut self, error: &ClientError) {
         self.handlers.error(error, (&mut self.said, self.now_ns));
     }
@@ -487,7 +500,7 @@ impl Core {
         self.listeners.tell(event);
     }
 
-    /// From now on no handler is called.
+    /// Removes all handlers, so that none is called again.
     fn silence(&mut self) {
         self.handlers = Handlers::default();
         self.listeners = CounterListeners::default();
@@ -496,7 +509,8 @@ impl Core {
         }
     }
 
-    /// Closes every handle and answers every request (spec 05 §2.9). After a panic of a handler the next call does the rest.
+    /// Closes every handle and fails every outstanding request (spec 05 §2.9). If a handler panics,
+    /// the next call does the remaining work.
     fn close_all(&mut self) {
         self.link.signals.set_closed();
         self.take_given_back();
@@ -533,7 +547,8 @@ impl Core {
         WorkStatus::Worked(0)
     }
 
-    /// What a closing client has still to say. Returns whether there was room for it in the ring.
+    /// Writes a closing client's remaining commands. Returns whether they all fitted into the ring
+    /// buffer.
     fn forward_the_rest(&mut self) -> bool {
         while let Some(request) = self.outbox.pop() {
             if let Err(request) = self.forward(request) {
@@ -555,7 +570,7 @@ impl Core {
             self.scratch.resize(len, 0);
         }
         let message = &mut self.scratch[..len];
-        // The buffer was just made long enough.
+        // Encoding cannot fail, because the buffer was just sized for the command.
         let _ = command.encode(message);
         self.ring.write(body.code().to_wire(), message)?;
         if let Some(remote_waker) = &self.link.remote_waker {
@@ -564,7 +579,8 @@ impl Core {
         Ok(())
     }
 
-    /// Tells the threads around it who it is: they wake those of their own driver.
+    /// Records in the waker registry that this client runs on one of the node's threads. If its
+    /// driver is in the same node, the client then needs no cross-process wake-ups.
     fn settle(&self, waker_registry: &WakerRegistry) {
         waker_registry.welcome(self.link.client_id);
         if let Some(remote_waker) = &self.link.remote_waker {

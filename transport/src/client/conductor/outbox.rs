@@ -6,16 +6,20 @@ use crossbeam_channel::Receiver;
 
 use crate::client::link::{Ask, Request};
 
-/// Requests come through a queue, what handles gave back through their lifelines. Their ids, taken when they were asked for,
-/// say which was first: whoever adds a stream's next reader before it drops the last one counts on that.
+/// Merges requests from the queue with the removals of released handles, in order of correlation
+/// id. The id is allocated when the request is made, so this preserves the application's order. An
+/// application that adds a stream's next subscription before it drops the previous one relies on
+/// that.
 ///
-/// Only one request is taken out of the queue at a time, so the queue's bound is that of all of them.
+/// Only one request is taken from the queue at a time, so the queue's capacity bounds the number of
+/// waiting requests.
 #[derive(Debug)]
 pub(super) struct Outbox {
     requests: Receiver<Request>,
-    /// The queue's first, taken out to see its id.
+    /// The first request of the queue, dequeued in order to read its id.
     head: Option<Request>,
-    /// What did not come through the queue, or found the driver's ring full. By id.
+    /// Removals, which bypass the queue, and requests that found the ring buffer full, by
+    /// correlation id.
     others: BTreeMap<i64, Request>,
 }
 
@@ -32,7 +36,7 @@ impl Outbox {
         self.others.insert(request.correlation_id, request);
     }
 
-    /// Looks at the queue's first, unless it is known. Returns whether there is a new one.
+    /// Dequeues the first request into `head` if that is empty. Returns whether it dequeued one.
     pub(super) fn look_at_queue(&mut self) -> bool {
         if self.head.is_some() {
             return false;
@@ -41,7 +45,7 @@ impl Outbox {
         self.head.is_some()
     }
 
-    /// Takes out what was asked for first, of all that was pushed and the queue's first.
+    /// Removes and returns the oldest request among `head` and the pushed requests.
     pub(super) fn pop(&mut self) -> Option<Request> {
         let other_id = self.others.keys().next().copied();
         let is_head_first = |head: &mut Request| other_id.is_none_or(|id| head.correlation_id < id);
@@ -49,8 +53,8 @@ impl Outbox {
         head.or_else(|| Some(self.others.pop_first()?.1))
     }
 
-    /// Takes out everything that a closing client need not tell the driver: all but revocations, because the client's end
-    /// ends what it had, but takes back nothing that was published.
+    /// Removes and returns the requests that a closing client need not send, which is all except
+    /// revocations. Closing a client removes its resources but does not revoke published data.
     pub(super) fn take_obsolete(&mut self) -> Vec<Request> {
         let is_revocation =
             |request: &Request| matches!(request.ask, Ask::RemovePublication { revoke: true, .. });

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::client::link::{Ask, Request};
 
-/// By correlation id: unique in a driver, so an id alone says whose answer it is.
+/// The commands that await a response, by correlation id. The id is unique within a driver, so it
+/// alone identifies the command that a response belongs to.
 #[derive(Debug, Default)]
 pub(super) struct Table(BTreeMap<i64, Entry>);
 
@@ -14,16 +15,16 @@ struct Entry {
     awaited: Awaited,
 }
 
-/// What an answer is for.
+/// The state of a command that has not received its response.
 #[derive(Debug)]
 pub(super) enum Awaited {
-    /// Somebody waits for it.
+    /// The request is still waiting.
     Request(Request),
-    /// Its time was over: what comes now is given back at once.
+    /// The request has timed out. Any resource that a late response creates is removed immediately.
     Late(Leftover),
 }
 
-/// What a late answer leaves in the driver.
+/// The kind of resource that a late response leaves registered in the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leftover {
     Publication,
@@ -44,18 +45,18 @@ impl Table {
         );
     }
 
-    /// The answer is here.
+    /// Removes and returns the entry for a response that has arrived.
     pub(super) fn take(&mut self, correlation_id: i64) -> Option<Awaited> {
         self.0.remove(&correlation_id).map(|entry| entry.awaited)
     }
 
-    /// Whether somebody waits for the answer.
+    /// Returns whether a request that has not timed out awaits this response.
     pub(super) fn is_wanted(&self, correlation_id: i64) -> bool {
         let entry = self.0.get(&correlation_id);
         entry.is_some_and(|entry| matches!(entry.awaited, Awaited::Request(_)))
     }
 
-    /// All have so much more time.
+    /// Extends every deadline by `by_ns`.
     pub(super) fn postpone(&mut self, by_ns: i64) {
         if by_ns > 0 {
             for entry in self.0.values_mut() {
@@ -64,7 +65,8 @@ impl Table {
         }
     }
 
-    /// Requests whose time is over; an answer that still comes finds a [`Leftover`] in their place.
+    /// Removes and returns the requests that have timed out. A request that creates a resource is
+    /// replaced by a [`Leftover`], so that a late response can be cleaned up.
     pub(super) fn overdue(&mut self, now_ns: i64) -> Vec<Request> {
         let mut overdue = Vec::new();
         self.0.retain(|_, entry| {
@@ -85,7 +87,7 @@ impl Table {
         overdue
     }
 
-    /// Everything that is still awaited.
+    /// Removes and returns all requests that are still waiting.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Request> {
         std::mem::take(&mut self.0)
             .into_values()

@@ -14,7 +14,7 @@ use crate::client::{error::ClientError, link::Request};
 const FIRST_PAUSE_NS: i64 = 2_000_000;
 const LONGEST_PAUSE_NS: i64 = 500_000_000;
 
-/// Refusals on their way to who asked.
+/// Temporary errors whose delivery to the requester is being delayed.
 #[derive(Debug)]
 pub(super) struct Refusals {
     backoff: RetryBackoff,
@@ -36,7 +36,8 @@ impl Refusals {
         }
     }
 
-    /// The driver has refused a request. Those that come together wait together.
+    /// Handles the driver's rejection of a request. A permanent error is delivered immediately.
+    /// Temporary errors that arrive together share one delay.
     pub(super) fn refuse(&mut self, request: Request, error: ClientError, now_ns: i64) {
         if !error.is_temporary() {
             request.ask.fail(error);
@@ -52,7 +53,7 @@ impl Refusals {
         });
     }
 
-    /// Tells who asked, once it is time.
+    /// Delivers the errors whose delay has elapsed, and returns their number.
     pub(super) fn hand_over(&mut self, now_ns: i64) -> usize {
         let mut told = 0;
         while self
@@ -67,7 +68,7 @@ impl Refusals {
         told
     }
 
-    /// Everything that is still held.
+    /// Removes and returns all requests whose error has not been delivered yet.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Request> {
         std::mem::take(&mut self.held)
             .into_iter()
@@ -103,7 +104,8 @@ mod tests {
         (request, pending)
     }
 
-    /// Asks again in the turn that brings the refusal, for ten seconds with a turn each millisecond; gives how often.
+    /// Simulates ten seconds of 1 ms duty cycles in which the caller retries as soon as it gets the
+    /// error. Returns the number of requests made.
     fn asks(code: ErrorCode) -> usize {
         let mut refusals = Refusals::new();
         let (mut count, mut asked) = (0, None);
@@ -128,7 +130,7 @@ mod tests {
         assert!((20..40).contains(&paced), "{paced}");
     }
 
-    /// Whoever is told that would not ask again.
+    /// A caller would not retry a permanent error, so it needs no backoff.
     #[test]
     fn what_the_driver_will_never_do_is_told_at_once() {
         assert_eq!(asks(ErrorCode::GenericError), 10_000);

@@ -17,16 +17,18 @@ use crate::client::{
     subscription::ImageFeed,
 };
 
-/// Images that wait for their poller in the channel; what comes beyond waits here.
+/// The capacity of the queue that carries new images to the polling thread. Further images wait in
+/// the conductor's backlog.
 const ARRIVALS_MAX: usize = 64;
 
-/// By registration id.
+/// The client's registered resources, by registration id.
 #[derive(Debug, Default)]
 pub(super) struct Resources {
     pub(super) publications: BTreeMap<i64, PublicationEntry>,
     pub(super) subscriptions: BTreeMap<i64, SubscriptionEntry>,
     pub(super) counters: BTreeMap<i64, CounterEntry>,
-    /// Their handles only have to be closed with the client.
+    /// Static counters are never removed from the driver. Their handles only need to be closed with
+    /// the client.
     pub(super) static_counters: Vec<Lifeline>,
 }
 
@@ -43,7 +45,7 @@ pub(super) struct SubscriptionEntry {
     pub(super) channel: Arc<str>,
     pub(super) channel_status_id: i32,
     pub(super) handlers: ImageHandlers,
-    /// By correlation id.
+    /// The subscription's images, by correlation id.
     pub(super) images: BTreeMap<i64, ImageInfo>,
     pub(super) feed: Feed,
 }
@@ -55,7 +57,8 @@ pub(super) struct CounterEntry {
 }
 
 impl Resources {
-    /// Takes out what its owner gave back, and says what the driver is to be asked for it, each with its correlation id.
+    /// Removes the resources whose handles were released. Returns the removal commands to send to
+    /// the driver, each with its correlation id.
     pub(super) fn take_given_back(
         &mut self,
         logs: &mut Logs,
@@ -73,7 +76,8 @@ impl Resources {
             asks.push((how.removal_id, ask));
         }
         let subscriptions = take_given_back(&mut self.subscriptions, |entry| &entry.lifeline);
-        // First of all: they are in no table any more, should a handler panic.
+        // Close the images before calling any handler. They are no longer in a table, so nothing
+        // would close them if a handler panicked.
         for (_, entry, _) in &subscriptions {
             entry.images.values().for_each(ImageInfo::close);
         }
@@ -90,7 +94,8 @@ impl Resources {
         asks
     }
 
-    /// Closes everything, without the driver (spec 05 §2.9). Returns the ids of the counters that were closed.
+    /// Closes all resources without involving the driver (spec 05 §2.9). Returns the registration
+    /// id and counter id of each closed counter.
     pub(super) fn force_close(
         &mut self,
         logs: &mut Logs,
@@ -120,7 +125,7 @@ impl Resources {
             .collect()
     }
 
-    /// Moves images on that found their channel full. Returns how many.
+    /// Moves backlogged images into their subscriptions' queues. Returns the number moved.
     pub(super) fn feed_pollers(&mut self) -> usize {
         self.subscriptions
             .values_mut()
@@ -130,7 +135,7 @@ impl Resources {
 }
 
 impl SubscriptionEntry {
-    /// Takes the image out, closed; tells the handler.
+    /// Removes and closes the image, and calls the unavailable-image handler.
     pub(super) fn remove_image(
         &mut self,
         correlation_id: i64,
@@ -154,7 +159,7 @@ impl SubscriptionEntry {
     }
 }
 
-/// The conductor's end of a subscription's images.
+/// The conductor's end of the queue that delivers images to a subscription.
 #[derive(Debug)]
 pub(super) struct Feed {
     arrivals: Sender<Image>,
@@ -185,12 +190,12 @@ impl Feed {
         self.flush();
     }
 
-    /// What nobody can read any more need not wait for a poller, and keep its log mapped.
+    /// Drops closed images from the backlog, so that they do not keep their log buffers mapped.
     fn forget_closed(&mut self) {
         self.backlog.retain(|image| !image.is_closed());
     }
 
-    /// Tells the poller to look.
+    /// Signals to the polling thread that the set of images has changed.
     pub(super) fn changed(&self) {
         // SYNC images-changed: pairs with the acquire in `Subscription::refresh`.
         self.changes.add_release(1);
@@ -205,7 +210,7 @@ impl Feed {
                     self.backlog.push_front(image);
                     break;
                 }
-                // The poller is gone; its subscription was given back.
+                // The subscription has been dropped, so nothing will poll these images.
                 Err(TrySendError::Disconnected(_)) => self.backlog.clear(),
             }
         }
