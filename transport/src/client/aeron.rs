@@ -309,14 +309,14 @@ fn counter_spec(type_id: i32, key: &[u8], label: &str) -> Result<CounterSpec, Cl
         return Err(ClientError::InvalidArgument {
             what: "counter key length",
             value: key.len().to_string(),
-            rule: "at most 112 bytes",
+            rule: "must be at most 112 bytes",
         });
     }
     if label.len() > LABEL_MAX {
         return Err(ClientError::InvalidArgument {
             what: "counter label length",
             value: label.len().to_string(),
-            rule: "at most 380 bytes",
+            rule: "must be at most 380 bytes",
         });
     }
     Ok(CounterSpec {

@@ -258,7 +258,7 @@ pub(super) fn connect(
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the application's own thread, in a call that is documented to wait"
+    reason = "this runs on the application's thread, in a call that is documented to block"
 )]
 fn doze() {
     thread::sleep(AWAIT_SLEEP);

@@ -125,7 +125,7 @@ impl Context {
         let faults = Self::rows().iter().filter_map(|row| {
             let value = self.get(row.key)?;
             let allowed = taken.set(row.key, &value).err()?;
-            Some(format!("{}={value}: allowed is {allowed}", row.key))
+            Some(format!("{}={value}: expected {allowed}", row.key))
         });
         ConfigError::unless_empty(faults.collect())
     }
@@ -144,7 +144,7 @@ impl Context {
             .filter(|(_, duration)| *duration >= timeout);
         let faults = too_long.map(|(name, duration)| {
             format!(
-                "{name}={}: less than the driver's client liveness timeout of {}",
+                "{name}={}: must be less than the driver's client liveness timeout of {}",
                 duration.show(),
                 timeout.show(),
             )

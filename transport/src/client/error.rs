@@ -105,14 +105,14 @@ pub enum ClientError {
     },
     /// The conductor's request queue is full. Let the conductor run, then retry.
     #[error(
-        "ERROR - {capacity} commands are waiting for the client's conductor: give it a turn, then try again"
+        "ERROR - {capacity} commands are already queued for the client conductor: let it run, then retry"
     )]
     Busy {
         /// The capacity of the queue.
         capacity: usize,
     },
     /// A command is too long for the to-driver ring buffer.
-    #[error("ERROR - a command of {len} bytes: the driver's ring takes at most {max}")]
+    #[error("ERROR - command of {len} bytes exceeds the driver's maximum of {max}")]
     CommandTooLong {
         /// The length of the command, in bytes.
         len: usize,
@@ -130,7 +130,7 @@ pub enum ClientError {
         rule: &'static str,
     },
     /// The conductor's thread could not be started.
-    #[error("ERROR - no thread for the client's conductor: {0}")]
+    #[error("ERROR - cannot start the client conductor's thread: {0}")]
     Thread(#[source] io::Error),
     /// A log buffer that the driver announced cannot be opened.
     #[error("ERROR - cannot open log buffer {}: {source}", path.display())]
@@ -159,7 +159,7 @@ pub enum ClientError {
         needs: SemanticVersion,
     },
     /// The driver sent a counter id that is out of range.
-    #[error("ERROR - counter id {counter_id} from the driver: ids go from 0 to {max}")]
+    #[error("ERROR - counter id {counter_id} from the driver is not in the range 0 to {max}")]
     NoSuchCounter {
         /// The id that the driver sent.
         counter_id: i32,

@@ -347,6 +347,6 @@ pub(super) fn checked_channel(channel: &str) -> Result<(), ClientError> {
     Err(ClientError::InvalidArgument {
         what: "channel",
         value: channel.to_owned(),
-        rule: "ASCII text, and not empty",
+        rule: "must be non-empty ASCII text",
     })
 }

@@ -15,7 +15,7 @@ use super::{alarm::Alarm, conductor, error::ClientError};
 /// A response arrives only while the client conductor runs. The conductor fails the request after
 /// the driver timeout. A caller that owns its thread may block in [`Pending::wait`].
 #[derive(Debug)]
-#[must_use = "dropping it gives the request up"]
+#[must_use = "dropping a `Pending` abandons the request"]
 pub struct Pending<T> {
     registration_id: i64,
     answer: Receiver<Result<T, ClientError>>,

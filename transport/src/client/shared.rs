@@ -21,7 +21,7 @@ use super::{
 /// A cloneable [`Client`] that can be called from any thread. Its conductor has a dedicated thread.
 /// Dropping the last clone closes the client and all its publications, subscriptions and counters.
 #[derive(Clone, Debug)]
-#[must_use = "it closes as soon as the last clone is dropped"]
+#[must_use = "the client closes when its last clone is dropped"]
 pub struct SharedClient(Arc<Conducted>);
 
 #[derive(Debug)]

@@ -304,7 +304,7 @@ impl<'a> Gather<'a> {
         while !into.is_empty() {
             if self.current.is_empty() {
                 let Some((first, rest)) = self.parts.split_first() else {
-                    debug_assert!(false, "a message's parts are as long as their sum");
+                    debug_assert!(false, "the parts add up to the message length");
                     return;
                 };
                 (self.current, self.parts) = (first, rest);

@@ -157,7 +157,7 @@ impl Drop for Claim<'_> {
 #[non_exhaustive]
 pub enum Refused {
     /// The publication is at its position limit and has no subscriber.
-    #[error("not connected: at the position limit, and nobody subscribes")]
+    #[error("not connected: the publication has no subscriber")]
     NotConnected,
     /// The publication is at its position limit until the subscribers catch up.
     #[error("back pressured: at the position limit")]
@@ -170,7 +170,7 @@ pub enum Refused {
     Closed,
     /// The stream has reached its maximum position. Close the publication and add another, with a
     /// longer term length if this happened too soon.
-    #[error("max position exceeded: the stream is used up")]
+    #[error("max position exceeded: the stream cannot grow any further")]
     MaxPositionExceeded,
     /// The message, claim or padding is longer than this publication allows.
     #[error("{length} bytes: at most {max} can be appended at once")]
@@ -182,7 +182,7 @@ pub enum Refused {
     },
     /// A block does not fit into the rest of the term, or is not made of whole frames.
     #[error(
-        "block of {length} bytes: a block is whole frames, at most {left} bytes up to the term's end"
+        "block of {length} bytes: a block must consist of whole frames and fit in the {left} bytes left in the term"
     )]
     BlockLength {
         /// The length of the block, in bytes.
@@ -192,7 +192,7 @@ pub enum Refused {
     },
     /// The header of a block's first frame does not match this stream and its current position.
     #[error(
-        "improperly formatted block: its first frame has another type, term offset, session, stream or term id"
+        "improperly formatted block: its first frame has the wrong type, term offset, session id, stream id or term id"
     )]
     ImproperBlock,
 }

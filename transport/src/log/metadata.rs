@@ -60,7 +60,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "eight independent bytes of the format"
+    reason = "the format has eight independent flags"
 )]
 pub struct Constants {
     /// The kind of log.
@@ -322,7 +322,7 @@ impl Constants {
 #[non_exhaustive]
 pub enum LogError {
     /// The file is too short for its terms.
-    #[error("log of {length} bytes: a log with these terms has at least {min}")]
+    #[error("log of {length} bytes: its term length requires at least {min}")]
     Length {
         /// The actual length, in bytes.
         length: usize,
@@ -334,12 +334,12 @@ pub enum LogError {
     TermLength(#[from] BadTermLength),
     /// The page size is invalid.
     #[error(
-        "page size {0} in log metadata: a page size is a power of two from {PAGE_SIZE_MIN} to {PAGE_SIZE_MAX}"
+        "page size {0} in log metadata: must be a power of two from {PAGE_SIZE_MIN} to {PAGE_SIZE_MAX}"
     )]
     PageSize(i32),
     /// The MTU is invalid.
     #[error(
-        "MTU {mtu} in log metadata: an MTU is a multiple of 32 from {min} to {MAX_UDP_PAYLOAD_LENGTH}"
+        "MTU {mtu} in log metadata: must be a multiple of 32 from {min} to {MAX_UDP_PAYLOAD_LENGTH}"
     )]
     Mtu {
         /// The MTU in the metadata.
@@ -348,14 +348,14 @@ pub enum LogError {
         min: i32,
     },
     /// The frame header length is not the supported one.
-    #[error("header length {0} in log metadata: it is {HEADER_LENGTH}")]
+    #[error("header length {0} in log metadata: must be {HEADER_LENGTH}")]
     HeaderLength(i32),
     /// The log kind is unknown.
-    #[error("log kind {0} in log metadata: it is 0 (concurrent), 1 (exclusive) or 2 (image)")]
+    #[error("log kind {0} in log metadata: must be 0 (concurrent), 1 (exclusive) or 2 (image)")]
     Kind(u8),
     /// A publication's tail contradicts the active term count.
     #[error(
-        "raw tail {raw_tail:#x} in log metadata: with an active term count of {active_term_count} its term id is {term_id}, its offset a multiple of 32 in the term"
+        "raw tail {raw_tail:#x} in log metadata: with an active term count of {active_term_count} its term id must be {term_id} and its offset a multiple of 32 within the term"
     )]
     Tail {
         /// The raw tail of the active partition.
@@ -366,7 +366,7 @@ pub enum LogError {
         term_id: i32,
     },
     /// A position is outside the stream's range or is not frame-aligned.
-    #[error("position {position}: a position is a multiple of 32 from 0 to {max}")]
+    #[error("position {position}: must be a multiple of 32 from 0 to {max}")]
     Position {
         /// The requested position.
         position: i64,
@@ -374,7 +374,7 @@ pub enum LogError {
         max: i64,
     },
     /// The requested handle does not exist for this kind of log.
-    #[error("{handle} of a log of kind {kind:?}")]
+    #[error("a log of kind {kind:?} has no {handle}")]
     WrongKind {
         /// The name of the requested handle.
         handle: &'static str,
@@ -382,7 +382,7 @@ pub enum LogError {
         kind: Kind,
     },
     /// The handle exists only once per attached log, and has already been taken.
-    #[error("{0} was handed out before: there is one per log")]
+    #[error("the {0} was already taken: a log has only one")]
     HandedOut(&'static str),
     /// An offset lies outside the memory region.
     #[error(transparent)]

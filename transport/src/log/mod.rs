@@ -79,7 +79,7 @@
 
 #![expect(
     unsafe_code,
-    reason = "slices of shared memory are made here and nowhere else in this crate"
+    reason = "this is the only module of the crate that creates slices of shared memory"
 )]
 
 mod append;

@@ -95,6 +95,6 @@ impl Scanner {
     pub fn span(&self, position: i64, length: i32) -> Span {
         self.terms
             .span(position, length)
-            .expect("the bytes are cut at the end of their term")
+            .expect("the span is clamped to its term")
     }
 }

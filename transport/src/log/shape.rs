@@ -260,9 +260,7 @@ impl RawTail {
 
 /// The error for an invalid term length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "term length {0}: a term length is a power of two from {TERM_MIN_LENGTH} to {TERM_MAX_LENGTH}"
-)]
+#[error("term length {0}: must be a power of two from {TERM_MIN_LENGTH} to {TERM_MAX_LENGTH}")]
 pub struct BadTermLength(pub i32);
 
 #[cfg(test)]
@@ -365,7 +363,7 @@ mod tests {
         }
         assert_eq!(
             BadTermLength(100_000).to_string(),
-            "term length 100000: a term length is a power of two from 65536 to 1073741824"
+            "term length 100000: must be a power of two from 65536 to 1073741824"
         );
     }
 }

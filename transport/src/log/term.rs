@@ -10,7 +10,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "frame words lie at computed offsets; a checked handle per frame would count references on the data path"
+    reason = "frame words lie at computed offsets; a checked handle per frame would add reference counting to the data path"
 )]
 
 use std::{

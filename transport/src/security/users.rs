@@ -26,7 +26,7 @@ pub enum UsersError {
     #[error("{0}")]
     File(&'static str),
     /// A line is invalid. The error omits the line's text, which may contain a password.
-    #[error("line {line}: {fault}; allowed is NAME:HASH as `htpasswd -B` writes it")]
+    #[error("line {line}: {fault}; expected NAME:HASH as written by `htpasswd -B`")]
     Line {
         /// The line number, starting at 1.
         line: usize,
@@ -42,7 +42,7 @@ impl Users {
     /// [`UsersError`] for the first invalid line, or if the file is not UTF-8 or has no users.
     pub fn parse(file: &[u8]) -> Result<Self, UsersError> {
         let text = std::str::from_utf8(file)
-            .map_err(|_| UsersError::File("it is no UTF-8 text; allowed are lines NAME:HASH"))?;
+            .map_err(|_| UsersError::File("the file is not UTF-8; expected NAME:HASH lines"))?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut hashes = BTreeMap::new();
         for (at, line) in text.lines().enumerate() {
@@ -56,12 +56,12 @@ impl Users {
             };
             let (name, hash) = read_line(line).map_err(refuse)?;
             if hashes.insert(name.to_owned(), hash.to_owned()).is_some() {
-                return Err(refuse(format!("`{name}` is there twice")));
+                return Err(refuse(format!("`{name}` is listed twice")));
             }
         }
         let first = hashes.values().next().cloned();
         let first = first.ok_or(UsersError::File(
-            "it has no user, so nobody could connect; allowed are lines NAME:HASH",
+            "the file has no users, so no client could connect; expected NAME:HASH lines",
         ))?;
         Ok(Self { hashes, first })
     }
@@ -86,14 +86,14 @@ impl std::fmt::Debug for Users {
 fn read_line(line: &str) -> Result<(&str, &str), String> {
     let (name, hash) = line.split_once(':').ok_or("there is no `:`")?;
     if name.is_empty() {
-        return Err("there is no name".to_owned());
+        return Err("the user name is empty".to_owned());
     }
     let parts = HashParts::from_str(hash)
-        .map_err(|_| format!("what follows `{name}:` is no bcrypt hash"))?;
+        .map_err(|_| format!("the text after `{name}:` is not a bcrypt hash"))?;
     let cost = parts.get_cost();
     if !(4..=COST_MAX).contains(&cost) {
         return Err(format!(
-            "the hash of `{name}` has a cost of {cost}, and 4 to {COST_MAX} can be checked in time"
+            "the hash of `{name}` has a cost of {cost}, but the cost must be from 4 to {COST_MAX}"
         ));
     }
     Ok((name, hash))
@@ -137,14 +137,14 @@ mod tests {
         let dear = good.replace("$04$", "$17$");
         for (file, fault) in [
             ("\nann".to_owned(), "line 2: there is no `:`"),
-            (format!(":{good}"), "line 1: there is no name"),
+            (format!(":{good}"), "line 1: the user name is empty"),
             (
                 "ann:secret".to_owned(),
-                "line 1: what follows `ann:` is no bcrypt hash",
+                "line 1: the text after `ann:` is not a bcrypt hash",
             ),
             (
                 "ann:$apr1$x$y".to_owned(),
-                "line 1: what follows `ann:` is no bcrypt hash",
+                "line 1: the text after `ann:` is not a bcrypt hash",
             ),
             (
                 format!("ann:{dear}"),
@@ -152,13 +152,13 @@ mod tests {
             ),
             (
                 format!("ann:{good}\nann:{good}"),
-                "line 2: `ann` is there twice",
+                "line 2: `ann` is listed twice",
             ),
-            ("# nobody\n".to_owned(), "it has no user"),
+            ("# nobody\n".to_owned(), "the file has no users"),
         ] {
             let refused = Users::parse(file.as_bytes()).unwrap_err().to_string();
             assert!(refused.starts_with(fault), "{refused}");
-            assert!(refused.contains("allowed") && !refused.contains("secret"));
+            assert!(refused.contains("expected") && !refused.contains("secret"));
         }
         assert!(Users::parse(b"\xff\xfe").is_err());
     }

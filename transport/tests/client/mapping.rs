@@ -84,7 +84,10 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
     let mut subscription = aeron.async_add_subscription(CHANNEL, 1, handlers).unwrap();
     let mut publication = aeron.async_add_publication(CHANNEL, 1).unwrap();
     others();
-    let mut subscription = subscription.poll().unwrap().expect("it needs no chore");
+    let mut subscription = subscription
+        .poll()
+        .unwrap()
+        .expect("a subscription needs no blocking operation");
     let log = dir.join("publications");
     let of_driver = mappings_below(&log);
     assert!(

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "threads and a driver live in real time"
+    reason = "these threads and the driver run in real time"
 )]
 
 use std::{thread, time::Duration};

@@ -250,7 +250,7 @@ fn events_that_no_driver_sends_harm_nobody() {
                 limit_counter_id: -1,
                 ..answer
             },
-            "counter id -1 from the driver: ids go from 0 to 8191",
+            "counter id -1 from the driver is not in the range 0 to 8191",
         ),
         (
             PublicationReady {

@@ -5,7 +5,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the names stand in for a file system, which processes share"
+    reason = "the map emulates a file system, which processes share"
 )]
 
 use std::{

@@ -3,7 +3,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the driver that tests share is asked by one at a time"
+    reason = "tests take turns using the shared driver"
 )]
 
 use std::{

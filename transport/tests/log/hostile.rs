@@ -110,25 +110,25 @@ fn metadata_that_no_log_has_is_refused() {
     };
     assert_eq!(
         refused(276, 65_537),
-        "term length 65537: a term length is a power of two from 65536 to 1073741824"
+        "term length 65537: must be a power of two from 65536 to 1073741824"
     );
     assert_eq!(
         refused(276, 1 << 30),
-        "log of 200704 bytes: a log with these terms has at least 3221229568"
+        "log of 200704 bytes: its term length requires at least 3221229568"
     );
     assert_eq!(
         refused(280, 1000),
-        "page size 1000 in log metadata: a page size is a power of two from 4096 to 1073741824"
+        "page size 1000 in log metadata: must be a power of two from 4096 to 1073741824"
     );
     for mtu in [-32, 0, 32, 1400, 65_536] {
         assert_eq!(
             refused(272, mtu),
-            format!("MTU {mtu} in log metadata: an MTU is a multiple of 32 from 64 to 65504")
+            format!("MTU {mtu} in log metadata: must be a multiple of 32 from 64 to 65504")
         );
     }
     assert_eq!(
         refused(268, 24),
-        "header length 24 in log metadata: it is 32"
+        "header length 24 in log metadata: must be 32"
     );
     assert!(refused(496, 3 << 8).starts_with("log kind 3 in log metadata"));
     assert_eq!(

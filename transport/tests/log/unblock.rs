@@ -242,7 +242,7 @@ fn handles_are_given_out_once_and_to_their_kind_of_log() {
     assert_eq!(
         log(Kind::Image).take_cleaner(65).unwrap_err().to_string(),
         format!(
-            "position 65: a position is a multiple of 32 from 0 to {}",
+            "position 65: must be a multiple of 32 from 0 to {}",
             TERM << 31
         )
     );
@@ -250,6 +250,6 @@ fn handles_are_given_out_once_and_to_their_kind_of_log() {
     assert!(image.tails().is_err());
     assert_eq!(
         image.concurrent_appender().unwrap_err().to_string(),
-        "concurrent appender of a log of kind Image"
+        "a log of kind Image has no concurrent appender"
     );
 }

@@ -479,7 +479,7 @@ impl Core {
     /// Fails a request to which the driver sent the wrong type of response.
     fn wrong_answer(&mut self, correlation_id: i64, ask: Ask) {
         let why = format!(
-            "the answer to command {correlation_id} ({ask:?}) is one to another kind of command"
+            "the response to command {correlation_id} ({ask:?}) has the wrong type for that command"
         );
         ask.fail(ClientError::Malformed { what: "event", why });
     }
