@@ -21,244 +21,281 @@ use crate::{
     uri::{Inferable, PublicationDefaults, SubscriptionDefaults, UntetheredTimeouts},
 };
 
-/// Largest term, largest window, largest page: 1 GiB.
+/// The maximum length of a term, a window or a page: 1 GiB.
 const GIB: u64 = 1 << 30;
 
 settings! {
-    /// What a process may choose about its media driver. Names and defaults are Aeron's; a value out of range is refused,
-    /// where Aeron clamps it in silence.
+    /// The settings of a media driver.
+    ///
+    /// The names and defaults are Aeron's. A value that is out of range is rejected, whereas Aeron
+    /// silently clamps it.
     pub struct DriverSettings {
-        /// Directory of the driver: its CnC file and log buffers. Empty: `/dev/shm/aeron-<user>`.
+        /// The directory for the driver's CnC file and log buffers. If empty,
+        /// `/dev/shm/aeron-<user>` is used.
         pub dir: Option<PathBuf> = "", env "AERON_DIR", allowed "a path";
-        /// Start over in a directory whose driver is dead without keeping its errors, whatever its CnC file is. A driver that
-        /// lives is never started over.
+        /// Whether to delete a dead driver's files at startup without saving its errors, even if
+        /// its CnC file is unrecognised. The files of a driver that is known to be running are
+        /// never deleted.
         pub dir_delete_on_start: bool = "false", env "AERON_DIR_DELETE_ON_START", allowed "true or false";
-        /// Remove the driver's files, and the directory if nothing else is in it, when the driver stops.
+        /// Whether to remove the driver's files at shutdown, and also the directory if it is then
+        /// empty.
         pub dir_delete_on_shutdown: bool = "false", env "AERON_DIR_DELETE_ON_SHUTDOWN", allowed "true or false";
-        /// Bytes of the ring that carries clients' commands, with or without its trailer of 768.
+        /// The length of the ring buffer for client commands, with or without its 768-byte trailer.
         pub conductor_buffer_length: Bytes = "1m", env "AERON_CONDUCTOR_BUFFER_LENGTH",
             allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(&capacity(*v, ring::TRAILER_LEN), 1 << 20, GIB);
-        /// Bytes of the broadcast buffer that carries events to clients, with or without its trailer of 128.
+        /// The length of the broadcast buffer for events to clients, with or without its 128-byte
+        /// trailer.
         pub clients_buffer_length: Bytes = "1m", env "AERON_CLIENTS_BUFFER_LENGTH",
             allowed "a power of two from 1m to 1g" if |v: &Bytes| is_power(&capacity(*v, broadcast::TRAILER_LEN), 1 << 20, GIB);
-        /// Bytes of the counters' values; their metadata has four times as many.
+        /// The length of the buffer for counter values. The metadata buffer is four times as long.
         pub counters_buffer_length: Bytes = "8m", env "AERON_COUNTERS_BUFFER_LENGTH",
             allowed "1m to 500m" if |v: &Bytes| (1 << 20..=500 << 20).contains(&v.0);
-        /// Bytes of the error log.
+        /// The length of the error log buffer.
         pub error_buffer_length: Bytes = "4m", env "AERON_ERROR_BUFFER_LENGTH",
             allowed "4m to 1g" if |v: &Bytes| (4 << 20..=GIB).contains(&v.0);
-        /// After how long without a heartbeat a client is given up.
+        /// The time without a heartbeat after which a client times out.
         pub client_liveness_timeout: Nanos = "10s", env "AERON_CLIENT_LIVENESS_TIMEOUT",
             allowed "a duration";
-        /// Term length of network publications.
+        /// The default term length of network publications.
         pub term_buffer_length: Bytes = "16m", env "AERON_TERM_BUFFER_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| is_power(v, 65_536, GIB);
-        /// Term length of IPC publications.
+        /// The default term length of IPC publications.
         pub ipc_term_buffer_length: Bytes = "64m", env "AERON_IPC_TERM_BUFFER_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| is_power(v, 65_536, GIB);
-        /// Whether the pages of log buffers are allocated at their first touch.
+        /// Whether log buffers are sparse files, whose pages are allocated when first touched.
         pub term_buffer_sparse_file: bool = "true", env "AERON_TERM_BUFFER_SPARSE_FILE", allowed "true or false";
-        /// Whether a log buffer is refused when its file system has not as much room as it may come to take.
+        /// Whether to reject a new log buffer if the file system has less free space than its full
+        /// length.
         pub perform_storage_checks: bool = "true", env "AERON_PERFORM_STORAGE_CHECKS", allowed "true or false";
-        /// From how few free bytes on storage counts as low: a warning is left in the error log, and log buffers are no longer
-        /// sparse.
+        /// The free space at or below which storage counts as low. The driver then records a
+        /// warning in the error log, and new log buffers are not sparse.
         pub low_file_store_warning_threshold: Bytes = "160m", env "AERON_LOW_FILE_STORE_WARNING_THRESHOLD",
             allowed "a number of bytes";
-        /// Page size that lengths of files are rounded up to.
+        /// The page size to which file lengths are rounded up.
         pub file_page_size: Bytes = "4k", env "AERON_FILE_PAGE_SIZE",
             allowed "a power of two from 4k to 1g" if |v: &Bytes| is_power(v, 4_096, GIB);
-        /// Whether spies alone make a network publication connected.
+        /// Whether a network publication counts as connected when it has only spies.
         pub spies_simulate_connection: bool = "false", env "AERON_SPIES_SIMULATE_CONNECTION", allowed "true or false";
-        /// Largest datagram of network publications, header included.
+        /// The maximum datagram length of network publications, including the frame header.
         pub mtu_length: Bytes = "1408", env "AERON_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if is_mtu;
-        /// Largest frame of IPC publications, header included.
+        /// The maximum frame length of IPC publications, including the frame header.
         pub ipc_mtu_length: Bytes = "1408", env "AERON_IPC_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if is_mtu;
-        /// Bytes a network publisher may be ahead of its slowest consumer; 0 means half a term.
+        /// The number of bytes that a network publisher may be ahead of its slowest consumer. 0
+        /// means half a term.
         pub publication_term_window_length: Bytes = "0", env "AERON_PUBLICATION_TERM_WINDOW_LENGTH",
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
-        /// Bytes an IPC publisher may be ahead of its slowest consumer; 0 means half a term, and short terms whole.
+        /// The number of bytes that an IPC publisher may be ahead of its slowest subscriber. 0
+        /// means half a term, or a whole term of up to 1m if only Taranis clients publish.
         pub ipc_publication_term_window_length: Bytes = "0", env "AERON_IPC_PUBLICATION_TERM_WINDOW_LENGTH",
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
-        /// How long a closed network publication stays, for the sake of late NAKs.
+        /// How long a closed network publication lingers to serve late NAKs.
         pub publication_linger_timeout: Nanos = "5s", env "AERON_PUBLICATION_LINGER_TIMEOUT",
             allowed "a duration";
-        /// After how long a claim that its publisher left open is turned into padding.
+        /// The time after which a publisher's uncommitted claim is replaced with padding.
         pub publication_unblock_timeout: Nanos = "15s", env "AERON_PUBLICATION_UNBLOCK_TIMEOUT",
             allowed "a duration";
-        /// After how long without a status message a receiver counts as gone.
+        /// The time without a status message after which a receiver counts as disconnected.
         pub publication_connection_timeout: Nanos = "5s", env "AERON_PUBLICATION_CONNECTION_TIMEOUT",
             allowed "a duration";
-        /// Receive buffer of sockets; 0 leaves the system's default.
+        /// The socket receive buffer size (`SO_RCVBUF`). 0 keeps the OS default.
         pub socket_so_rcvbuf: Bytes = "128k", env "AERON_SOCKET_SO_RCVBUF",
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
-        /// Send buffer of sockets; 0 leaves the system's default.
+        /// The socket send buffer size (`SO_SNDBUF`). 0 keeps the OS default.
         pub socket_so_sndbuf: Bytes = "0", env "AERON_SOCKET_SO_SNDBUF",
             allowed "0 to 1g" if |v: &Bytes| v.0 <= GIB;
-        /// Whether the kernel cuts and joins datagrams (GSO, GRO). Without, each is sent and received by itself, as in Aeron.
+        /// Whether the kernel segments and coalesces datagrams (GSO and GRO). If false, each
+        /// datagram is sent and received individually, as in Aeron.
         pub socket_offload: bool = "true", env "TARANIS_SOCKET_OFFLOAD", allowed "true or false";
-        /// Whether terms are zeroed just ahead of what is written, by who writes it: the receiver, and our clients with an exclusive publication.
-        /// Without, the conductor zeroes all of them behind their readers, as Aeron's does.
+        /// Whether writers zero terms just ahead of their writes. This applies to the receiver and
+        /// to exclusive publications of Taranis clients. If false, the conductor zeroes all terms
+        /// behind their readers, as in Aeron.
         pub clean_ahead: bool = "true", env "TARANIS_CLEAN_AHEAD", allowed "true or false";
-        /// How often a receiver tells of room while a window is used up; Aeron's do it 4 times.
+        /// The number of status messages that a receiver sends per window of consumed data. Aeron
+        /// sends 4.
         pub status_messages_per_window: i32 = "8", env "TARANIS_STATUS_MESSAGES_PER_WINDOW",
             allowed "4 to 64" if |count: &i32| (4..=64).contains(count);
-        /// Hops that multicast may take, where a channel has no `ttl`; 0 leaves the system's default.
+        /// The multicast time to live, in hops, for channels without `ttl`. 0 keeps the OS default.
         pub socket_multicast_ttl: u8 = "0", env "AERON_SOCKET_MULTICAST_TTL", allowed "0 to 255";
-        /// Longest time between two status messages of an image.
+        /// The maximum time between two status messages of an image.
         pub rcv_status_message_timeout: Nanos = "200ms", env "AERON_RCV_STATUS_MESSAGE_TIMEOUT",
             allowed "a duration";
-        /// Receive window of a new image.
+        /// The initial receiver window of an image.
         pub rcv_initial_window_length: Bytes = "128k", env "AERON_RCV_INITIAL_WINDOW_LENGTH",
             allowed "256 to 1g" if |v: &Bytes| (256..=GIB).contains(&v.0);
-        /// After how long without a packet an image ends.
+        /// The time without a packet after which an image ends.
         pub image_liveness_timeout: Nanos = "10s", env "AERON_IMAGE_LIVENESS_TIMEOUT",
             allowed "a duration";
-        /// How often time-outs are looked at.
+        /// The interval at which the conductor checks timeouts.
         pub timer_interval: Nanos = "1s", env "AERON_TIMER_INTERVAL",
             allowed "a duration";
-        /// After how long the id of a freed counter may be given out again.
+        /// The time after which the id of a freed counter may be reused.
         pub counters_free_to_reuse_timeout: Nanos = "1s", env "AERON_COUNTERS_FREE_TO_REUSE_TIMEOUT",
             allowed "a duration";
-        /// Whether losses are asked for again, where a channel does not say.
+        /// Whether receivers send NAKs for lost data, for channels without `reliable`.
         pub reliable_stream: bool = "true", env "AERON_RELIABLE_STREAM", allowed "true or false";
-        /// Whether subscribers hold a stream back, where a channel does not say.
+        /// Whether slow subscribers apply back pressure indefinitely, for channels without
+        /// `tether`.
         pub tether_subscriptions: bool = "true", env "AERON_TETHER_SUBSCRIPTIONS", allowed "true or false";
-        /// Whether an image that timed out comes back, where a channel does not say.
+        /// Whether a subscription rejoins a stream whose image timed out, for channels without
+        /// `rejoin`.
         pub rejoin_stream: bool = "true", env "AERON_REJOIN_STREAM", allowed "true or false";
-        /// How long an untethered subscriber may be out of its window.
+        /// How long an untethered subscriber may lag outside the window before it loses its image.
         pub untethered_window_limit_timeout: Nanos = "5s", env "AERON_UNTETHERED_WINDOW_LIMIT_TIMEOUT",
             allowed "a duration";
-        /// How long it then lingers; empty: as the window limit timeout.
+        /// How long an untethered subscriber lingers after it loses its image. If empty,
+        /// `untethered_window_limit_timeout` is used.
         pub untethered_linger_timeout: Option<Nanos> = "", env "AERON_UNTETHERED_LINGER_TIMEOUT", allowed "a duration";
-        /// How long it then rests.
+        /// How long an untethered subscriber rests after lingering, before it rejoins the stream.
         pub untethered_resting_timeout: Nanos = "10s", env "AERON_UNTETHERED_RESTING_TIMEOUT", allowed "a duration";
-        /// Images that one stream may have on one endpoint; further sessions are refused.
+        /// The maximum number of images per stream and endpoint. Further sessions are rejected.
         pub stream_session_limit: u32 = "2147483647", env "AERON_DRIVER_STREAM_SESSION_LIMIT",
             allowed "1 to 2147483647" if |v: &u32| (1..=i32::MAX as u32).contains(v);
-        /// Retransmissions of a group's publication that may be under way.
+        /// The maximum number of concurrent retransmissions of a multicast or multi-destination
+        /// publication.
         pub max_resend: u32 = "16", env "AERON_MAX_RESEND", allowed "1 to 256" if |v: &u32| (1..=256).contains(v);
-        /// How long a retransmission waits.
+        /// The delay between receiving a NAK and retransmitting the data.
         pub retransmit_unicast_delay: Nanos = "0ns", env "AERON_RETRANSMIT_UNICAST_DELAY", allowed "a duration";
-        /// For how long after a retransmission further NAKs for it are ignored.
+        /// How long after a retransmission further NAKs for the same data are ignored.
         pub retransmit_unicast_linger: Nanos = "10ms", env "AERON_RETRANSMIT_UNICAST_LINGER",
             allowed "a duration";
-        /// How long a unicast receiver waits before it sends a NAK.
+        /// The delay between detecting a gap and sending a NAK, for unicast streams.
         pub nak_unicast_delay: Nanos = "1us", env "AERON_NAK_UNICAST_DELAY",
             allowed "a duration";
-        /// By how much longer it waits before it sends the NAK again.
+        /// The delay before a unicast NAK is repeated, as a multiple of `nak_unicast_delay`.
         pub nak_unicast_retry_delay_ratio: i64 = "100", env "AERON_NAK_UNICAST_RETRY_DELAY_RATIO",
             allowed "1 to 1000000" if |v: &i64| (1..=1_000_000).contains(v);
-        /// Receivers that a multicast group is assumed to have, for spreading their NAKs.
+        /// The assumed number of receivers in a multicast group, used to randomise NAK delays.
         pub nak_multicast_group_size: u32 = "10", env "AERON_NAK_MULTICAST_GROUP_SIZE",
             allowed "a number from 1" if |v: &u32| *v >= 1;
-        /// Longest delay of a multicast NAK.
+        /// The maximum delay of a multicast NAK.
         pub nak_multicast_max_backoff: Nanos = "10ms", env "AERON_NAK_MULTICAST_MAX_BACKOFF",
             allowed "a duration";
-        /// After how long without a status message a receiver no longer counts for flow control.
+        /// The time without a status message after which `min` and `tagged` flow control drop a
+        /// receiver.
         pub flow_control_receiver_timeout: Nanos = "5s", env "AERON_FLOW_CONTROL_RECEIVER_TIMEOUT", allowed "a duration";
-        /// Receivers without which a group's publication is not connected.
+        /// The number of receivers that a publication with `min` or `tagged` flow control needs in
+        /// order to be connected.
         pub flow_control_group_min_size: i32 = "0", env "AERON_FLOW_CONTROL_GROUP_MIN_SIZE",
             allowed "a number from 0" if |v: &i32| *v >= 0;
-        /// The receivers that a group's publication waits for, where its flow control goes by tags and its channel names none.
+        /// The group tag of the receivers that `tagged` flow control waits for, if the channel
+        /// specifies no tag.
         pub flow_control_group_tag: i64 = "-1", env "AERON_FLOW_CONTROL_GROUP_TAG", allowed "a 64-bit number";
-        /// What subscriptions tell such publications to be, where their channel has no `gtag`. Empty: nothing.
+        /// The group tag that receivers send in status messages, for channels without `gtag`. If
+        /// empty, no tag is sent.
         pub receiver_group_tag: Option<i64> = "", env "AERON_RECEIVER_GROUP_TAG", allowed "a 64-bit number";
-        /// How fast a group's publication goes whose channel has no `fc`.
+        /// The flow control strategy of multicast and multi-destination publications, for channels
+        /// without `fc`.
         pub multicast_flow_control: GroupFlowControl = "multicast_max", env "AERON_MULTICAST_FLOWCONTROL_SUPPLIER",
             allowed "multicast_max, multicast_min or multicast_tagged";
-        /// How receivers' windows follow the network: as channels say (`cc`), or the same for all.
+        /// The congestion control of receivers. With `default`, each channel chooses with `cc`. The
+        /// other values apply to all channels.
         pub congestion_control: CongestionSupplier = "default", env "AERON_CONGESTIONCONTROL_SUPPLIER",
             allowed "default, static or cubic";
-        /// Whether round trips are measured for windows that follow the network.
+        /// Whether CUBIC congestion control measures the round-trip time.
         pub cubic_measure_rtt: bool = "false", env "AERON_CUBICCONGESTIONCONTROL_MEASURERTT", allowed "true or false";
-        /// What a round trip is taken for until one is measured.
+        /// The round-trip time that CUBIC assumes until one is measured.
         pub cubic_initial_rtt: Nanos = "100us", env "AERON_CUBICCONGESTIONCONTROL_INITIALRTT", allowed "a duration";
-        /// Whether such windows grow at least as fast as TCP's.
+        /// Whether CUBIC windows grow at least as fast as standard TCP windows.
         pub cubic_tcp_mode: bool = "false", env "AERON_CUBICCONGESTIONCONTROL_TCPMODE", allowed "true or false";
-        /// Lowest of the session ids that are never given out unasked.
+        /// The lowest of the reserved session ids, which the driver never assigns automatically.
         pub publication_reserved_session_id_low: i32 = "-1", env "AERON_PUBLICATION_RESERVED_SESSION_ID_LOW",
             allowed "a 32-bit number";
-        /// Highest of them.
+        /// The highest of the reserved session ids, which the driver never assigns automatically.
         pub publication_reserved_session_id_high: i32 = "1000", env "AERON_PUBLICATION_RESERVED_SESSION_ID_HIGH",
             allowed "a 32-bit number";
-        /// How old the heartbeat in a directory must be for its driver to count as dead, in milliseconds.
+        /// The age in milliseconds beyond which an existing driver's heartbeat means that the
+        /// driver is dead.
         pub driver_timeout: Millis = "10000", env "AERON_DRIVER_TIMEOUT",
             allowed "a whole number of milliseconds, at least 1" if |v: &Millis| v.0 >= 1;
-        /// How often names are looked for that lead to somebody who says nothing for 5 s, to be looked up again; 0 for never.
+        /// The interval at which the hostnames of peers that have been silent for 5 s are
+        /// re-resolved. 0 disables re-resolution.
         pub reresolution_check_interval: Nanos = "1s", env "AERON_DRIVER_RERESOLUTION_CHECK_INTERVAL", allowed "a duration";
-        /// Who knows where names lead: the system; other drivers, then the system; or, for tests, a table.
+        /// The name resolver. `default` uses the OS, `driver` uses gossip between drivers and then
+        /// the OS, and `csv_table` uses a fixed table, for tests.
         pub name_resolver_supplier: NameResolver = "default", env "AERON_NAME_RESOLVER_SUPPLIER", allowed "default, driver or csv_table";
-        /// The table: `name,host,other host`, with `|` between rows. Names lead to the first host until their counters say otherwise.
+        /// The table for the `csv_table` resolver, as rows of `name,host,other host` separated by
+        /// `|`. Each name resolves to its first host until its counter is changed.
         pub name_resolver_init_args: Option<String> = "", env "AERON_NAME_RESOLVER_INIT_ARGS", allowed "a text";
-        /// Look-ups of names that take longer than this are counted.
+        /// Name lookups that take longer than this are counted in a system counter.
         pub name_resolver_threshold: Threshold = "5s", env "AERON_DRIVER_NAME_RESOLVER_THRESHOLD", allowed "a duration";
-        /// The name by which other drivers know this one. Empty: none.
+        /// The name under which other drivers can resolve this driver. If empty, the driver has no
+        /// name.
         pub resolver_name: Option<String> = "", env "AERON_DRIVER_RESOLVER_NAME", allowed "a name";
-        /// Where it hears of other drivers' names; it does if this is set. Empty: nowhere.
+        /// The local address and port for name gossip with other drivers. If empty, gossip is
+        /// disabled.
         pub resolver_interface: Option<String> = "", env "AERON_DRIVER_RESOLVER_INTERFACE", allowed "an address and a port, as 0.0.0.0:8050";
-        /// Drivers that are told of this one, and so tell it of others.
+        /// The drivers that this driver contacts first, to announce its name and learn those of
+        /// others.
         pub resolver_bootstrap_neighbor: Option<String> = "", env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR",
             allowed "up to 20 hosts with ports, as a:8050,b:8050";
-        /// After how long without a word of it another driver is forgotten.
+        /// The time without a gossip update after which another driver and its name are forgotten.
         pub resolver_neighbor_timeout: Nanos = "10s", env "AERON_DRIVER_RESOLVER_NEIGHBOR_TIMEOUT",
             allowed "a duration from 1ms" if is_millis;
-        /// How often this driver tells its own name.
+        /// The interval at which this driver announces its own name to its neighbours.
         pub resolver_self_resolution_interval: Nanos = "1s", env "AERON_DRIVER_RESOLVER_SELF_RESOLUTION_INTERVAL",
             allowed "a duration from 1ms" if is_millis;
-        /// How often it tells what it heard of others.
+        /// The interval at which this driver forwards the names of other drivers to its neighbours.
         pub resolver_neighbor_resolution_interval: Nanos = "2s", env "AERON_DRIVER_RESOLVER_NEIGHBOR_RESOLUTION_INTERVAL",
             allowed "a duration from 1ms" if is_millis;
-        /// How often those that it was told to know are looked up, while they are not heard.
+        /// The interval at which the hostnames of unresponsive bootstrap neighbours are
+        /// re-resolved.
         pub resolver_bootstrap_neighbor_resolution_interval: Nanos = "10s",
             env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR_RESOLUTION_INTERVAL", allowed "a duration from 1ms" if is_millis;
-        /// Whether receivers spread their NAKs as members of a group do, where their channel has no `group`.
+        /// Whether receivers randomise their NAK delays as multicast receivers do, for channels
+        /// without `group`.
         pub receiver_group_consideration: Inferable = "infer", env "AERON_RECEIVER_GROUP_CONSIDERATION", allowed "true, false or infer";
-        /// Ports for publications whose `control` has port 0. With `0 0` the system chooses.
+        /// The port range for publications whose `control` address has port 0. With `0 0`, the OS
+        /// chooses.
         pub sender_wildcard_port_range: PortRange = "0 0", env "AERON_SENDER_WILDCARD_PORT_RANGE",
             allowed "the lowest and the highest port, as 20700 20799, or 0 0";
-        /// Ports for subscriptions and their destinations that name none. With `0 0` the system chooses.
+        /// The port range for subscriptions and receive destinations with port 0. With `0 0`, the
+        /// OS chooses.
         pub receiver_wildcard_port_range: PortRange = "0 0", env "AERON_RECEIVER_WILDCARD_PORT_RANGE",
             allowed "the lowest and the highest port, as 20700 20799, or 0 0";
-        /// Duty cycles of the conductor that take longer than this are counted.
+        /// Conductor duty cycles that take longer than this are counted in a system counter.
         pub conductor_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
-        /// The same for the sender.
+        /// Sender duty cycles that take longer than this are counted in a system counter.
         pub sender_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_SENDER_CYCLE_THRESHOLD", allowed "a duration";
-        /// The same for the receiver.
+        /// Receiver duty cycles that take longer than this are counted in a system counter.
         pub receiver_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_RECEIVER_CYCLE_THRESHOLD", allowed "a duration";
-        /// Bytes of the loss report. An image that has had a gap takes about 128.
+        /// The length of the loss report. Each image that has had a gap takes about 128 bytes.
         pub loss_report_buffer_length: Bytes = "1m", env "AERON_LOSS_REPORT_BUFFER_LENGTH",
             allowed "1k to 1g" if |v: &Bytes| (1_024..=GIB).contains(&v.0);
-        /// For tests: who drops datagrams that come in. Empty: nobody.
+        /// The interceptors that drop incoming datagrams, for testing. If empty, nothing is
+        /// dropped.
         pub incoming_interceptors: Option<String> = "", env "AERON_UDP_CHANNEL_INCOMING_INTERCEPTORS",
             allowed "loss, fixed-loss or multi-gap-loss, joined by commas";
-        /// What `loss` drops: by chance, frames of the types whose bits are in the mask.
+        /// The arguments of the `loss` interceptor, which randomly drops frames whose type bit is
+        /// set in the mask.
         pub loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_LOSS_ARGS",
             allowed "a text as rate=0.2|seed=1|recv-msg-mask=0xF";
-        /// What `fixed-loss` drops: the data of one term up to offset plus length, once.
+        /// The arguments of the `fixed-loss` interceptor, which drops the data of one term up to
+        /// offset plus length, once.
         pub fixed_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_FIXED_LOSS_ARGS",
             allowed "a text as term-id=0|term-offset=0|length=4096";
-        /// What `multi-gap-loss` drops: the data of one term at each multiple of the radix, once.
+        /// The arguments of the `multi-gap-loss` interceptor, which drops the data of one term at
+        /// each multiple of the radix, once.
         pub multi_gap_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_MULTI_GAP_LOSS_ARGS",
             allowed "a text as term-id=0|gap-radix=4096|gap-length=128|total-gaps=10";
-        /// Events that are logged. Empty: none.
+        /// The events to write to the event log. If empty, the event log is disabled.
         pub event_log: Option<String> = "", env "AERON_EVENT_LOG",
             allowed "all, admin, names as FRAME_IN, their numbers or a mask as 0x6, joined by commas";
-        /// Those of them that are not.
+        /// The events to exclude from those that `event_log` enables.
         pub event_log_disable: Option<String> = "", env "AERON_EVENT_LOG_DISABLE", allowed "a list as for event_log";
-        /// Whether clients may end the driver.
+        /// Whether clients may terminate the driver.
         pub termination_validator: TerminationRule = "deny", env "AERON_DRIVER_TERMINATION_VALIDATOR", allowed "allow or deny";
     }
 }
 
-/// What the driver says to a client that asks for its end (spec 02 §1.8).
+/// The driver's policy for termination requests from clients (spec 02 §1.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TerminationRule {
-    /// No.
+    /// Ignores all termination requests.
     #[default]
     Deny,
-    /// Yes, whatever the token is.
+    /// Accepts all termination requests, whatever their token.
     Allow,
 }
 
@@ -301,7 +338,8 @@ impl Setting for Inferable {
 }
 
 impl DriverSettings {
-    /// These, with a microsecond where Aeron has it for less (spec 04 §4.1): scripts set such a time-out to 0 to be rid of it.
+    /// Returns the settings with their timeouts raised to at least one microsecond, as Aeron does
+    /// (spec 04 §4.1). Scripts set such timeouts to 0 to eliminate the wait.
     pub(super) fn raised(mut self) -> Self {
         for timeout in [
             &mut self.client_liveness_timeout,
@@ -320,7 +358,7 @@ impl DriverSettings {
         self
     }
 
-    /// Contradictions between settings (spec 04 §3.2.5, §6.6).
+    /// Returns an error for each setting that conflicts with another (spec 04 §3.2.5, §6.6).
     pub fn contradictions(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let mut longer = |name: &str, value: Nanos, than: &str, limit: Nanos| {
@@ -375,7 +413,8 @@ impl DriverSettings {
         errors
     }
 
-    /// With these, every channel that does not say otherwise would be refused.
+    /// Returns errors for socket buffers that are too small for the default window or MTU. With
+    /// such buffers, every channel that uses the defaults would be rejected.
     fn buffers_too_small(&self) -> impl Iterator<Item = ConfigError> {
         let fits = |name: &str, length: Bytes, buffer: &str, room: Bytes| {
             let text = format!("{name} must fit into {buffer}: {length} is more than {room}");
@@ -392,7 +431,7 @@ impl DriverSettings {
         window.into_iter().chain(mtu)
     }
 
-    /// Lengths of the CnC file's sections.
+    /// Returns the lengths of the CnC file's sections.
     pub(crate) fn cnc_lengths(&self) -> Lengths {
         Lengths {
             to_driver: capacity(self.conductor_buffer_length, ring::TRAILER_LEN).0 as usize
@@ -441,12 +480,13 @@ impl DriverSettings {
     }
 }
 
-/// A checked length as the formats carry it: every range above ends at 1 GiB.
+/// Converts a validated length to the `i32` of the wire and file formats. No allowed length exceeds
+/// 1 GiB.
 pub(crate) fn length(bytes: Bytes) -> i32 {
     i32::try_from(bytes.0).unwrap_or(i32::MAX)
 }
 
-/// A buffer's length without its trailer, which Aeron's variables count in.
+/// Returns a buffer's length without its trailer, which Aeron's environment variables include.
 fn capacity(length: Bytes, trailer: usize) -> Bytes {
     if length.0.is_power_of_two() {
         length
@@ -473,7 +513,8 @@ mod tests {
 
     use super::*;
 
-    /// 04 §4.2: Aeron's defaults hold together, and its file has 48,238,592 bytes (01 §8).
+    /// The defaults are consistent (04 §4.2), and give a CnC file of Aeron's length, 48,238,592
+    /// bytes (01 §8).
     #[test]
     fn defaults_are_aerons() {
         let settings = DriverSettings::default();
@@ -487,7 +528,7 @@ mod tests {
         );
     }
 
-    /// 04 §4.1
+    /// A timeout of 0 is raised to one microsecond (04 §4.1).
     #[test]
     fn a_time_out_of_nothing_is_taken_as_aeron_takes_it() {
         let mut settings = DriverSettings::default();

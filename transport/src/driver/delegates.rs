@@ -19,40 +19,44 @@ use super::{
 };
 use crate::uri::TimestampOffset;
 
-/// Commands that one queue holds.
+/// The number of messages that each queue holds.
 pub(crate) const QUEUE_CAPACITY: usize = 1024;
-/// Commands to one agent that a single client command, or a single event, can cause at most.
+/// The maximum number of commands to one agent that a single client command or event can produce.
 pub(crate) const FAN_OUT_MAX: usize = 64;
 
-/// Destinations of one endpoint, for sending or receiving. A datagram goes to all of them in one turn, whose queue is bounded.
+/// The maximum number of destinations of a send or receive endpoint. A datagram goes to all of them
+/// in one duty cycle, whose send queue is bounded.
 pub(crate) const DESTINATIONS_MAX: usize = 128;
 
 const _: () = assert!(DESTINATIONS_MAX <= SENDS_PER_TURN / 2);
 
-/// A send endpoint: a socket of the sender's, with the publications on it.
+/// The id of a send endpoint, which is one socket of the sender and the publications that use it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SendEndpointId(pub(crate) i64);
 
-/// A receive endpoint: a dispatcher of the receiver's, with one socket per destination.
+/// The id of a receive endpoint, which is one dispatcher of the receiver with a socket per
+/// destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReceiveEndpointId(pub(crate) i64);
 
-/// Conductor to sender.
+/// A command from the conductor to the sender.
 #[derive(Debug)]
 pub(crate) enum ToSender {
     AddEndpoint(Box<SendEndpointSeed>),
-    /// Answered by [`FromSender::EndpointClosed`], when its port is free.
+    /// Closes an endpoint. The sender replies with [`FromSender::EndpointClosed`] once the port is
+    /// free.
     RemoveEndpoint(SendEndpointId),
     AddPublication(Box<SenderSeed>),
-    /// Answered by [`FromSender::PublicationReleased`], when nothing of its log is in flight.
+    /// Removes a publication. The sender replies with [`FromSender::PublicationReleased`] once no
+    /// send from its log buffer is in flight.
     RemovePublication {
         registration_id: i64,
     },
-    /// For a publication with `control-mode=manual`.
+    /// Adds a destination to an endpoint with `control-mode=manual`.
     AddDestination {
         endpoint: SendEndpointId,
         registration_id: i64,
-        /// `None` until its name is known.
+        /// The address, or `None` if the hostname has not been resolved yet.
         address: Option<SocketAddr>,
         is_named: bool,
     },
@@ -60,7 +64,8 @@ pub(crate) enum ToSender {
         endpoint: SendEndpointId,
         registration_ids: Box<[i64]>,
     },
-    /// A name leads elsewhere: that of the endpoint's one target, or of a destination.
+    /// Changes the address of a destination, or of the endpoint's single target if `destination` is
+    /// `None`, after re-resolution.
     Redirect {
         endpoint: SendEndpointId,
         destination: Option<i64>,
@@ -68,7 +73,7 @@ pub(crate) enum ToSender {
     },
 }
 
-/// Sender to conductor.
+/// An event from the sender to the conductor.
 #[derive(Debug)]
 pub(crate) enum FromSender {
     EndpointClosed(SendEndpointId),
@@ -77,51 +82,53 @@ pub(crate) enum FromSender {
     },
     /// A receiver rejected a publication's image.
     PublicationError(Box<PublicationError>),
-    /// A publication of requests was told in which session they are answered.
+    /// A request publication has received the session id of its responses.
     ResponseSetup {
         subscription_id: i64,
         session_id: i32,
     },
-    /// A publication of responses has found its receiver.
+    /// A response publication has connected to its receiver.
     ResponseConnected {
         registration_id: i64,
     },
-    /// Nothing is heard from where a name leads: the endpoint's one target, or a destination.
+    /// A peer is silent, so its hostname should be re-resolved. The peer is a destination, or the
+    /// endpoint's single target if `destination` is `None`.
     Silent {
         endpoint: SendEndpointId,
         destination: Option<i64>,
     },
-    /// For the error log.
+    /// An error message for the error log.
     Problem(Box<str>),
 }
 
-/// What the sender needs for an endpoint.
+/// The data from which the sender creates an endpoint.
 #[derive(Debug)]
 pub(crate) struct SendEndpointSeed {
     pub(crate) id: SendEndpointId,
     pub(crate) socket: SocketToken,
     pub(crate) target: SendTarget,
-    /// Multicast, or several destinations: SETUPs say so.
+    /// Whether the endpoint is multicast or multi-destination, which SETUP frames flag.
     pub(crate) group: bool,
-    /// `mdc-num-dest`, for several destinations.
+    /// The `mdc-num-dest` counter of a multi-destination endpoint.
     pub(crate) destination_count: Option<Word64>,
 }
 
-/// Where an endpoint's datagrams go.
+/// The recipients of a send endpoint's datagrams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SendTarget {
-    /// To one address; on a connected socket the system knows it. Where a name leads may change, so that is named with each send.
+    /// A single address. The socket is not connected if the address came from a hostname, because
+    /// the address may change. Each send then specifies the address.
     One {
         address: SocketAddr,
         connected: bool,
     },
-    /// To the destinations that clients add.
+    /// The destinations that clients add.
     Manual,
-    /// To whoever sends status messages.
+    /// The receivers that send status messages to the endpoint.
     Dynamic,
 }
 
-/// The sender's half of a network publication, on its way.
+/// The data from which the sender creates its state for a network publication.
 #[derive(Debug)]
 pub(crate) struct SenderSeed {
     pub(crate) endpoint: SendEndpointId,
@@ -134,55 +141,57 @@ pub(crate) struct SenderSeed {
     pub(crate) settings: SenderSettings,
 }
 
-/// Counters that the sender's half writes, for whoever looks at them.
+/// The counters that the sender updates for a publication. They are only for monitoring.
 #[derive(Debug)]
 pub(crate) struct SenderCounters {
     pub(crate) position: Word64,
     pub(crate) limit: Word64,
     pub(crate) back_pressure: Word64,
     pub(crate) naks_received: Word64,
-    /// `fc-receivers`, where the strategy counts them.
+    /// The `fc-receivers` counter, if the flow control strategy tracks its receivers.
     pub(crate) receivers: Option<Word64>,
 }
 
-/// Settings of a network publication, checked by the conductor. (Lengths, MTU and term ids stand in the log's metadata.)
+/// The validated settings of a network publication. The term length, MTU and term ids are in the
+/// log's metadata instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SenderSettings {
     pub(crate) role: Role,
-    /// Where messages get the time at which they are sent.
+    /// The offset in each message at which the send timestamp is written, if any.
     pub(crate) timestamp: Option<TimestampOffset>,
     pub(crate) flow_control: FlowControlSettings,
-    /// Initial window assumed of a receiver, in bytes.
+    /// The initial window that a receiver is assumed to have, in bytes.
     pub(crate) initial_window: i32,
-    /// SETUP's time to live.
+    /// The time to live that SETUP frames report.
     pub(crate) ttl: u8,
     pub(crate) signal_eos: bool,
-    /// How long after the last data the end of the stream is told at the earliest.
+    /// The minimum time between sending the last data and signalling the end of the stream.
     pub(crate) end_delay_ns: i64,
     pub(crate) spies_simulate_connection: bool,
-    /// After how long without a status message a receiver counts as gone.
+    /// The time without a status message after which a receiver counts as disconnected.
     pub(crate) connection_timeout_ns: i64,
     pub(crate) retransmit_delay_ns: i64,
     pub(crate) retransmit_linger_ns: i64,
-    /// Retransmissions of a group's publication that may be under way.
+    /// The maximum number of concurrent retransmissions to a group of receivers.
     pub(crate) max_resend: usize,
-    /// How many initial windows one retransmission may have (`rrwm`); `None`: as flow control has it.
+    /// The maximum length of a retransmission, in initial windows (`rrwm`). `None` uses the default
+    /// of the flow control strategy.
     pub(crate) retransmit_windows: Option<u32>,
 }
 
-/// What a network publication has to do with response channels (03 §4.14).
+/// A network publication's role in a response channel (03 §4.14).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Plain,
-    /// It asks for responses, which that subscription reads.
+    /// The publication requests responses, which the given subscription reads.
     Requests {
         subscription_id: i64,
     },
-    /// It goes to the one receiver that asks for its session.
+    /// The publication sends responses to the one receiver that requests its session.
     Responses,
 }
 
-/// How the sender's limit follows its receivers (03 §3).
+/// The flow control strategy of a publication, with its parameters (03 §3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FlowControlSettings {
     Unicast,
@@ -191,52 +200,53 @@ pub(crate) enum FlowControlSettings {
     Tagged { group: GroupSettings, tag: i64 },
 }
 
-/// Settings of flow control that waits for the slowest receiver.
+/// The settings of the `min` and `tagged` strategies, which wait for the slowest receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupSettings {
     pub(crate) receiver_timeout_ns: i64,
-    /// Receivers without which the publication is not connected.
+    /// The number of receivers that the publication needs in order to be connected.
     pub(crate) group_min_size: i32,
 }
 
-/// An ERR frame that a publication got.
+/// An ERR frame that was received for a publication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PublicationError {
     pub(crate) registration_id: i64,
-    /// −1 when no destination matches.
+    /// The registration id of the destination that sent the frame, or −1 if none matches.
     pub(crate) destination_registration_id: i64,
     pub(crate) session_id: i32,
     pub(crate) stream_id: i32,
     pub(crate) receiver_id: i64,
-    /// −1 without one.
+    /// The receiver's group tag, or −1 if it has none.
     pub(crate) group_tag: i64,
     pub(crate) source: SocketAddr,
     pub(crate) error_code: i32,
     pub(crate) message: Box<str>,
 }
 
-/// Conductor to receiver.
+/// A command from the conductor to the receiver.
 #[derive(Debug)]
 pub(crate) enum ToReceiver {
     AddEndpoint(Box<ReceiveEndpointSeed>),
-    /// Answered by [`FromReceiver::EndpointClosed`], when its ports are free.
+    /// Closes an endpoint. The receiver replies with [`FromReceiver::EndpointClosed`] once the
+    /// ports are free.
     RemoveEndpoint(ReceiveEndpointId),
     AddDestination {
         endpoint: ReceiveEndpointId,
         destination: Box<ReceiveDestination>,
     },
-    /// Answered by [`FromReceiver::DestinationClosed`].
+    /// Closes a destination. The receiver replies with [`FromReceiver::DestinationClosed`].
     RemoveDestination {
         endpoint: ReceiveEndpointId,
         destination: i64,
     },
-    /// The name of a destination's `control` leads elsewhere.
+    /// Changes a destination's `control` address after re-resolution.
     Redirect {
         endpoint: ReceiveEndpointId,
         destination: i64,
         control: SocketAddr,
     },
-    /// Interest in a stream: all sessions, or one.
+    /// Subscribes the endpoint to one session of a stream, or to all if `session_id` is `None`.
     AddInterest {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
@@ -247,47 +257,47 @@ pub(crate) enum ToReceiver {
         stream_id: i32,
         session_id: Option<i32>,
     },
-    /// Asks the endpoint's control addresses once more for a session that it has an interest in.
+    /// Requests another SETUP for a subscribed session from the endpoint's control addresses.
     ElicitSetup {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
         session_id: i32,
     },
-    /// The session of responses that an image tells its sources of from now on, if any.
+    /// Sets the response session id that an image sends to its sources. `None` stops sending it.
     OfferResponses {
         correlation_id: i64,
         session_id: Option<i32>,
     },
     AddImage(Box<ReceiverSeed>),
-    /// Answered by [`FromReceiver::ImageReleased`].
+    /// Removes an image. The receiver replies with [`FromReceiver::ImageReleased`].
     RemoveImage {
         correlation_id: i64,
     },
-    /// Drops the state of a session that keeps it from being set up (03 §4.2).
+    /// Clears a session's dispatcher state, so that the session can be set up again (03 §4.2).
     Forget {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
         session_id: i32,
         what: Forgotten,
     },
-    /// From now on the image's packets are dropped and its senders told (03 §4.10).
+    /// Makes the receiver drop an image's packets and send ERR frames to its sources (03 §4.10).
     RejectImage {
         correlation_id: i64,
         reason: Box<[u8]>,
     },
 }
 
-/// Which state [`ToReceiver::Forget`] drops.
+/// The session state that [`ToReceiver::Forget`] clears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Forgotten {
     InitInProgress,
     CoolDown,
 }
 
-/// Receiver to conductor.
+/// An event from the receiver to the conductor.
 #[derive(Debug)]
 pub(crate) enum FromReceiver {
-    /// A SETUP of a session that somebody wants.
+    /// A SETUP frame has arrived for a subscribed session that has no image.
     CreateImage(Box<ImageRequest>),
     ImageReleased {
         correlation_id: i64,
@@ -297,43 +307,44 @@ pub(crate) enum FromReceiver {
         endpoint: ReceiveEndpointId,
         destination: i64,
     },
-    /// Nothing comes in on a destination whose `control` is a name.
+    /// A destination whose `control` is a hostname receives nothing, so the name should be
+    /// re-resolved.
     Silent {
         endpoint: ReceiveEndpointId,
         destination: i64,
     },
-    /// For the error log.
+    /// An error message for the error log.
     Problem(Box<str>),
 }
 
-/// What the receiver needs for an endpoint.
+/// The data from which the receiver creates an endpoint.
 #[derive(Debug)]
 pub(crate) struct ReceiveEndpointSeed {
     pub(crate) id: ReceiveEndpointId,
-    /// Unique per endpoint; never 0.
+    /// The receiver id, which is unique per endpoint and never 0.
     pub(crate) receiver_id: i64,
-    /// Tells groups of receivers apart (`gtag`).
+    /// The group tag (`gtag`) that status messages carry, if any.
     pub(crate) group_tag: Option<i64>,
     pub(crate) stamps: Option<ReceiveStamps>,
-    /// Its first destination; `None` with `control-mode=manual`.
+    /// The endpoint's first destination, or `None` with `control-mode=manual`.
     pub(crate) destination: Option<ReceiveDestination>,
 }
 
-/// A socket to receive on.
+/// A socket to receive on, with its control settings.
 #[derive(Debug)]
 pub(crate) struct ReceiveDestination {
-    /// Registration id of the command that made it.
+    /// The registration id of the command that created the destination.
     pub(crate) registration_id: i64,
     pub(crate) socket: SocketToken,
-    /// Where status messages go, when not back to the source: `control`, or the group's control address.
+    /// The address for status messages, if they do not go back to the source of the data.
     pub(crate) control: Option<ReceiveControl>,
-    /// Whether `control` is a name, which may lead elsewhere one day.
+    /// Whether `control` was given as a hostname, whose address may change.
     pub(crate) is_named: bool,
-    /// Time to live of a multicast destination, 0 if not set.
+    /// The time to live of a multicast destination, or 0 if it is not set.
     pub(crate) ttl: u8,
 }
 
-/// Where a destination's status messages go.
+/// The address to which a destination sends its status messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReceiveControl {
     /// The control address of a multicast group.
@@ -342,7 +353,7 @@ pub(crate) enum ReceiveControl {
     Explicit(SocketAddr),
 }
 
-/// What a SETUP said, and where it came from.
+/// A request to create an image, with the contents and the origin of a SETUP frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ImageRequest {
     pub(crate) endpoint: ReceiveEndpointId,
@@ -354,16 +365,16 @@ pub(crate) struct ImageRequest {
     pub(crate) term_offset: i32,
     pub(crate) term_length: i32,
     pub(crate) mtu: i32,
-    /// The sender has a group of receivers.
+    /// Whether the sender has a group of receivers.
     pub(crate) group: bool,
-    /// The sender asks for a response channel.
+    /// Whether the sender requests a response channel.
     pub(crate) wants_response: bool,
-    /// Where status messages go.
+    /// The address to which status messages are sent.
     pub(crate) control: SocketAddr,
     pub(crate) source: SocketAddr,
 }
 
-/// The receiver's half of an image, on its way.
+/// The data from which the receiver creates its state for an image.
 #[derive(Debug)]
 pub(crate) struct ReceiverSeed {
     pub(crate) endpoint: ReceiveEndpointId,
@@ -372,35 +383,36 @@ pub(crate) struct ReceiverSeed {
     pub(crate) stream_id: i32,
     pub(crate) log: Region,
     pub(crate) state: ReceiverImageState,
-    /// `rcv-hwm`.
+    /// The `rcv-hwm` counter.
     pub(crate) high_water_mark: Word64,
-    /// `rcv-naks-sent`.
+    /// The `rcv-naks-sent` counter.
     pub(crate) naks_sent: Word64,
-    /// The first source.
+    /// The registration id of the destination on which the SETUP arrived.
     pub(crate) destination: i64,
     pub(crate) control: SocketAddr,
     pub(crate) settings: ReceiverSettings,
 }
 
-/// Settings of an image, checked by the conductor.
+/// The validated settings of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReceiverSettings {
     pub(crate) reliable: bool,
     pub(crate) max_window: i32,
     pub(crate) status_message_timeout_ns: i64,
     pub(crate) liveness_timeout_ns: i64,
-    /// How often round trips are measured; `None`: never.
+    /// The interval between round-trip time measurements, or `None` to disable them.
     pub(crate) measures_every_ns: Option<i64>,
 }
 
-/// One end of the queues between the conductor and a network agent.
+/// One end of the pair of queues between the conductor and the sender or the receiver.
 #[derive(Debug)]
 pub(crate) struct Queues<In, Out> {
     pub(crate) inbox: Receiver<In>,
     pub(crate) outbox: Outbox<Out>,
 }
 
-/// The sending end of a queue. What the queue has no room for waits here, so order is kept and nobody waits.
+/// The sending end of a queue. Messages that do not fit are buffered here in order, so sending
+/// never blocks.
 #[derive(Debug)]
 pub(crate) struct Outbox<T> {
     queue: Sender<T>,
@@ -415,13 +427,13 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Hands something over now, if it is its turn.
+    /// Sends a message behind any buffered ones, or buffers it if the queue is full.
     pub(crate) fn send(&mut self, item: T) {
         self.push(item);
         self.flush();
     }
 
-    /// Keeps something for the next [`flush`](Self::flush).
+    /// Buffers a message until the next [`flush`](Self::flush).
     pub(crate) fn push(&mut self, item: T) {
         self.waiting.push_back(item);
     }
@@ -435,19 +447,20 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Hands over what waits, as far as the queue has room; whether that was all.
+    /// Flushes the buffered messages, and returns whether all of them fitted in the queue.
     pub(crate) fn has_room_for_more(&mut self) -> bool {
         self.flush();
         self.waiting.is_empty()
     }
 
-    /// Whether the queue takes all that one command or event can cause.
+    /// Returns whether the queue has room for all messages that one command or event can produce.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.is_empty() && self.queue.len() + FAN_OUT_MAX <= QUEUE_CAPACITY
     }
 }
 
-/// Both ends of the queues between the conductor (left) and a network agent (right).
+/// Creates the queues between the conductor and the sender or the receiver. The first element is
+/// the conductor's end.
 pub(crate) fn queues<To, From>() -> (Queues<From, To>, Queues<To, From>) {
     let (to, inbox) = crossbeam_channel::bounded(QUEUE_CAPACITY);
     let (outbox, from) = crossbeam_channel::bounded(QUEUE_CAPACITY);

@@ -26,9 +26,10 @@ use crate::cnc::{
     attach::{is_stale, probe_cnc},
 };
 
-/// Folders of log buffers.
+/// The subdirectories that hold log buffers.
 pub const FOLDERS: [&str; 2] = ["publications", "images"];
-/// Files that a driver makes, ours and Aeron's; the CnC file first, so that nobody attaches while the rest goes.
+/// The files that a Taranis or Aeron driver creates. The CnC file is removed first, so that no
+/// client attaches while the others are being removed.
 const FILES: [&str; 5] = [
     CNC_FILE,
     "cnc.dat.new",
@@ -37,11 +38,11 @@ const FILES: [&str; 5] = [
     GATE_FILES[1],
 ];
 
-/// A directory that a driver can't have.
+/// An error in preparing or removing a driver's directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirectoryError {
-    /// Another driver runs in it.
+    /// Another driver is running in the directory.
     #[error(
         "{}: active media driver detected (pid {pid}): its last heartbeat is {age_ms} ms old; allowed is a directory whose driver has closed or has been silent for more than {timeout_ms} ms",
         directory.display()
@@ -49,31 +50,32 @@ pub enum DirectoryError {
     Active {
         /// The directory.
         directory: PathBuf,
-        /// The process that uses it, as it says.
+        /// The process id that the running driver wrote to its CnC file.
         pid: i64,
-        /// Age of its last heartbeat; negative when the clock was set back since.
+        /// The age of that driver's last heartbeat. It is negative if the clock was set back since.
         age_ms: i64,
-        /// From which age on it counts as dead.
+        /// The heartbeat age beyond which a driver counts as dead.
         timeout_ms: i64,
     },
-    /// A CnC file that can't be judged, so its driver may live.
+    /// The CnC file cannot be interpreted, so its driver may still be running.
     #[error("{0}; it is only removed with dir_delete_on_start")]
     Foreign(#[from] AttachError),
-    /// The system refuses.
+    /// A file operation failed.
     #[error("{}: {cause}", path.display())]
     File {
-        /// What it is about.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// What it says.
+        /// The error from the OS.
         cause: io::Error,
     },
 }
 
-/// Taking a directory over from a driver that is dead, or was never there.
+/// The process of claiming a directory that is new or whose driver is dead.
 ///
-/// A driver that is about to finish its file is given the driver timeout to do so; meanwhile this is polled. Every poll
-/// blocks as file operations do: for start-up code. Drivers that take the same directory over at the same moment see each
-/// other by the directory's lock ([`Self::locked`]) and not otherwise.
+/// If another driver is still initialising its CnC file, the caller polls for up to the driver
+/// timeout. Each poll performs blocking file operations, so this type is meant for startup code.
+/// Drivers that claim the same directory at the same moment detect each other only through the
+/// directory's lock ([`Self::locked`]).
 #[derive(Debug)]
 pub struct Takeover {
     directory: PathBuf,
@@ -83,15 +85,16 @@ pub struct Takeover {
     dead: Predecessors,
 }
 
-/// A directory that is the driver's to use: it exists, with empty folders for log buffers and no CnC file.
+/// A directory that is ready for a driver. It exists, has empty subdirectories for log buffers, and
+/// has no CnC file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepared {
-    /// The file that the errors of the driver before were saved to, if it left any.
+    /// The file to which the previous driver's errors were saved, if there were any.
     pub saved_errors: Option<PathBuf>,
 }
 
 impl Takeover {
-    /// Begins now.
+    /// Starts a takeover of `directory`. The driver timeout is measured from `now`.
     pub fn new(directory: &Path, settings: &DriverSettings, now: Now) -> Self {
         let timeout_ns = settings.driver_timeout.as_ns();
         Self {
@@ -103,26 +106,31 @@ impl Takeover {
         }
     }
 
-    /// For whoever holds the directory's lock: `previous` held it before. What they left is a dead driver's, however fresh
-    /// its heartbeat is: the lock died with its holder. The heartbeat decides about drivers that know nothing of the lock.
+    /// Declares that the caller holds the directory's lock, and that `previous` held it before.
+    ///
+    /// A CnC file from one of those processes belongs to a dead driver, however fresh its heartbeat
+    /// is, because the lock was released when its holder died. Drivers that do not use the lock are
+    /// still judged by their heartbeat.
     #[must_use]
     pub fn locked(mut self, previous: Predecessors) -> Self {
         self.dead = previous;
         self
     }
 
-    /// Looks, and makes the directory the driver's if nobody lives in it; `None`: look again in a millisecond.
+    /// Checks the directory, and prepares it if no driver is running in it. Returns `None` if the
+    /// caller should poll again in a millisecond.
     ///
     /// # Errors
-    /// [`DirectoryError`]. Nothing was changed for [`DirectoryError::Active`] and [`DirectoryError::Foreign`].
+    /// Returns a [`DirectoryError`]. After [`DirectoryError::Active`] and
+    /// [`DirectoryError::Foreign`], the directory is unchanged.
     pub fn poll(&self, now: Now) -> Result<Option<Prepared>, DirectoryError> {
         self.poll_on(&RegionMapper::of_files(), &mut OsDisk, now)
     }
 
-    /// As [`Self::poll`], where the directory is on: the system, or a simulated host.
+    /// Like [`Self::poll`], but on the given file system, which may be that of a simulated host.
     ///
     /// # Errors
-    /// As [`Self::poll`].
+    /// The same as for [`Self::poll`].
     pub fn poll_on(
         &self,
         names: &RegionMapper,
@@ -142,7 +150,8 @@ impl Takeover {
         Ok(Some(Prepared { saved_errors }))
     }
 
-    /// Whether the driver of a whole file is dead, and where its errors are now.
+    /// Checks that the driver of a complete CnC file is dead, and saves its errors. Returns the
+    /// file with the errors, if one was written.
     fn judge(
         &self,
         cnc: &Cnc,
@@ -166,7 +175,8 @@ impl Takeover {
             .map_err(|(path, cause)| DirectoryError::File { path, cause })
     }
 
-    /// A driver makes its file after it got the lock; process ids come back, in containers all the time.
+    /// Returns whether a previous holder of the lock created `cnc`. Process ids are reused,
+    /// especially in containers, so the file must also be no older than that holder.
     fn is_of_dead(&self, cnc: &Cnc) -> bool {
         self.dead.iter().any(|owner| {
             i64::from(owner.pid) == cnc.pid() && owner.start_ms <= cnc.start_epoch_ms()
@@ -174,7 +184,7 @@ impl Takeover {
     }
 }
 
-/// Removes what a driver has left, and makes the folders that the next one needs.
+/// Removes a previous driver's files, and creates the subdirectories for log buffers.
 fn prepare(directory: &Path, disk: &mut dyn Disk) -> Result<(), DirectoryError> {
     for file in FILES {
         let path = directory.join(file);
@@ -198,11 +208,12 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
     }
 }
 
-/// Removes the log buffers of a driver whose agents are at their end, as Aeron's conductor does when it closes, and what wakes them.
-/// Clients that still have one keep its memory.
+/// Removes the log buffers and wake-up files of a driver whose agents have stopped. Aeron's
+/// conductor also removes its log buffers when it closes. Clients that still map a buffer keep its
+/// memory.
 ///
 /// # Errors
-/// [`DirectoryError::File`].
+/// Returns [`DirectoryError::File`] if a file cannot be removed.
 pub fn remove_log_buffers(directory: &Path) -> Result<(), DirectoryError> {
     for folder in FOLDERS {
         let path = directory.join(folder);
@@ -215,18 +226,19 @@ pub fn remove_log_buffers(directory: &Path) -> Result<(), DirectoryError> {
     Ok(())
 }
 
-/// Removes a driver's files from its directory, and the directory if nothing else is in it. What is not there counts as
-/// removed, and so is the directory's lock file, last: for a driver whose agents are at their end, with the lock still held if
-/// it has one.
+/// Removes a driver's files from its directory, and the directory itself if it is then empty.
+///
+/// Missing files are ignored, and the lock file is removed last. Call this after the driver's
+/// agents have stopped, while still holding the directory's lock if the driver has one.
 ///
 /// # Errors
-/// [`DirectoryError::File`].
+/// Returns [`DirectoryError::File`] if a file cannot be removed.
 pub fn remove(directory: &Path) -> Result<(), DirectoryError> {
     empty(directory)?;
     let lock = directory.join(LOCK_FILE_NAME);
     unless_absent(fs::remove_file(&lock), &lock)?;
     match fs::remove_dir(directory) {
-        // Somebody else's files are in it.
+        // The directory contains files that are not the driver's.
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
         removed => unless_absent(removed, directory),
     }
@@ -291,7 +303,8 @@ mod tests {
         Takeover::new(directory, &settings, NOW)
     }
 
-    /// 02 §1.5: active iff its age is at most the timeout, also when all is to be deleted.
+    /// A driver is active if and only if its heartbeat is no older than the timeout, even with
+    /// `dir_delete_on_start` (02 §1.5).
     #[test]
     fn a_living_drivers_directory_is_refused_and_left_alone() {
         let fresh = FreshDir::in_shm("takeover-active");
@@ -313,7 +326,8 @@ mod tests {
         assert!(dir.join("notes.txt").exists());
     }
 
-    /// The lock of whoever made the file died with it; another process's file is judged by its heartbeat.
+    /// A CnC file from a previous holder of the lock is known to be dead. Any other process's file
+    /// is judged by its heartbeat.
     #[test]
     fn what_a_dead_holder_of_the_lock_left_is_taken_over_at_once() {
         let fresh = FreshDir::in_shm("takeover-locked");
@@ -321,7 +335,8 @@ mod tests {
         for (pid, start_ms, is_taken) in [(77, 0, true), (78, 0, false), (77, 1, false)] {
             for deletes in [false, true] {
                 let _cnc = left_behind(&dir, NOW.epoch_ms());
-                // It held the lock, and so did one that died before it made a file.
+                // The file's creator held the lock, and so did a later process that died before
+                // creating a file.
                 let later = Owner {
                     pid: 79,
                     start_ms: 2,
@@ -333,7 +348,7 @@ mod tests {
         }
     }
 
-    /// 02 §1.4: a directory without a CnC file, or with one too short to be one, has no driver.
+    /// A directory has no driver if its CnC file is missing or too short (02 §1.4).
     #[test]
     fn what_is_no_cnc_file_is_no_driver() {
         let fresh = FreshDir::in_shm("takeover-none");
@@ -346,7 +361,7 @@ mod tests {
         }
     }
 
-    /// 02 §1.5: a driver that is starting has the driver timeout for it.
+    /// A starting driver has until the driver timeout to complete its CnC file (02 §1.5).
     #[test]
     fn a_file_without_version_is_waited_for_until_the_driver_timeout() {
         let fresh = FreshDir::in_shm("takeover-starting");
@@ -363,7 +378,8 @@ mod tests {
         assert!(takeover.poll(after(10_000_000_000)).unwrap().is_some());
     }
 
-    /// 02 §1.6: the errors of a dead driver are kept beside its directory, unless it is to be deleted.
+    /// A dead driver's errors are saved next to its directory, unless `dir_delete_on_start` is set
+    /// (02 §1.6).
     #[test]
     fn errors_of_a_dead_driver_are_saved_beside_its_directory() {
         let fresh = FreshDir::in_shm("takeover-errors");
@@ -395,7 +411,7 @@ mod tests {
         }
     }
 
-    /// The filter refuses `pwrite` as hugetlbfs does.
+    /// A system call filter makes `pwrite` fail as it does on hugetlbfs.
     #[test]
     fn errors_that_hugetlbfs_cannot_store_do_not_prevent_a_restart() {
         const EINVAL: i32 = 22;

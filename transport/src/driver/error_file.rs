@@ -9,13 +9,14 @@ use taranis_runtime::{io::Disk, mem::error_log::ErrorLogReader};
 
 use crate::tools::{date, errors::report_of};
 
-/// Writes all errors of `log` to `<directory>-<time>-error.log`; returns the file, or `None` when there are no errors.
+/// Writes all errors in `log` to `<directory>-<time>-error.log`. Returns the path of that file, or
+/// `None` if there are no errors.
 ///
 /// Where files cannot be written, as on hugetlbfs, the errors go to the process's log instead, and
 /// the result is `None`.
 ///
 /// # Errors
-/// The file, and what the system says of it.
+/// Returns the path and the OS error if writing the file fails for another reason.
 pub fn save(
     directory: &Path,
     log: &ErrorLogReader,

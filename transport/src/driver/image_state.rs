@@ -31,7 +31,7 @@ const ROUND_TRIP: usize = 96;
 const SAY_END: usize = 128;
 const BYTES: usize = 192;
 
-/// The conductor's end.
+/// The conductor's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ConductorImageState {
     promise: SeqWriter<2>,
@@ -44,7 +44,7 @@ pub(crate) struct ConductorImageState {
     say_end: Word64,
 }
 
-/// The receiver's end.
+/// The receiver's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ReceiverImageState {
     promise: SeqReader<2>,
@@ -57,7 +57,7 @@ pub(crate) struct ReceiverImageState {
     say_end: Word64,
 }
 
-/// A missing stretch of a term.
+/// A range of a term that has not been received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     pub(crate) term_id: i32,
@@ -65,14 +65,16 @@ pub(crate) struct Gap {
     pub(crate) length: i32,
 }
 
-/// What the sender may fill: everything before `position + window` is clean.
+/// The position and receiver window to advertise in status messages. The log buffer can accept data
+/// up to `position + window`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Promise {
     pub(crate) position: i64,
     pub(crate) window: i32,
 }
 
-/// Both ends of the state of a new image that joins its stream at `join`; `now_ns` counts as the time of its first packet.
+/// Creates both handles for a new image that joins its stream at `join`. `now_ns` counts as the
+/// time of the first packet.
 pub(crate) fn image_state(
     join: i64,
     now_ns: i64,
@@ -107,61 +109,65 @@ pub(crate) fn image_state(
 }
 
 impl ConductorImageState {
-    /// Promises clean space; call it after cleaning, never before.
+    /// Publishes the position and window to advertise. Call this only after any cleaning of that
+    /// space.
     pub(crate) fn promise(&mut self, promise: Promise) {
         self.promise
             .publish([promise.position, promise.window.into()]);
     }
 
-    /// Reports a gap to be asked for (or filled, on an unreliable stream).
+    /// Reports a gap, which the receiver NAKs or, on an unreliable stream, fills with padding.
     pub(crate) fn report_gap(&mut self, gap: Gap) {
         let place = i64::from(gap.term_id) << 32 | i64::from(gap.term_offset);
         self.gap.publish([place, gap.length.into()]);
     }
 
-    /// When the last packet came in, on the monotonic clock.
+    /// Returns the monotonic time at which the last packet arrived.
     pub(crate) fn last_packet_ns(&self) -> i64 {
         self.last_packet.load_acquire()
     }
 
-    /// Whether all sources said where the stream ends (the position stands in the log's metadata).
+    /// Returns whether all sources have signalled end of stream. The end position is in the log's
+    /// metadata.
     pub(crate) fn is_end_of_stream(&self) -> bool {
         self.end_of_stream.load_acquire() != 0
     }
 
-    /// The end of the furthest packet that came in.
+    /// Returns the end position of the furthest packet received.
     pub(crate) fn high_water_mark(&self) -> i64 {
         self.high_water_mark.load_acquire()
     }
 
-    /// Nothing is missing before it.
+    /// Returns the position up to which the received data is contiguous.
     pub(crate) fn complete(&self) -> i64 {
         self.complete.load_acquire()
     }
 
-    /// How long the last message to a source and back took that was measured; 0 for none.
+    /// Returns the last measured round-trip time, or 0 if there is none.
     pub(crate) fn round_trip_ns(&self) -> i64 {
         self.round_trip.load_acquire()
     }
 
-    /// From now on status messages say that this receiver has it all, or goes.
+    /// Makes all further status messages carry the end-of-stream flag, which means that this
+    /// receiver has all data or is leaving.
     pub(crate) fn say_end(&self) {
         self.say_end.store_release(1);
     }
 }
 
 impl ReceiverImageState {
-    /// A promise not taken before.
+    /// Returns the position and window to advertise, if they were published since the last call.
     pub(crate) fn take_promise(&mut self) -> Option<Promise> {
         self.promise.take().map(promise_of)
     }
 
-    /// The newest promise; `None` while one is being written, or before the first.
+    /// Returns the latest position and window to advertise, or `None` during an update or before
+    /// the first one.
     pub(crate) fn promise(&self) -> Option<Promise> {
         self.promise.get().map(promise_of)
     }
 
-    /// A gap not taken before.
+    /// Returns the reported gap, if one was published since the last call.
     pub(crate) fn take_gap(&mut self) -> Option<Gap> {
         let [place, length] = self.gap.take()?;
         // Both halves were 32-bit values when they were packed.
@@ -172,37 +178,38 @@ impl ReceiverImageState {
         })
     }
 
-    /// A packet came in.
+    /// Records the time at which a packet arrived.
     pub(crate) fn set_last_packet_ns(&self, now_ns: i64) {
         self.last_packet.store_release(now_ns);
     }
 
-    /// All sources said where the stream ends.
+    /// Records that all sources have signalled end of stream.
     pub(crate) fn set_end_of_stream(&self) {
         self.end_of_stream.store_release(1);
     }
 
-    /// Something came in that ends there, further than anything before.
+    /// Records the end position of the furthest packet received.
     pub(crate) fn set_high_water_mark(&self, position: i64) {
         self.high_water_mark.store_release(position);
     }
 
-    /// Nothing is missing before it; call it when what arrived is in the log.
+    /// Records the position up to which the data is contiguous. Call this only after the data is in
+    /// the log buffer.
     pub(crate) fn set_complete(&self, position: i64) {
         self.complete.store_release(position);
     }
 
-    /// A message to a source and back took so long.
+    /// Records a measured round-trip time.
     pub(crate) fn set_round_trip_ns(&self, ns: i64) {
         self.round_trip.store_release(ns);
     }
 
-    /// What was said last; before that, where the image joins its stream.
+    /// Returns the high-water mark, which is initially the image's join position.
     pub(crate) fn high_water_mark(&self) -> i64 {
         self.high_water_mark.load_acquire()
     }
 
-    /// Whether status messages are to say the end.
+    /// Returns whether status messages must carry the end-of-stream flag.
     pub(crate) fn says_end(&self) -> bool {
         self.say_end.load_acquire() != 0
     }

@@ -8,28 +8,30 @@ use taranis_runtime::{config::ConfigError, cycle::Rng, idmap::IdMap};
 use super::context::DriverSettings;
 use crate::frame::{BaseHeader, DataHeader};
 
-/// Streams that lose data at fixed places. Further ones lose nothing: their ids are made up by whoever sends.
+/// The maximum number of streams that lose data at fixed offsets. Stream ids come from the network,
+/// so further streams are not tracked and lose nothing.
 const STREAMS_MAX: usize = 1_024;
 
-/// Decides which of the datagrams that come in are dropped.
+/// A filter that decides which incoming datagrams are dropped.
 #[derive(Debug)]
 pub(super) enum Interceptor {
-    /// Frames of the types in the mask, by chance.
+    /// Randomly drops frames whose type is in the mask.
     Random { rate: f64, mask: u32, rng: Rng },
-    /// Data at certain places of one term, once.
+    /// Drops the data at given offsets of one term, once.
     Placed {
         term_id: i32,
         places: Places,
-        /// By stream and session: the offset below which everything passes, so that retransmissions do.
+        /// For each stream and session, the offset below which nothing is dropped, so that
+        /// retransmissions get through.
         passed: IdMap<i64>,
     },
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Places {
-    /// From the first offset seen.
+    /// Everything from the first offset seen up to `end`.
     Until { end: i64 },
-    /// At each multiple of `radix` but 0.
+    /// A gap at each multiple of `radix` except 0.
     Gaps { radix: i64, length: i64, last: i64 },
 }
 
@@ -96,7 +98,8 @@ impl Places {
         let from = i64::from(data.term_offset);
         let to = from + len as i64;
         let passed = passed.get_or_insert_with(key, || from);
-        // A heartbeat has the offset of the data that comes next, and must not use up its loss.
+        // A heartbeat has the offset of the next data, and must not be dropped in place of that
+        // data.
         let is_hit = data.frame_length > 0
             && match self {
                 Self::Until { end } => *passed < end && (from..to).contains(passed),
@@ -116,7 +119,7 @@ impl Places {
     }
 }
 
-/// A setting of the form `key=value|key=value`. A key that is left out is 0.
+/// A setting of the form `key=value|key=value`. An omitted key has the value 0.
 struct Args<'a> {
     setting: &'static str,
     text: Option<&'a str>,
@@ -165,7 +168,7 @@ fn refused(setting: &str, value: &str, allowed: &str) -> ConfigError {
 }
 
 impl DriverSettings {
-    /// Those of one agent, in the order they are asked.
+    /// Creates the interceptors for one agent, in the order in which they are applied.
     pub(super) fn interceptors(&self) -> Result<Vec<Interceptor>, ConfigError> {
         let args = |setting, text| Args { setting, text };
         let names = self.incoming_interceptors.as_deref().unwrap_or_default();

@@ -7,10 +7,11 @@ use taranis_runtime::config::{ConfigError, Nanos, Setting, parse_duration};
 
 use super::{conductor::name_table::Row, context::DriverSettings};
 
-/// Most drivers that one is told to know.
+/// The maximum number of bootstrap neighbours.
 const BOOTSTRAP_MAX: usize = 20;
 
-/// A duration that others are held against. A bare number is one of nanoseconds, however few: 1 makes everything count.
+/// A duration above which a measured time is counted as too long. A bare number means nanoseconds,
+/// however small it is, so `1` counts every measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold(pub Nanos);
 
@@ -29,15 +30,15 @@ impl Setting for Threshold {
     }
 }
 
-/// Who knows where a name leads (spec 03 §8.1).
+/// The resolver that maps hostnames to addresses (spec 03 §8.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NameResolver {
-    /// The system.
+    /// Uses the resolver of the OS.
     #[default]
     Default,
-    /// Other drivers, and the system where they know nothing.
+    /// Uses the names that drivers gossip to each other, and falls back to the OS.
     Driver,
-    /// The table in `name_resolver_init_args`.
+    /// Uses the table in `name_resolver_init_args`.
     CsvTable,
 }
 
@@ -61,12 +62,12 @@ impl Setting for NameResolver {
     }
 }
 
-/// What a driver needs to tell others its name.
+/// The settings of name gossip between drivers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GossipSettings {
     pub(crate) name: String,
     pub(crate) interface: SocketAddr,
-    /// Hosts with ports, as they were given.
+    /// The bootstrap neighbours as configured, each a host and a port.
     pub(crate) bootstrap: Vec<String>,
     pub(crate) neighbor_timeout_ns: i64,
     pub(crate) own_interval_ns: i64,
@@ -75,10 +76,10 @@ pub(crate) struct GossipSettings {
 }
 
 impl DriverSettings {
-    /// The table of names, if there is to be one.
+    /// Returns the rows of the name table, if the `csv_table` resolver is selected.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the table is missing or malformed.
     pub(super) fn name_rows(&self) -> Result<Option<Vec<Row>>, ConfigError> {
         if self.name_resolver_supplier != NameResolver::CsvTable {
             return Ok(None);
@@ -92,10 +93,11 @@ impl DriverSettings {
         rows.map(Some).map_err(refused)
     }
 
-    /// What drivers tell each other by, if they are to.
+    /// Returns the gossip settings, if gossip is enabled.
     ///
     /// # Errors
-    /// What is missing, or is no address.
+    /// Fails if a required setting is missing, the interface is not an address, or there are too
+    /// many bootstrap neighbours.
     pub(super) fn gossip(&self) -> Result<Option<GossipSettings>, ConfigError> {
         let refuse = |text: String| Err(ConfigError::Contradiction(text));
         let Some(interface) = &self.resolver_interface else {
@@ -146,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    /// 04 §4.5: so Aeron's own tests have it.
+    /// Aeron's own tests use a threshold of one nanosecond (04 §4.5).
     #[test]
     fn a_threshold_may_be_a_nanosecond() {
         let mut settings = DriverSettings::default();

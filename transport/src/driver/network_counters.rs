@@ -19,7 +19,7 @@ macro_rules! counters {
                 Self { $($field: counters.system(SystemCounter::$counter).clone(),)* }
             }
 
-            /// Counters that nobody else knows of.
+            /// Creates standalone counters on the heap.
             #[cfg(test)]
             pub(crate) fn for_test() -> Self {
                 use taranis_runtime::mem::{Region, counters::CountersManager};
@@ -39,7 +39,7 @@ macro_rules! counters {
 }
 
 counters! {
-    /// The sender's.
+    /// The system counters that the sender updates.
     SenderSystem {
         bytes_sent: BytesSent,
         naks_received: NakMessagesReceived,
@@ -57,7 +57,7 @@ counters! {
 }
 
 counters! {
-    /// The receiver's.
+    /// The system counters that the receiver updates.
     ReceiverSystem {
         bytes_received: BytesReceived,
         naks_sent: NakMessagesSent,
@@ -74,7 +74,7 @@ counters! {
     }
 }
 
-/// Watches the sender's cycles.
+/// Creates the tracker of the sender's duty cycle times.
 pub(crate) fn sender_stall(counters: &DriverCounters, threshold_ns: i64) -> StallTracker {
     StallTracker::new(
         counters.system_word(SystemCounter::SenderMaxCycleTime),
@@ -83,7 +83,7 @@ pub(crate) fn sender_stall(counters: &DriverCounters, threshold_ns: i64) -> Stal
     )
 }
 
-/// Watches the receiver's cycles.
+/// Creates the tracker of the receiver's duty cycle times.
 pub(crate) fn receiver_stall(counters: &DriverCounters, threshold_ns: i64) -> StallTracker {
     StallTracker::new(
         counters.system_word(SystemCounter::ReceiverMaxCycleTime),

@@ -5,11 +5,12 @@ use std::io::ErrorKind;
 
 use taranis_runtime::io::IoFailure;
 
-/// Time between two lines.
+/// The minimum time between two reports.
 const INTERVAL_NS: i64 = 1_000_000_000;
 
-/// Picks the refusals to report. A full socket and a peer that is not there (yet) are everyday, and only counted; of the others
-/// one a second is reported, because a broken route refuses every datagram.
+/// A rate limiter for reports of failed sends. A full socket buffer and an unreachable peer port
+/// are routine, and are only counted. Other failures are reported at most once a second, because a
+/// broken route fails every datagram.
 #[derive(Debug)]
 pub(crate) struct SendFailures {
     next_ns: Option<i64>,
@@ -20,7 +21,7 @@ impl SendFailures {
         Self { next_ns: None }
     }
 
-    /// The text to report for one, if it is to be reported.
+    /// Returns the message to log for a failure, or `None` if it is not to be reported.
     pub(crate) fn report(&mut self, failure: IoFailure, now_ns: i64) -> Option<Box<str>> {
         let is_everyday = matches!(
             failure.kind(),

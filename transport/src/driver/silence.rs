@@ -3,7 +3,7 @@
 
 use crate::frame::limits::DESTINATION_TIMEOUT_NS;
 
-/// When an agent looks for the silent.
+/// A timer for a periodic task, such as the check for silent peers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rounds {
     interval_ns: i64,
@@ -11,7 +11,7 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    /// One per interval; none at all for 0.
+    /// Creates a timer that is due once per interval, or never if the interval is 0.
     pub(crate) fn every(interval_ns: i64) -> Self {
         Self {
             interval_ns,
@@ -19,12 +19,12 @@ impl Rounds {
         }
     }
 
-    /// When the next one is due.
+    /// Returns the time at which the timer is next due.
     pub(crate) fn next_ns(&self) -> i64 {
         self.next_ns
     }
 
-    /// Whether it is time for the next one, which is then begun.
+    /// Returns whether the timer is due, and restarts it if so.
     pub(crate) fn is_due(&mut self, now_ns: i64) -> bool {
         let is_due = self.interval_ns > 0 && now_ns >= self.next_ns;
         if is_due {
@@ -34,7 +34,7 @@ impl Rounds {
     }
 }
 
-/// Whether somebody who was heard of then counts as silent.
+/// Returns whether a peer that was last active at `heard_ns` counts as silent.
 pub(crate) fn is_silent(heard_ns: i64, now_ns: i64) -> bool {
     now_ns > heard_ns.saturating_add(DESTINATION_TIMEOUT_NS)
 }

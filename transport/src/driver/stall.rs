@@ -3,7 +3,8 @@
 
 use taranis_runtime::mem::Word64;
 
-/// Measures the time between the starts of two cycles of one agent, and shows it in two counters.
+/// A tracker of the time between an agent's duty cycles. One counter holds the maximum, and another
+/// the number of cycles above the threshold.
 #[derive(Debug)]
 pub(crate) struct StallTracker {
     max_ns: Word64,
@@ -22,12 +23,12 @@ impl StallTracker {
         }
     }
 
-    /// The first cycle starts now.
+    /// Records the start of the first duty cycle.
     pub(crate) fn start(&mut self, now_ns: i64) {
         self.last_ns = now_ns;
     }
 
-    /// A cycle starts now.
+    /// Records the start of a duty cycle, and measures the previous one.
     pub(crate) fn measure(&mut self, now_ns: i64) {
         let cycle_ns = now_ns - self.last_ns;
         self.last_ns = now_ns;

@@ -48,48 +48,51 @@ use crate::{
     uri::CanonicalSuffixes,
 };
 
-/// A driver that can't start.
+/// An error that prevents a driver from starting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// Settings that contradict each other.
+    /// The settings conflict with each other.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Settings(Vec<ConfigError>),
-    /// The directory or a file in it.
+    /// An operation on the directory or on a file in it failed.
     #[error("{}: {cause}", path.display())]
     File {
-        /// Which.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// Why.
+        /// The error from the OS.
         cause: io::Error,
     },
-    /// A section of the CnC file is too small for what it holds.
+    /// A section of the CnC file is too small for its contents.
     #[error("cnc.dat: {0}")]
     Layout(String),
 }
 
-/// A driver's agents, to be placed on threads as a layout says, and what they serve.
+/// A media driver's three agents and its directory. The caller runs the agents on threads.
 ///
-/// Clients may attach as soon as this exists. The agents may share a thread or have one each; the conductor must get turns
-/// for anything to be answered. What is left in the directory when they have stopped is the caller's to remove
+/// Clients may attach as soon as this value exists, but get no response until the conductor runs.
+/// The agents may share a thread or have one each. After they have stopped, the caller must remove
+/// the files that remain in the directory
 /// ([`remove_log_buffers`](super::directory::remove_log_buffers)).
 pub struct MediaDriver {
-    /// Where clients find it.
+    /// The absolute path of the directory through which clients connect.
     pub directory: PathBuf,
-    /// Role `conductor`.
+    /// The agent for the `conductor` role.
     pub conductor: DriverConductor,
-    /// Role `sender`.
+    /// The agent for the `sender` role.
     pub sender: Sender,
-    /// Role `receiver`.
+    /// The agent for the `receiver` role.
     pub receiver: Receiver,
 }
 
 impl MediaDriver {
-    /// Lays out the driver's files under `directory`, which exists and is the caller's to use, and makes its agents.
-    /// Blocks (it allocates the CnC file): for start-up code.
+    /// Creates the driver's files in `directory`, and its agents.
+    ///
+    /// The directory must exist and must not be in use by another driver. This function blocks
+    /// while it allocates the CnC file, so it is meant for startup code.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// Returns a [`StartError`] if the settings conflict or the files cannot be created.
     pub fn new(
         settings: DriverSettings,
         directory: &Path,
@@ -101,17 +104,19 @@ impl MediaDriver {
         Self::of_process(pid, settings, (directory, names), seeds, on_terminate)
     }
 
-    /// Has the counters of duty cycles say which agents share a thread, in Aeron's words: for tools that read their labels.
+    /// Appends Aeron's name for the threading mode to the labels of the duty cycle counters, for
+    /// tools that read those labels.
     #[must_use]
     pub fn with_threading_mode(self, name: &str) -> Self {
         self.conductor.label_duty_cycles(name);
         self
     }
 
-    /// As [`Self::new`], for a process with that id, which may be a simulated one.
+    /// Like [`Self::new`], but with an explicit process id, which may be that of a simulated
+    /// process.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// Returns a [`StartError`] if the settings conflict or the files cannot be created.
     pub fn of_process(
         pid: u32,
         settings: DriverSettings,
@@ -124,7 +129,7 @@ impl MediaDriver {
         if !contradictions.is_empty() {
             return Err(StartError::Settings(contradictions));
         }
-        // Clients are told the paths of log buffers, and have working directories of their own.
+        // Log buffer paths are sent to clients, which have their own working directories.
         let directory = path::absolute(directory).map_err(|cause| StartError::File {
             path: directory.to_owned(),
             cause,
@@ -179,7 +184,7 @@ impl MediaDriver {
             suffixes: CanonicalSuffixes::default(),
             next_session_id: rng.i32(..),
             next_endpoint_id: 0,
-            // 0 would be the wildcard of RTT measurements.
+            // Receiver id 0 is the wildcard in RTT measurements.
             next_receiver_id: rng.i64(1..),
             to_sender: sender_near.outbox,
             to_receiver: receiver_near.outbox,
@@ -366,9 +371,9 @@ fn create_gossip(
     gossip.transpose().map_err(refused)
 }
 
-/// Version of the Aeron whose formats are spoken, 1.52.2, packed (01 §9).
+/// The Aeron version whose formats this driver implements, 1.52.2, packed into an integer (01 §9).
 const SOFTWARE_VERSION: i64 = 1 << 16 | 52 << 8 | 2;
-/// 1.0.0 (02 §6.1).
+/// The version of the control protocol, 1.0.0, packed into an integer (02 §6.1).
 const CONTROL_PROTOCOL_VERSION: i64 = 1 << 16;
 
 fn create_reply(
@@ -403,7 +408,8 @@ mod tests {
 
     const HUGE_PAGE: u64 = 2 << 20;
 
-    /// Files with the rule of hugetlbfs for their lengths.
+    /// A region source that, like hugetlbfs, only accepts lengths that are multiples of a huge
+    /// page.
     struct HugePages;
 
     impl RegionSource for HugePages {

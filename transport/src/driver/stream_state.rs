@@ -26,7 +26,7 @@ const SPY_POSITION: usize = 72;
 const END_OF_STREAM: usize = 80;
 const BYTES: usize = 128;
 
-/// The conductor's end.
+/// The conductor's handle to a publication's shared state.
 #[derive(Debug)]
 pub(crate) struct ConductorState {
     has_receivers: Word64,
@@ -38,7 +38,7 @@ pub(crate) struct ConductorState {
     end_of_stream: Word64,
 }
 
-/// The sender's end.
+/// The sender's handle to a publication's shared state.
 #[derive(Debug)]
 pub(crate) struct SenderState {
     has_receivers: Word64,
@@ -50,7 +50,8 @@ pub(crate) struct SenderState {
     end_of_stream: Word64,
 }
 
-/// Both ends of a new publication's state: nobody receives, nobody spies, the stream goes on from `start`.
+/// Creates both handles for a new publication that starts at position `start`, with no receivers
+/// and no spies.
 pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), OutOfRegion> {
     let region = Region::heap(BYTES);
     let conductor = ConductorState {
@@ -76,27 +77,28 @@ pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), 
 }
 
 impl ConductorState {
-    /// Whether any receiver is live: what was offered is for it, too (03 §2.10).
+    /// Returns whether any receiver is live. A draining publication keeps sending as long as one is
+    /// (03 §2.10).
     pub(crate) fn has_receivers(&self) -> bool {
         self.has_receivers.load_acquire() != 0
     }
 
-    /// Whether at least as many receivers as flow control requires are live (03 §2.9.2).
+    /// Returns whether at least as many receivers are live as flow control requires (03 §2.9.2).
     pub(crate) fn has_enough_receivers(&self) -> bool {
         self.has_enough.load_acquire() != 0
     }
 
-    /// Whether the one receiver of a unicast stream said it has it all.
+    /// Returns whether the receiver of a unicast stream has signalled end of stream.
     pub(crate) fn has_unicast_eos(&self) -> bool {
         self.unicast_eos.load_acquire() != 0
     }
 
-    /// Up to where the stream was sent.
+    /// Returns the position up to which the stream has been sent.
     pub(crate) fn sent_position(&self) -> i64 {
         self.sent_position.load_acquire()
     }
 
-    /// Tells the sender of the spies: the furthest position of one, `None` without any.
+    /// Publishes the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn set_spies(&self, furthest: Option<i64>) {
         if let Some(position) = furthest {
             self.spy_position.store_release(position);
@@ -104,41 +106,41 @@ impl ConductorState {
         self.has_spies.store_release(furthest.is_some().into());
     }
 
-    /// Tells the sender that nothing follows what is in the log.
+    /// Notifies the sender that no more data follows what is in the log.
     pub(crate) fn set_end_of_stream(&self) {
         self.end_of_stream.store_release(1);
     }
 }
 
 impl SenderState {
-    /// Tells the conductor whether receivers are live, and as many as flow control requires.
+    /// Publishes whether any receiver is live, and whether as many are as flow control requires.
     pub(crate) fn set_receivers(&self, are_live: bool, are_enough: bool) {
         self.has_receivers.store_release(are_live.into());
         self.has_enough
             .store_release((are_live && are_enough).into());
     }
 
-    /// Tells the conductor that the unicast receiver has it all.
+    /// Notifies the conductor that the unicast receiver has signalled end of stream.
     pub(crate) fn set_unicast_eos(&self) {
         self.unicast_eos.store_release(1);
     }
 
-    /// Tells the conductor up to where the stream was sent.
+    /// Publishes the position up to which the stream has been sent.
     pub(crate) fn set_sent_position(&self, position: i64) {
         self.sent_position.store_release(position);
     }
 
-    /// What was said last; before that, where the stream starts.
+    /// Returns the last published sent position, which is initially the start of the stream.
     pub(crate) fn sent_position(&self) -> i64 {
         self.sent_position.load_acquire()
     }
 
-    /// The furthest position of a spy, `None` without any.
+    /// Returns the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn spies(&self) -> Option<i64> {
         (self.has_spies.load_acquire() != 0).then(|| self.spy_position.load_acquire())
     }
 
-    /// Whether nothing follows what is in the log.
+    /// Returns whether the stream ends with the data that is in the log.
     pub(crate) fn is_end_of_stream(&self) -> bool {
         self.end_of_stream.load_acquire() != 0
     }

@@ -5,7 +5,7 @@ use taranis_runtime::{config::ConfigError, cycle::Cycle, io::Run};
 
 use super::{context::DriverSettings, event_log::EventLog, interceptors::Interceptor};
 
-/// One agent's. By default it does nothing.
+/// One agent's loss interceptors and event log. The default value does nothing.
 #[derive(Debug, Default)]
 pub(super) struct Tap {
     interceptors: Vec<Interceptor>,
@@ -20,7 +20,8 @@ impl Tap {
         })
     }
 
-    /// How much of a run may be taken at once: its first datagram alone where each is judged, `None` if that counts as lost.
+    /// Returns the part of `run` to process next. Without interceptors that is the whole run.
+    /// Otherwise it is only the first datagram, or `None` if that datagram is dropped.
     #[inline]
     pub(super) fn pass<'a>(&mut self, run: Run<'a>) -> Option<Run<'a>> {
         if self.interceptors.is_empty() {
@@ -30,13 +31,13 @@ impl Tap {
         (!self.drops(bytes)).then_some(Run { bytes, ..run })
     }
 
-    /// Whether a datagram that came in counts as lost.
+    /// Returns whether an interceptor drops an incoming datagram.
     #[inline]
     pub(super) fn drops(&mut self, datagram: &[u8]) -> bool {
         self.interceptors.iter_mut().any(|one| one.drops(datagram))
     }
 
-    /// At the end of a turn: logs what came in and what goes out.
+    /// Logs the incoming and outgoing datagrams at the end of a duty cycle.
     #[inline]
     pub(super) fn log(&self, cycle: &Cycle<'_>) {
         if self.events.wants_frames() {

@@ -14,12 +14,14 @@ use crate::{
     uri::{ChannelUri, TimestampOffset, UriError, keys},
 };
 
-/// No send and no receive is longer.
+/// The maximum length of a single send or receive.
 pub(super) const RUN_BYTES_MAX: usize = 1 << 16;
-/// Stamped bytes of one publication that may be in flight: more than one turn sends of what is new.
+/// The size of a publication's buffer for timestamped copies in flight. It exceeds the amount of
+/// new data that one duty cycle sends.
 const IN_FLIGHT_BYTES: usize = 4 * RUN_BYTES_MAX;
 
-/// Stamps each frame that begins a message, is whole, and has room there. The bytes may be anything.
+/// Writes a timestamp into each complete frame that begins a message and is long enough for
+/// `offset`. The bytes are untrusted and need not be valid frames.
 fn stamp(mut frames: &mut [u8], offset: TimestampOffset, epoch_ns: i64) {
     let time = epoch_ns.to_le_bytes();
     let at = match offset {
@@ -41,7 +43,7 @@ fn stamp(mut frames: &mut [u8], offset: TimestampOffset, epoch_ns: i64) {
     }
 }
 
-/// The stamped copies of what one publication sends.
+/// The buffer for timestamped copies of one publication's outgoing frames.
 #[derive(Debug)]
 pub(super) struct SendStamps {
     offset: TimestampOffset,
@@ -60,7 +62,8 @@ impl SendStamps {
         }
     }
 
-    /// A copy of frames to be sent in their place. Earlier copies stay as they are while there are sends `in_flight`.
+    /// Returns a timestamped copy of `frames`, to be sent instead of them. Earlier copies are kept
+    /// intact until `in_flight` is 0.
     pub(super) fn stamped(
         &mut self,
         frames: &Span,
@@ -84,7 +87,7 @@ impl SendStamps {
     }
 }
 
-/// Where a receive endpoint stamps messages.
+/// The offsets at which a receive endpoint writes timestamps into messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiveStamps {
     media: Option<TimestampOffset>,
@@ -92,19 +95,19 @@ pub(crate) struct ReceiveStamps {
 }
 
 impl ReceiveStamps {
-    /// `None` for a channel that asks for none.
+    /// Reads the offsets from a channel. Returns `None` if it requests no receive timestamps.
     pub(super) fn of(uri: &ChannelUri) -> Result<Option<Self>, UriError> {
         let channel = uri.timestamp_offset(keys::CHANNEL_RCV_TS_OFFSET)?;
         let media = uri.timestamp_offset(keys::MEDIA_RCV_TS_OFFSET)?;
         Ok(media.or(channel).map(|_| Self { media, channel }))
     }
 
-    /// Whether the kernel is to say when datagrams arrive.
+    /// Returns whether the kernel must report the arrival times of datagrams.
     pub(super) fn needs_arrivals(self) -> bool {
         self.media.is_some()
     }
 
-    /// A copy of datagrams to be taken in their place.
+    /// Returns a timestamped copy of `run`, to be processed instead of it.
     pub(super) fn stamped<'a>(
         self,
         (run, arrived_ns): (Run<'_>, Option<i64>),

@@ -1,4 +1,5 @@
-//! Our driver and a Java driver, one at each end of a UDP stream (P2; 03), also over a way that loses datagrams, and over two ways.
+//! Interoperability tests with our driver and a Java driver at the two ends of a UDP stream (spec
+//! 03), including over a lossy path and over two paths.
 
 use std::net::Ipv4Addr;
 
@@ -15,11 +16,11 @@ use crate::{
 
 const PEER: &str = "java-driver";
 const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
-/// Each datagram goes over both ways.
+/// A manual channel, on which each datagram is sent over both paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
 const WAY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
-/// A Java driver in a directory of its own, with Java's client on it.
+/// Starts a Java driver in its own directory, with a Java client attached.
 fn java_driver(fresh: &FreshDir) -> Option<Peer> {
     let dir = fresh.join("driver");
     let mut peer = Peer::java("tests/peers/DriverPeer.java", &[dir.to_str().unwrap()])?;
@@ -27,7 +28,8 @@ fn java_driver(fresh: &FreshDir) -> Option<Peer> {
     Some(peer)
 }
 
-/// Messages of a row over a way that loses every tenth datagram: each loss costs a round trip or more.
+/// The number of messages in runs over a path that loses 10% of its datagrams. It is small because
+/// each loss costs at least a round trip.
 const LOSSY_MESSAGES: u32 = 2_000;
 const LOST_OF_HUNDRED: u32 = 10;
 
@@ -65,7 +67,7 @@ fn our_driver_asks_a_java_driver_for_every_byte_that_was_lost() {
     }
 }
 
-/// 03 §6.2, §6.3.
+/// Multicast from our driver to a Java driver (03 §6.2, §6.3).
 #[test]
 fn a_java_driver_receives_what_our_driver_sends_to_a_group() {
     let Some(channel) = group_of_this_machine(Ipv4Addr::new(224, 20, 30, 39).into()) else {
@@ -77,7 +79,7 @@ fn a_java_driver_receives_what_our_driver_sends_to_a_group() {
     }
 }
 
-/// 03 §6.2, §6.3.
+/// Multicast from a Java driver to our driver (03 §6.2, §6.3).
 #[test]
 fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
     let Some(channel) = group_of_this_machine(Ipv4Addr::new(224, 20, 30, 41).into()) else {
@@ -89,7 +91,7 @@ fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
     }
 }
 
-/// 03 §2.11, §4.12.
+/// A multi-destination publication on our driver, read on a Java driver (03 §2.11, §4.12).
 #[test]
 fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
     let row = Row::begin(10_000);
@@ -115,7 +117,7 @@ fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
     row.end(PEER, "our-driver-to-java-driver-two-ways", "udp", bytes);
 }
 
-/// 03 §2.11, §4.12.
+/// A multi-destination publication on a Java driver, read on our driver (03 §2.11, §4.12).
 #[test]
 fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
     let row = Row::begin(10_000);
@@ -142,7 +144,7 @@ fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
     row.end(PEER, "java-driver-to-our-driver-two-ways", "udp", bytes);
 }
 
-/// 03 §4.14.
+/// Response channels work with either driver as the server (03 §4.14).
 #[test]
 fn each_driver_answers_the_other_over_a_response_channel() {
     let row = Row::begin(500);
@@ -186,7 +188,8 @@ fn each_driver_answers_the_other_over_a_response_channel() {
     row.end(PEER, "responses-both-ways", "udp", bytes);
 }
 
-/// A lossy way to the endpoint of `channel`, and the channel that leads over it.
+/// Starts a lossy relay to the endpoint of `channel`, if loss is requested. Returns the channel to
+/// publish on, and the relay.
 fn over(channel: &str, lost_of_hundred: Option<u32>) -> (String, Option<Relay>) {
     let Some(lost) = lost_of_hundred else {
         return (channel.to_owned(), None);
@@ -198,7 +201,7 @@ fn over(channel: &str, lost_of_hundred: Option<u32>) -> (String, Option<Relay>) 
     (channel, Some(relay))
 }
 
-/// What our driver counts: retransmissions sent, and NAKs.
+/// Returns the numbers of retransmissions and NAKs that our driver has sent.
 fn counts(client: &Client) -> [i64; 2] {
     [
         SystemCounter::RetransmitsSent,
@@ -207,7 +210,8 @@ fn counts(client: &Client) -> [i64; 2] {
     .map(|counter| client.aeron().counters().get(counter.id()).unwrap().value())
 }
 
-/// Bytes sent, and our driver's counts; `None` without Java.
+/// Sends a stream from our driver to a Java driver. Returns the bytes sent and our driver's
+/// `counts`, or `None` if Java is unavailable.
 fn we_send(
     test: &str,
     row: &Row,
@@ -229,7 +233,8 @@ fn we_send(
     Some((bytes, counts(&client)))
 }
 
-/// Bytes received, and our driver's counts; `None` without Java.
+/// Sends a stream from a Java driver to our driver. Returns the bytes received and our driver's
+/// `counts`, or `None` if Java is unavailable.
 fn java_sends(
     test: &str,
     row: &Row,

@@ -1,4 +1,5 @@
-//! What streams under load ask of the system: counted, so that it holds on any machine.
+//! Budgets for the system calls of streams under load. The tests count calls rather than measure
+//! time, so that they pass on any machine.
 
 use taranis_runtime::{
     io::{Asking, BackendChoice, Backends, IoWork},
@@ -11,10 +12,11 @@ use taranis_transport::{
 
 use super::turns::Turns;
 
-/// One term has room for several windows.
+/// A term length that holds several receiver windows.
 const TERM_LENGTH: u64 = 1 << 20;
 
-/// Sends as many messages on each stream, and takes them; what 1,000 of them asked of the system.
+/// Sends and receives `messages` messages on each stream, and returns the I/O work per 1,000
+/// messages.
 fn exchange(
     turns: &mut Turns,
     streams: &mut [(ExclusivePublication, Subscription)],
@@ -47,7 +49,8 @@ fn exchange(
     }
 }
 
-/// What 1,000 messages on one of so many streams cost: by plain calls, and on a ring where there is one.
+/// Returns the I/O work per 1,000 messages with `streams` streams, first with plain system calls
+/// and then with `io_uring` where it is available.
 fn costs(streams: i32, socket_offload: bool, length: impl Fn(usize) -> usize) -> [IoWork; 2] {
     [BackendChoice::Plain, BackendChoice::Auto].map(|io| {
         let settings = DriverSettings {
@@ -73,7 +76,8 @@ fn within(calls: u64, costs: [IoWork; 2]) {
     }
 }
 
-/// Longer messages than half an MTU have a datagram each: 1,000 of these cost a few sends and receives.
+/// Messages longer than half an MTU need one datagram each, but 1,000 of them take only a few sends
+/// and receives.
 #[test]
 fn full_datagrams_leave_and_arrive_many_at_a_time() {
     for streams in [1, 10] {
@@ -137,7 +141,7 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
             let mut turns = Turns::on("budgets", Turns::settings(TERM_LENGTH), &backends);
             let mut streams = [(); 2].map(|()| turns.stream("aeron:udp?endpoint=127.0.0.1:0"));
             exchange(&mut turns, &mut streams, (1_000, |_| 32));
-            // Heartbeats go by the clock, and add to some turns.
+            // Heartbeats are timed and add calls to some duty cycles, so take the minimum.
             let idle = (0..100).map(|_| {
                 let before = turns.work();
                 turns.turn();
@@ -150,7 +154,7 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
     }
 }
 
-/// What was sent two terms ago shows who has been at it.
+/// Whether the data of two terms ago is zeroed shows whether the conductor has cleaned the log.
 #[test]
 fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_that_is_set() {
     for clean_ahead in [true, false] {
@@ -161,7 +165,7 @@ fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_t
         let mut turns = Turns::with("budgets", settings, BackendChoice::Plain);
         let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
         let term = TERM_LENGTH as usize;
-        // Once round, and to the middle of the third term.
+        // Fill the log once, and continue to the middle of its third term.
         exchange(&mut turns, &mut streams, (11 * term / 2 / 1_024, |_| 992));
         while turns.turn() > 0 {}
         for folder in ["publications", "images"] {

@@ -1,22 +1,22 @@
-//! The conductor says that it has worked whenever others could go on because of it: otherwise its thread goes to sleep over a
-//! publisher that waits for its limit.
+//! Tests that the conductor reports work whenever it unblocks another party. Otherwise its thread
+//! would sleep while a publisher waits for its limit.
 
 use taranis_transport::client::{ExclusivePublication, Subscription};
 
 use super::turns::{TERM_LENGTH, Turns};
 
 const MESSAGE: [u8; 1_000] = [7; 1_000];
-/// The shortest steps that anybody waits for: half a term is in flight at most.
+/// The length of each stream in windows. At most one window, half a term, is in flight.
 const WINDOWS: i64 = 200;
 const WINDOW: i64 = TERM_LENGTH as i64 / 2;
 
-/// What a stream of that many windows needed of the conductor.
+/// The conductor's work for one stream of `WINDOWS` windows.
 struct Needed {
-    /// Turns that raised the publisher's limit.
+    /// The number of duty cycles that raised the publisher limit.
     raised: usize,
-    /// Those among them that were said to be idle.
+    /// The number of duty cycles that raised the limit but reported no work.
     idle: usize,
-    /// The work of all turns.
+    /// The sum of the work counts of all duty cycles.
     work: usize,
 }
 
@@ -53,7 +53,7 @@ fn raising_the_limit_of_an_ipc_publication_is_work() {
     assert_eq!(needed.idle, 0, "of {}", needed.raised);
 }
 
-/// Of half a term of 64 KiB a publisher would have to stop every few microseconds.
+/// With only half of a 64 KiB term, a publisher would have to stop every few microseconds.
 #[test]
 fn a_short_term_is_used_whole_unless_somebody_wants_less() {
     let mut turns = Turns::new("ipc-window");
@@ -72,7 +72,8 @@ fn a_short_term_is_used_whole_unless_somebody_wants_less() {
     }
 }
 
-/// The sender waits for the receiver's promise of room, which the conductor makes, and the publisher for its limit.
+/// The sender waits for the receiver window and the publisher for its limit, and the conductor
+/// advances both.
 #[test]
 fn raising_a_network_limit_and_promising_room_are_work() {
     let mut turns = Turns::new("network-limit");

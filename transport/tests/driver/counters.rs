@@ -1,5 +1,5 @@
-//! Positions and limits that somebody else writes: a client that wakes long after its counters were given to others, or whoever
-//! has them mapped (03 §2.9, §4.7).
+//! Tests in which position and limit counters are overwritten, as by a client that resumes after
+//! its counters were reused, or by any process that maps them (03 §2.9, §4.7).
 
 use taranis_runtime::sim::Settings;
 use taranis_transport::{client::ImageHandlers, counters::type_id};
@@ -10,7 +10,7 @@ use crate::{
     world::{MS, SECOND, World},
 };
 
-/// Writes a value into all counters of these types, of both drivers.
+/// Writes `value` to all counters of the given types, in both drivers.
 fn scribble(world: &World, types: &[i32], value: i64) {
     let mut written = 0;
     for driver in 0..2 {
@@ -47,7 +47,7 @@ fn what_the_driver_shows_is_not_what_it_goes_by() {
     }
 }
 
-/// A publisher goes by the limit it reads: a wrong one must not stay.
+/// Publishers obey the limit counter, so the driver must correct a wrong value.
 #[test]
 fn a_limit_that_somebody_raised_holds_no_longer_than_a_cycle() {
     for channel in [CHANNEL, "aeron:ipc?term-length=64k"] {
@@ -64,7 +64,8 @@ fn a_limit_that_somebody_raised_holds_no_longer_than_a_cycle() {
         });
         scribble(&world, &[type_id::PUBLISHER_LIMIT], i64::MAX);
         world.run_for(MS);
-        // Nobody reads: there is room for the window, half a term, and what sender and receiver may have on their way.
+        // No subscriber polls, so only the publication window of half a term and the data in
+        // transit to the receiver can be accepted.
         let mut taken = 0;
         for _ in 0..500 {
             taken += i32::from(publication.offer(&[1; 1_000]).is_ok());

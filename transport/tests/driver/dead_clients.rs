@@ -18,11 +18,11 @@ use crate::{
     world::{MS, SECOND, World},
 };
 
-/// Handlers that pass errors on.
+/// Returns client handlers that forward errors to the returned receiver.
 fn reporting() -> (Handlers, Receiver<String>) {
     let (errors, reported) = channel();
     let error = move |error: &ClientError| {
-        // The test may have seen enough.
+        // The test may already have dropped the receiver.
         let _ = errors.send(error.to_string());
     };
     let handlers = Handlers {
@@ -32,16 +32,16 @@ fn reporting() -> (Handlers, Receiver<String>) {
     (handlers, reported)
 }
 
-/// How a publisher's process ends.
+/// The point at which a publisher's process dies.
 #[derive(Clone, Copy, Debug)]
 enum Death {
-    /// Between the header of its frame and the commit.
+    /// After writing the frame header, but before the commit.
     WhileItWrites,
-    /// Between the claim and the header.
+    /// After the claim, but before writing the frame header.
     BeforeItWrites,
 }
 
-/// 04 §2.8: what it was writing becomes padding, so that the stream can end.
+/// The dead publisher's uncommitted frame becomes padding, so that the stream can end (04 §2.8).
 #[test]
 fn the_stream_of_an_exclusive_publisher_that_died_ends() {
     for death in [Death::WhileItWrites, Death::BeforeItWrites] {
@@ -95,7 +95,7 @@ fn an_ipc_stream_of_an_exclusive_publisher_that_died_while_it_wrote_ends() {
     assert_eq!(world.log_buffers(0), 0);
 }
 
-/// Steps of the system's clock, either way, are not silence, whenever they come.
+/// Wall-clock steps in either direction never make a client time out.
 #[test]
 fn a_step_of_the_clock_ends_no_client() {
     let mut line = Line::new(Settings::seeded(3), CHANNEL, CHANNEL);
@@ -109,7 +109,7 @@ fn a_step_of_the_clock_ends_no_client() {
     assert_eq!(line.sent(SystemCounter::ClientTimeouts), 0);
 }
 
-/// A client that was suspended past its timeout is told so once, when it resumes.
+/// A client that was suspended past its timeout gets exactly one error when it resumes.
 #[test]
 fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     let mut world = World::new(Settings::seeded(4), 1, |_| {});
@@ -133,7 +133,8 @@ fn a_client_that_was_stopped_for_too_long_is_told_when_it_goes_on() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
 }
 
-/// Aeron's clients give up a driver whose heartbeat is older than their time-out, by the wall clock.
+/// Aeron clients consider a driver dead if its heartbeat is older than their timeout by the wall
+/// clock.
 #[test]
 fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
     for hours in [1, -1] {
@@ -158,7 +159,8 @@ fn heartbeat_and_the_rest_of_freed_counters_follow_a_step_of_the_clock() {
     }
 }
 
-/// Java's archive does not start while it finds a counter of one with its id. 04 §2.13: static ones are nobody's.
+/// Java's archive refuses to start while a counter with its archive id exists. Static counters have
+/// no owner and remain (04 §2.13).
 #[test]
 fn counters_go_as_soon_as_their_client_closes_but_for_static_ones() {
     let mut world = World::of_two(&[]);

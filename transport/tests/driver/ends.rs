@@ -1,4 +1,5 @@
-//! How streams end: who is waited for, and when receivers are told (03 §2.6, 04 §2.10).
+//! Tests of how streams end: which subscribers are waited for, and when receivers are notified
+//! (03 §2.6, 04 §2.10).
 
 use taranis_runtime::{config::Nanos, sim::Settings};
 
@@ -16,7 +17,7 @@ fn a_stream_ends_without_its_untethered_readers() {
     let timeout =
         "tether=false|untethered-window-limit-timeout=200ms|untethered-linger-timeout=1000s";
     for (channel, prefix) in [(ipc, ""), (udp, "aeron-spy:"), (udp, "")] {
-        // So far behind that it has lost its image before the end, or not.
+        // In the first case the idle subscriber lags far enough to lose its image before the end.
         for (messages, is_lost) in [(28, true), (1, false)] {
             let mut world = World::new(Settings::seeded(1), 1, |settings| {
                 settings.timer_interval = Nanos(10 * MS as i64);
@@ -45,7 +46,8 @@ fn a_stream_ends_without_its_untethered_readers() {
     }
 }
 
-/// Java's archive takes a copy for broken off whose stream ends before the last of it is recorded.
+/// Java's archive treats a replication as aborted if the stream ends before its last data is
+/// recorded.
 #[test]
 fn the_end_is_told_a_heartbeat_after_the_last_message_if_the_stream_lingers_that_long() {
     for (options, quiet_ms, expected_ms) in

@@ -1,4 +1,4 @@
-//! What a driver tells of its work when it is asked to (04 §4.6).
+//! Tests of the driver's event log (04 §4.6).
 
 use taranis_transport::command::CommandBody;
 
@@ -102,7 +102,7 @@ fn a_groups_receivers_and_a_revocation_are_logged() {
 fn each_state_of_an_untethered_reader_is_logged() {
     let event = "UNTETHERED_SUBSCRIPTION_STATE_CHANGE";
     let mut world = World::of_two(&[("event_log", event), ("timer_interval", "10ms")]);
-    // The time-outs are the publication's.
+    // The subscriber inherits the publication's untethered timeouts.
     let impatient = "aeron:ipc?term-length=64k|untethered-window-limit-timeout=20ms|untethered-resting-timeout=20ms";
     let _idler = subscribe(&mut world, 0, "aeron:ipc?tether=false");
     let mut reader = subscribe(&mut world, 0, "aeron:ipc");

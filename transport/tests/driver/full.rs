@@ -1,4 +1,4 @@
-//! What happens when there is no more of something.
+//! Tests of resource exhaustion: sockets, destinations and counters.
 
 use taranis_runtime::{
     config::Nanos,
@@ -20,7 +20,7 @@ use crate::{
     world::{MS, World},
 };
 
-/// Asks for things until one is refused; what there was, and why there is no more.
+/// Adds resources until the driver rejects one. Returns the added resources and the error message.
 fn fill<T>(
     world: &mut World,
     ask: impl Fn(&Aeron, usize) -> Result<Pending<T>, ClientError>,
@@ -41,9 +41,11 @@ fn fill<T>(
     }
 }
 
-/// An agent has so many sockets and no more: who asks for another one is told, and may have it when one is free.
+/// A socket beyond an agent's limit is rejected with an error, and can be added once another is
+/// closed.
 ///
-/// This uses real sockets, because the simulator visits each socket in each turn, which is slow.
+/// This test uses real sockets, because the simulator visits each socket in each duty cycle, which
+/// is slow.
 #[test]
 fn a_socket_that_no_agent_can_take_is_refused() {
     const DESTINATIONS: usize = 128;
@@ -75,7 +77,8 @@ fn a_socket_that_no_agent_can_take_is_refused() {
     });
 }
 
-/// Each datagram goes to all destinations, and an image answers each, in one turn whose queue is bounded.
+/// Destinations are limited because each datagram and each status message goes to all of them in
+/// one duty cycle, whose send queue is bounded.
 #[test]
 fn a_destination_beyond_the_most_is_refused() {
     let manual = "aeron:udp?control-mode=manual";
@@ -120,7 +123,7 @@ fn in_use(aeron: &Aeron) -> usize {
     aeron.counters().iter().count()
 }
 
-/// Takes all counters that are left; their registration ids.
+/// Allocates all remaining counters, and returns their registration ids.
 fn take_counters(world: &mut World) -> Vec<i64> {
     let aeron = world.drivers[0].aeron.clone();
     let all = world.cnc(0).counters_values().len() / COUNTER_VALUE_LENGTH;
@@ -129,7 +132,7 @@ fn take_counters(world: &mut World) -> Vec<i64> {
         key: &[],
         label: b"one of many",
     };
-    // The first one makes the client known, which may take one, too.
+    // The first command registers the client, which may allocate a heartbeat counter too.
     let mut counters = vec![world.command(0, aeron.client_id(), counter)];
     world.run_for(MS);
     counters.extend((in_use(&aeron)..=all).map(|_| world.command(0, aeron.client_id(), counter)));
@@ -164,7 +167,7 @@ fn a_reader_that_finds_no_counter_is_reported_and_joins_when_there_is_one() {
     });
 }
 
-/// Whatever needs several counters gets all of them, or leaves none behind.
+/// A resource that needs several counters either gets all of them or leaks none.
 #[test]
 fn what_fails_for_want_of_counters_keeps_none() {
     let mut world = world_that_reuses_counters();
@@ -192,7 +195,7 @@ fn what_fails_for_want_of_counters_keeps_none() {
     }
 }
 
-/// Whether there was enough of everything for what was asked for; it is dropped at once.
+/// Adds the resource of kind `at`, drops it immediately, and returns whether adding it succeeded.
 fn ask_for(at: usize, aeron: &Aeron, world: &mut World) -> bool {
     let channel = "aeron:udp?endpoint=10.0.0.1:20000|linger=0";
     match at {

@@ -1,4 +1,4 @@
-//! Drivers that tell each other their names (03 §8.3).
+//! Tests of name resolution by gossip between drivers (03 §8.3).
 
 use std::cell::Cell;
 
@@ -21,7 +21,8 @@ use crate::{
 
 const STREAM: i32 = 1001;
 
-/// Drivers `driver1` and so on, each of which knows the one before it.
+/// Returns a simulation of gossiping drivers, each with the previous one as its bootstrap
+/// neighbour.
 pub(crate) fn world(seed: u64, drivers: u8) -> World {
     let number = Cell::new(0);
     let change = |settings: &mut DriverSettings| {
@@ -36,7 +37,7 @@ pub(crate) fn world(seed: u64, drivers: u8) -> World {
     World::new(Settings::seeded(seed), drivers, change)
 }
 
-/// The first counter of a type.
+/// Returns the value and label of the first counter of type `wanted`.
 fn shown(node: &Node, wanted: i32) -> (i64, String) {
     let mut counters = node.aeron.counters().iter();
     let counter = counters.find(|one| one.type_id() == wanted).unwrap();
@@ -63,7 +64,7 @@ fn drivers_find_each_other_by_the_names_that_others_tell() {
     );
     assert_eq!(is_there, 1);
 
-    // The first was never told of the third.
+    // The first driver can know the third only through gossip.
     let aeron = &world.drivers[2].aeron;
     let channel = "aeron:udp?endpoint=name3:20000";
     let subscription = aeron.async_add_subscription(channel, STREAM, ImageHandlers::default());
@@ -78,7 +79,7 @@ fn drivers_find_each_other_by_the_names_that_others_tell() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
 }
 
-/// Whoever moves tells its name at its new place, and is followed there.
+/// A driver that moves announces its name from the new address, and its peers follow it there.
 #[test]
 fn a_driver_that_moved_is_followed_by_its_name() {
     let mut world = world(92, 2);
@@ -108,7 +109,7 @@ fn a_driver_that_moved_is_followed_by_its_name() {
     assert_eq!(world.counter(0, SystemCounter::ResolutionChanges), 1);
 }
 
-/// A slip among several is no reason to hear of nobody, but it is told.
+/// A malformed or unresolvable bootstrap neighbour is logged, but does not stop the driver.
 #[test]
 fn neighbours_that_can_not_be_told_are_reported() {
     let change = |settings: &mut DriverSettings| {
@@ -141,7 +142,7 @@ fn a_driver_that_can_not_listen_to_others_ends_and_says_where() {
     );
 }
 
-/// Each sends to the other by the name that it was told.
+/// Each driver sends to the other by the name that it learned through gossip.
 #[test]
 fn a_java_driver_and_ours_know_each_other_by_name() {
     let [theirs, own] = free_ports(2)[..] else {

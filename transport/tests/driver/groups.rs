@@ -16,7 +16,7 @@ use crate::{
 
 const CONTROL: &str = "control=10.0.0.1:21000|control-mode=dynamic";
 
-/// A publication of the first driver's, and a subscription at each of the others.
+/// A publication on the first driver, and a subscription on each of the other drivers.
 pub(crate) struct Group {
     pub(crate) world: World,
     pub(crate) publication: ExclusivePublication,
@@ -36,7 +36,7 @@ impl Group {
         Self::over(world, &channel, own_endpoint)
     }
 
-    /// All drivers but the first one receive.
+    /// Creates a group in which every driver but the first subscribes.
     pub(crate) fn over(
         mut world: World,
         publish: &str,
@@ -58,7 +58,7 @@ impl Group {
         }
     }
 
-    /// Sends `count` more messages, which those receivers get.
+    /// Sends `count` more messages, and waits until the given receivers have read them.
     pub(crate) fn exchange(&mut self, count: u64, receivers: &[usize]) {
         let goal = self.offered + count;
         let Self {
@@ -93,20 +93,20 @@ impl Group {
     }
 }
 
-/// What a receiver listens to that tells the sender of itself.
+/// Returns the channel of a receiver that announces itself to the sender's control address.
 fn own_endpoint(receiver: usize) -> String {
     let host = receiver + 1;
     format!("aeron:udp?endpoint=10.0.0.{host}:20000|{CONTROL}")
 }
 
-/// A subscription of that receiver's.
+/// Adds a subscription on the driver with index `receiver`.
 fn join(world: &mut World, receiver: usize, channel: &str) -> Subscription {
     let aeron = &world.drivers[receiver].aeron;
     let pending = aeron.async_add_subscription(channel, STREAM, ImageHandlers::default());
     world.answer(pending.unwrap())
 }
 
-/// The value of `fc-receivers`.
+/// Returns the value of the sender's `fc-receivers` counter.
 fn waited_for(nodes: &[Node]) -> Option<i64> {
     let mut counters = nodes[0].aeron.counters().iter();
     counters
@@ -119,7 +119,7 @@ fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
     let mut group = Group::new(19, 3, "fc=min,t:5s");
     group.until_receivers(3);
     group.exchange(300, &[0, 1, 2]);
-    // The third reads nothing: nobody gets further than its window.
+    // The third receiver does not read, so the stream stops at the end of its window.
     let begun = group.offered;
     group.world.until("the window is full", |nodes| {
         while group.publication.offer(&[group.offered as u8; 500]).is_ok() {
@@ -129,7 +129,7 @@ fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
             let number = &mut group.received[at];
             group.subscriptions[at].poll(64, |_| *number += 1);
         }
-        // A second is more than any status message takes.
+        // This wait is far longer than any status message takes.
         (nodes[0].now_ns() > 2 * SECOND).then_some(())
     });
     assert!(group.offered - begun < 200, "{}", group.offered - begun);
@@ -146,7 +146,7 @@ fn a_group_waits_for_its_slowest_receiver_and_lets_a_silent_one_go() {
     group.exchange(300, &[0, 1]);
 }
 
-/// 03 §3.1: what a channel leaves open, the driver's settings say.
+/// The driver's settings apply where the channel specifies no flow control (03 §3.1).
 #[test]
 fn a_driver_says_whom_groups_wait_for() {
     for (strategy, tag, count) in [
@@ -174,7 +174,8 @@ fn a_group_is_not_connected_before_it_has_its_size() {
     assert!(group.publication.offer(&[1]).is_err());
 }
 
-/// 03 §2.10: whoever still receives gets all that was offered, however long the group is too small to go on.
+/// The remaining receivers get all offered data, however long the group stays below its minimum
+/// size (03 §2.10).
 #[test]
 fn the_last_messages_wait_for_a_group_that_is_too_small() {
     let mut group = Group::new(21, 2, "fc=min,g:/2|linger=0");
@@ -202,7 +203,8 @@ fn the_last_messages_wait_for_a_group_that_is_too_small() {
     assert_eq!(group.received[0], group.offered);
 }
 
-/// 03 §4.12: what is lost on one way comes over the other; one image, each message once.
+/// Data lost on one path arrives over the other. There is one image, with each message once
+/// (03 §4.12).
 #[test]
 fn a_stream_over_two_lossy_ways_is_one_stream() {
     let ways = [
@@ -238,7 +240,8 @@ fn a_stream_over_two_lossy_ways_is_one_stream() {
     });
 }
 
-/// 03 §4.12: a way that was added and delivers nothing yet has not said that the stream ends.
+/// The stream does not end while an added destination has not signalled the end, even if it has
+/// delivered nothing (03 §4.12).
 #[test]
 fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
     let ways = [
@@ -262,7 +265,7 @@ fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
     assert!(line.subscription.images().is_empty());
 }
 
-/// 03 §4.12: a destination can't say what its socket's buffers are like; the subscription's channel does.
+/// A destination's socket buffer sizes come from the subscription's channel (03 §4.12).
 #[test]
 fn a_window_beyond_the_default_buffer_serves_all_destinations() {
     let way = "aeron:udp?endpoint=10.0.0.2:20000";
@@ -273,7 +276,7 @@ fn a_window_beyond_the_default_buffer_serves_all_destinations() {
     line.connected();
 }
 
-/// 04 §2.12.
+/// IPC and spy destinations use the options of their own channels (04 §2.12).
 #[test]
 fn a_destination_within_the_driver_has_options_of_its_own() {
     let mut world = World::new(Settings::seeded(415), 1, |_| {});

@@ -1,4 +1,4 @@
-//! Our driver in a directory of its own, and waiting for conditions.
+//! Helpers that run our driver in a temporary directory and wait for conditions.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ use taranis_transport::{
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
-/// A driver of ours on one thread.
+/// A Taranis driver that runs on one thread.
 pub(crate) struct OurDriver {
     pub(crate) dir: PathBuf,
     runners: Option<Runners>,
@@ -65,7 +65,7 @@ impl OurDriver {
         Client::launch(self.context(), Handlers::default()).unwrap()
     }
 
-    /// Stops it; says why it had stopped, if it had.
+    /// Stops the driver, and returns the reason for which it stopped.
     pub(crate) fn stop(mut self) -> String {
         let runners = self.runners.take().expect("it runs until it is stopped");
         runners
@@ -74,7 +74,7 @@ impl OurDriver {
     }
 }
 
-/// Runs a driver on a thread, in a directory that is its own.
+/// Runs a driver on a new thread. No other driver may use `dir`.
 pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
     let seeds = (Now::read(), Rng::new());
     let driver = MediaDriver::new(settings, dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
@@ -99,7 +99,7 @@ pub(crate) fn run(settings: DriverSettings, dir: &Path) -> Runners {
     runners
 }
 
-/// A Java client (publishes and subscribes on command) on a driver that is there.
+/// Starts a Java client on the running driver in `dir`. It publishes and subscribes on command.
 pub(crate) fn java_client(dir: &Path) -> Option<Peer> {
     let mut peer = Peer::java(
         "tests/peers/DriverPeer.java",
@@ -109,7 +109,7 @@ pub(crate) fn java_client(dir: &Path) -> Option<Peer> {
     Some(peer)
 }
 
-/// Waits for the line that begins with `answer`; returns the rest of it.
+/// Reads the peer's next line, which must begin with `answer`, and returns the rest of it.
 pub(crate) fn answer(peer: &mut Peer, answer: &str) -> String {
     let line = peer.line(TIMEOUT * 3).unwrap();
     match line.strip_prefix(answer) {

@@ -18,10 +18,10 @@ use crate::{
 };
 
 const TERM: i32 = 64 * 1024;
-/// With several destinations, or maybe one, the sender's socket is not connected: strangers reach it.
+/// A multi-destination channel. Its socket is not connected, so any host can reach the sender.
 const PUBLISH: &str = "aeron:udp?control=10.0.0.1:21000|control-mode=manual";
 
-/// A live stream, and where its two ends can be reached.
+/// A live stream, and the addresses of its two ends.
 struct Target {
     line: Line,
     sender: SocketAddr,
@@ -30,7 +30,7 @@ struct Target {
     initial_term_id: i32,
 }
 
-/// A stream of which four and a half terms were sent.
+/// Returns a stream that has sent four and a half terms.
 fn target(seed: u64) -> Target {
     let world = World::new(Settings::seeded(seed), 2, |_| {});
     let mut line = Line::open(world, PUBLISH, CHANNEL);
@@ -49,7 +49,7 @@ fn target(seed: u64) -> Target {
     }
 }
 
-/// The address that data comes from, and the first term.
+/// Captures the source address and term id of the next data frame on the wire.
 fn watch_source(line: &mut Line) -> Rc<Cell<Option<(SocketAddr, i32)>>> {
     let from = Rc::new(Cell::new(None));
     let seen = Rc::clone(&from);
@@ -65,7 +65,8 @@ fn watch_source(line: &mut Line) -> Rc<Cell<Option<(SocketAddr, i32)>>> {
 }
 
 impl Target {
-    /// Lets the stranger send all this while the stream goes on; then the stream has lost nothing.
+    /// Has the rogue host send `datagrams` while the stream continues, and checks that no message
+    /// is lost.
     fn attack(&mut self, datagrams: Vec<(SocketAddr, Vec<u8>)>) {
         let rogue = rogue::start(&mut self.line.world, datagrams);
         self.line.exchange(300);
@@ -150,7 +151,7 @@ impl Target {
         }
     }
 
-    /// A good frame of every type that a sender gets.
+    /// Returns a valid frame of every type that a sender receives.
     fn to_sender(&self) -> Vec<Vec<u8>> {
         let sm = self.status_message(self.position(), 4_096);
         let tagged = StatusMessage {
@@ -178,7 +179,7 @@ impl Target {
         ]
     }
 
-    /// A good frame of every type that a receiver gets.
+    /// Returns a valid frame of every type that a receiver receives.
     fn to_receiver(&self) -> Vec<Vec<u8>> {
         let (term_id, term_offset) = self.place(self.position());
         let heartbeat = Heartbeat {
@@ -236,12 +237,13 @@ fn resolution() -> Vec<u8> {
     })
 }
 
-/// Whether a datagram was cut between two data frames, so that it is good.
+/// Returns whether a datagram consists of whole data frames, as it does if truncated between two.
 fn is_whole(bytes: &[u8]) -> bool {
     DataDatagram::decode(bytes).is_ok_and(|data| data.walk(TERM).is_ok())
 }
 
-/// Cut off anywhere, of another version, of no type there is: each is counted, and does nothing.
+/// Frames that are truncated, or have a wrong version, type or length, are counted and have no
+/// effect.
 #[test]
 fn cut_off_frames_are_counted_one_by_one_and_the_stream_goes_on() {
     let mut target = target(1);
@@ -268,12 +270,13 @@ fn cut_off_frames_are_counted_one_by_one_and_the_stream_goes_on() {
     assert_eq!(target.line.sent(SystemCounter::ErrorFramesReceived), 0);
 }
 
-/// 03 §2.7.1: positions far from the sender's are rejected, impossible ones are invalid.
+/// Positions far from the sender position are rejected, and impossible ones are invalid
+/// (03 §2.7.1).
 #[test]
 fn status_messages_from_elsewhere_do_not_move_the_limit() {
     let mut target = target(2);
     let (position, term) = (target.position(), i64::from(TERM));
-    // Out of reach wherever in these exchanges the sender is.
+    // These positions stay out of range however far the sender advances during the test.
     let rejected = [
         position + 24 * term,
         position + 30 * term,
@@ -302,7 +305,7 @@ fn status_messages_from_elsewhere_do_not_move_the_limit() {
     assert_eq!(line.sent(SystemCounter::InvalidPackets), 5);
 }
 
-/// 03 §2.8: nothing outside what was sent and is still held goes out again.
+/// Only data that has been sent and is still in the log is retransmitted (03 §2.8).
 #[test]
 fn naks_for_what_was_not_sent_or_is_long_gone_are_not_answered() {
     let mut target = target(3);
@@ -330,11 +333,13 @@ fn naks_for_what_was_not_sent_or_is_long_gone_are_not_answered() {
     assert_eq!(line.sent(SystemCounter::InvalidPackets), 5);
 }
 
-/// 03 §1.11.2: lengths, offsets and second frames that lead out of the term or of the datagram.
+/// Lengths, offsets and second frames that point outside the term or the datagram are invalid
+/// (03 §1.11.2).
 #[test]
 fn data_and_setups_that_fit_no_term_are_counted_and_dropped() {
     let mut target = target(4);
-    // Ahead of what is sent meanwhile, so that a frame that got in would be met by the stream.
+    // Use a position ahead of the stream, so that the stream would run into a wrongly accepted
+    // frame.
     let good = target.data(target.position() + 2_048);
     let mut datagrams = Vec::new();
     for (at, value) in [
@@ -383,7 +388,8 @@ fn data_and_setups_that_fit_no_term_are_counted_and_dropped() {
     assert_eq!(target.line.subscription.images().len(), 1);
 }
 
-/// Frames of every type with random bytes changed, of another stream so that none can pass for the live one's.
+/// Sends frames of every type with random bytes changed. They use other ids, so that none can pass
+/// for a frame of the live stream.
 #[test]
 fn random_datagrams_end_nothing() {
     let mut target = target(5);
@@ -391,7 +397,7 @@ fn random_datagrams_end_nothing() {
     let mut bases = target.to_sender();
     bases.extend(target.to_receiver());
     for base in &mut bases {
-        // Wherever the session stands, it is not that of the live stream.
+        // Replace the live stream's session and stream ids, wherever the frame has them.
         let live = target.session_id.to_le_bytes();
         let at = base.windows(4).position(|window| window == live);
         if let Some(at) = at {
@@ -408,7 +414,8 @@ fn random_datagrams_end_nothing() {
                 bytes[at] = rng.u8(..);
             }
             bytes.truncate(rng.usize(..bytes.len() * 2));
-            // What an endpoint can tell without knowing the stream.
+            // Count the frames that an endpoint can recognise as invalid without knowing the
+            // stream.
             let frame = Frame::decode(&bytes);
             if rng.bool() {
                 let is_bad =
@@ -429,14 +436,15 @@ fn random_datagrams_end_nothing() {
     assert_is_unharmed(&mut target.line);
 }
 
-/// Nothing was sent again but what its receiver asked for, and it still has one image.
+/// Asserts that the sender retransmitted only for the real receiver's NAKs, and that the
+/// subscription still has one image.
 fn assert_is_unharmed(line: &mut Line) {
     let asked = line.got(SystemCounter::NakMessagesSent);
     assert!(line.sent(SystemCounter::RetransmitsSent) <= asked);
     assert_eq!(line.subscription.images().len(), 1);
 }
 
-/// Datagrams of a seeded run: more in an optimised profile.
+/// Returns the number of datagrams in a seeded run, which is higher in optimised builds.
 fn many() -> usize {
     if cfg!(debug_assertions) {
         5_000
@@ -445,7 +453,7 @@ fn many() -> usize {
     }
 }
 
-/// A good frame that is cut off, or has another version, a type or a length that there is not.
+/// Corrupts a valid frame by truncating it or giving it an invalid version, type or length.
 fn spoilt(frame: &[u8], rng: &mut fastrand::Rng) -> Vec<u8> {
     let mut bytes = frame.to_vec();
     match rng.u8(..4) {
@@ -460,7 +468,8 @@ fn spoilt(frame: &[u8], rng: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
-/// The live stream's own frames, spoilt, or from where the stream is not: each is counted for what it is, and does nothing.
+/// Frames with the live stream's ids that are corrupt or have far-off positions are counted in the
+/// matching counter and have no effect.
 #[test]
 fn forged_frames_of_the_live_stream_do_not_get_in() {
     let mut target = target(6);
@@ -473,7 +482,7 @@ fn forged_frames_of_the_live_stream_do_not_get_in() {
         .map(|_| {
             let kind = rng.usize(..counts.len());
             counts[kind] += 1;
-            // Out of reach wherever in these exchanges the stream is, and far from the end of a term.
+            // These positions stay out of range throughout the test, and are far from a term's end.
             let mut somewhere = |terms| rng.i64(terms) * term + 32 * rng.i64(0..term / 64);
             let ahead = somewhere(live + 24..live + 1_000);
             let behind = somewhere(0..live - 2);
@@ -503,7 +512,7 @@ fn forged_frames_of_the_live_stream_do_not_get_in() {
         line.sent(SystemCounter::StatusMessagesRejected),
     ];
     assert_eq!(counted, counts[..3]);
-    // The stream has some of its own.
+    // The real stream adds some over-runs and under-runs of its own.
     assert!(line.got(SystemCounter::FlowControlOverRuns) >= counts[3]);
     assert!(line.got(SystemCounter::FlowControlUnderRuns) >= counts[4]);
     assert_is_unharmed(line);

@@ -1,4 +1,5 @@
-//! What a message costs over IPC, in instructions: a budget that no busy machine exceeds.
+//! Budgets for the CPU instructions per IPC message. Unlike time, they do not depend on machine
+//! load.
 
 use taranis_runtime::{
     io::BackendChoice,
@@ -14,7 +15,7 @@ use super::turns::{TERM_LENGTH, Turns};
 const MESSAGE: [u8; 32] = [7; 32];
 const MESSAGES: usize = 32;
 
-/// How many there may be for one message, in an optimised build; others have to show that there is an end to it.
+/// Returns the instruction budget per message. Unoptimised builds get a very loose bound.
 fn budget(optimised: u64) -> u64 {
     if cfg!(debug_assertions) {
         100 * optimised
@@ -28,7 +29,7 @@ fn a_message_over_ipc_keeps_its_budget_of_instructions() {
     keeps_budget(false, 65);
 }
 
-/// The messages fill what is zeroed at once, so each has its share of that.
+/// The messages fill exactly one zeroed chunk, so each bears its share of the cleaning.
 #[test]
 fn a_publisher_that_cleans_keeps_its_budget_of_instructions() {
     keeps_budget(true, 85);

@@ -1,4 +1,4 @@
-//! The local interface that a channel chooses (03 §6.3, 04 §1.6).
+//! Tests of how a channel selects its local network interface (03 §6.3, 04 §1.6).
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,5 @@
-//! Java's clients on our driver, every byte checked on the other side (P2; 03, 04).
+//! Tests of Java clients on our driver, with every byte verified at the receiving end (spec 03,
+//! 04).
 
 use crate::{
     harness::{OurDriver, answer, java_client, until},
@@ -8,7 +9,7 @@ use crate::{
 const PEER: &str = "java-client-on-our-driver";
 const IPC: &str = "aeron:ipc?term-length=1m";
 const UDP: &str = "aeron:udp?endpoint=127.0.0.1:0|term-length=1m";
-/// Each datagram goes over both ways.
+/// A manual channel, on which each datagram is sent over both paths.
 const MANUAL: &str = "aeron:udp?control-mode=manual|term-length=1m";
 const TWO_WAYS: &str = "aeron:udp?endpoint=127.0.0.1:0,aeron:udp?endpoint=127.0.0.1:0";
 
@@ -43,7 +44,7 @@ fn java_to_java_over_udp_on_our_driver() {
     }
 }
 
-/// 04 §2.12: destinations of both kinds, as Java's client asks for them.
+/// The Java client can add both send and receive destinations (04 §2.12).
 #[test]
 fn java_to_java_over_two_ways_on_our_driver() {
     let row = Row::begin(10_000);
@@ -56,7 +57,8 @@ fn java_to_java_over_two_ways_on_our_driver() {
     }
 }
 
-/// Bytes that went from one Java client to another; `publish` makes its command of what the subscriber answered.
+/// Sends a stream from one Java client to another, and returns the number of bytes. `publish`
+/// builds the publisher's command from the subscriber's reply.
 fn java_to_java(test: &str, subscribe: &str, publish: impl Fn(&str) -> String) -> Option<u64> {
     let driver = OurDriver::start(test);
     let mut subscriber = java_client(&driver.dir)?;

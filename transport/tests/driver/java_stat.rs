@@ -1,4 +1,4 @@
-//! Aeron's own look at our driver's counters (04 §5.1).
+//! Tests that Aeron's `AeronStat` tool can read our driver's counters (04 §5.1).
 
 use taranis_runtime::testing::peer::Java;
 use taranis_transport::counters::SystemCounter;
@@ -7,7 +7,8 @@ use crate::harness::{OurDriver, TIMEOUT};
 
 const ANY: &str = "aeron:udp?endpoint=127.0.0.1:0";
 
-/// A line of it, `<id>: <value with separators> - <label>`, or `None` for a heading.
+/// Parses an output line of the form `<id>: <value with separators> - <label>`. Returns `None` for
+/// a heading.
 fn counter(line: &str) -> Option<(i32, i64, String)> {
     let (id, rest) = line.split_once(':')?;
     let (value, label) = rest.split_once(" - ")?;
@@ -66,7 +67,8 @@ fn aeron_stat_prints_our_counters() {
             system.label()
         );
     }
-    // The ones of streams and clients too; the heartbeat of the tool itself has come and gone, or never was.
+    // Stream and client counters are shown too. The tool has no heartbeat counter of its own by
+    // now.
     for ours in client.aeron().counters().iter() {
         assert!(
             is_shown(ours.id(), &ours.label()),

@@ -39,7 +39,7 @@ const ROUNDS: usize = 20;
 const DIRECTORY: &str = "TARANIS_TEST_DRIVER";
 const SECOND: i64 = 1_000_000_000;
 
-/// Not a test of its own: what the driver's process runs.
+/// The entry point of the driver's child process. It is not a real test.
 #[test]
 #[ignore = "run by the test below, in a process of its own"]
 fn drives_until_killed() {
@@ -57,11 +57,11 @@ fn drives_until_killed() {
     });
     let _runners = harness::run(settings, dir);
     println!("\nREADY");
-    // The end of the test's process ends this one, too.
+    // Standard input closes when the test process exits, which ends this process too.
     let _ = io::stdin().read_to_end(&mut Vec::new());
 }
 
-/// A driver in a process of its own, which ends with what is returned.
+/// Starts a driver in a child process, which is killed when the returned value is dropped.
 pub(crate) fn start_driver(dir: &Path) -> Peer {
     let mut command = Command::new(env::current_exe().unwrap());
     command
@@ -73,7 +73,7 @@ pub(crate) fn start_driver(dir: &Path) -> Peer {
     driver
 }
 
-/// A client with one of each, whose time the test can have pass.
+/// A client whose clock the test can advance.
 struct Client {
     names: RegionMapper,
     skipped_ns: i64,
@@ -141,7 +141,8 @@ impl Client {
         }
     }
 
-    /// Seconds pass for the client until it notices that the driver's heartbeat stands still.
+    /// Advances the client's clock until it detects the driver's stale heartbeat, and returns the
+    /// number of seconds.
     fn outlive_driver(&mut self) -> i64 {
         let mut seconds = 0;
         while self.turn() != WorkStatus::Finished {
@@ -186,7 +187,7 @@ fn a_client_outlives_its_driver_and_another_takes_its_place_twenty_times() {
         while handles.publication.offer(b"under way").is_ok() {}
         driver.kill().unwrap();
 
-        // Nobody has noticed yet: what is mapped can be used as before.
+        // The client has not noticed yet, and its mapped buffers are still usable.
         handles.subscription.poll(usize::MAX, |_| {});
         let _ = handles.publication.offer(b"into the void");
         let seconds = client.outlive_driver();

@@ -13,10 +13,11 @@ use crate::{
 };
 
 const MESSAGES: u32 = 10_000;
-/// As many as fit the window.
+/// A number of messages that fits in the window.
 const SOME: u32 = 300;
 
-/// Publication and subscription; which client subscribes; whether datagrams are lost on the way.
+/// A test case: the two channels, the index of the subscribing client, and whether datagrams are
+/// lost.
 struct Row {
     publish: &'static str,
     subscribe: &'static str,
@@ -88,7 +89,7 @@ fn what_was_offered_before_publication_and_client_closed_arrives() {
     }
 }
 
-/// A follower that misses the last of what an ending leader sent would wait for its time-out.
+/// A follower that missed the last data of a stopping leader would have to wait for its timeout.
 #[test]
 fn a_driver_ends_when_its_receivers_have_everything() {
     for seed in 0..8 {
@@ -121,7 +122,8 @@ fn a_driver_ends_when_its_receivers_have_everything() {
     }
 }
 
-/// 04 §2.11: a sender that says nothing for the liveness timeout, 10 s, is given up; one that comes back has a new image.
+/// An image ends when its sender has been silent for the liveness timeout of 10 s. A sender that
+/// returns gets a new image (04 §2.11).
 #[test]
 fn an_image_ends_when_its_sender_was_silent_for_the_timeout() {
     let mut line = Line::new(Settings::seeded(27), CHANNEL, CHANNEL);
@@ -132,7 +134,7 @@ fn an_image_ends_when_its_sender_was_silent_for_the_timeout() {
     line.world.simulation.act(Act::Cut(from, to));
     line.world.run_for(9 * SECOND);
     assert_eq!(line.subscription.images().len(), 1);
-    // The timer looks each second, and readers have another one for what is there.
+    // Timeouts are checked once a second, and subscribers get another second to drain the image.
     line.world.run_for(4 * SECOND);
     assert!(line.subscription.images().is_empty());
     let mut changes = std::iter::from_fn(|| line.subscription.next_image_change());

@@ -18,18 +18,19 @@ use taranis_transport::{
 
 use crate::world::{MS, World};
 
-/// To the second driver.
+/// A unicast channel to the second driver.
 pub(crate) const CHANNEL: &str = "aeron:udp?endpoint=10.0.0.2:20000";
 pub(crate) const STREAM: i32 = 1001;
 
-/// Messages of the long run, which an optimised profile makes.
+/// The number of messages in a full-length run.
 const MANY: u64 = 1_000_000;
-/// Messages of the others.
+/// The number of messages in the shorter runs.
 const SOME: u64 = 10_000;
-/// Messages under way at most while the world runs towards one goal.
+/// The maximum number of messages per `exchange`, so that each stays within the simulation's
+/// timeout.
 const STRETCH: u64 = 10_000;
 
-/// A hundredth of [`MANY`], or as many as `TARANIS_LOSSY_MESSAGES` says.
+/// Returns the value of `TARANIS_LOSSY_MESSAGES`, or by default a hundredth of [`MANY`].
 fn many() -> u64 {
     std::env::var("TARANIS_LOSSY_MESSAGES").map_or(MANY / 100, |count| count.parse().unwrap())
 }
@@ -43,7 +44,8 @@ pub(crate) struct Line {
     received: u64,
 }
 
-/// The message of that number: 8 to 1,500 bytes, so that some are in two fragments.
+/// Returns the message with this number. It has 8 to 1,500 bytes, so some messages need two
+/// fragments.
 fn message(number: u64) -> Vec<u8> {
     let random = number.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(17);
     let mut bytes = vec![random as u8; 8 + (random % 1_493) as usize];
@@ -58,7 +60,7 @@ impl Line {
         line
     }
 
-    /// Both ends, which may not have found each other yet.
+    /// Adds the subscription and the publication, without waiting for them to connect.
     pub(crate) fn open(mut world: World, publish: &str, subscribe: &str) -> Self {
         let subscription = world.drivers[1]
             .aeron
@@ -161,7 +163,8 @@ fn lost_repeated_and_overtaken_datagrams_and_full_sockets_change_nothing() {
     assert_eq!(line.got(SystemCounter::InvalidPackets), 0);
 }
 
-/// Neither end need be able to join datagrams, and a socket may take only some of those that were to leave together.
+/// Streams work whether or not either end supports GSO or GRO, and when a socket accepts only part
+/// of a batch.
 #[test]
 fn sockets_that_join_no_datagrams_change_nothing() {
     const ALL: u32 = 1_000_000;
@@ -177,7 +180,8 @@ fn sockets_that_join_no_datagrams_change_nothing() {
     }
 }
 
-/// 03 §5: a window that shrinks at each loss, by round trips that are measured, lets everything through.
+/// CUBIC congestion control with measured round-trip times delivers everything despite loss
+/// (03 §5).
 #[test]
 fn a_window_that_follows_the_network_loses_nothing() {
     let mut settings = Settings::seeded(22);
@@ -201,7 +205,7 @@ fn a_window_that_follows_the_network_loses_nothing() {
     assert_eq!(line.got(SystemCounter::InvalidPackets), 0);
 }
 
-/// Frames of a datagram: whether it is padding, term id, offset, length.
+/// Returns the headers of the data and padding frames in a datagram.
 fn frames(bytes: &[u8]) -> Vec<DataHeader> {
     let mut frames = Vec::new();
     let mut at = 0;
@@ -218,10 +222,11 @@ fn frames(bytes: &[u8]) -> Vec<DataHeader> {
     frames
 }
 
-/// Which frames are lost, each the first time it is sent.
+/// A predicate that selects the frames to drop, given a frame's header and its term count.
 type Drops = fn(&DataHeader, i32) -> bool;
 
-/// Loses the datagrams with such frames once each; counts the others.
+/// Drops each datagram that carries a selected frame for the first time. Returns the term ids and
+/// offsets of the dropped frames.
 fn lose_once(line: &mut Line, drops: Drops) -> Rc<RefCell<Vec<(i32, i32)>>> {
     let lost = Rc::new(RefCell::new(Vec::new()));
     let noted = Rc::clone(&lost);
@@ -230,7 +235,7 @@ fn lose_once(line: &mut Line, drops: Drops) -> Rc<RefCell<Vec<(i32, i32)>>> {
         .simulation
         .set_wire(Some(Box::new(move |on_wire: &mut OnWire<'_>| {
             let (mut lost, mut fate) = (noted.borrow_mut(), Fate::Pass);
-            // All frames of a lost datagram were sent once, not only the first of them.
+            // Record every selected frame of a dropped datagram, not only the first.
             for frame in frames(on_wire.bytes) {
                 let first = *first_term.get_or_insert(frame.term_id);
                 let place = (frame.term_id, frame.term_offset);
@@ -248,7 +253,7 @@ const TERM: i32 = 64 * 1024;
 
 fn is_last_data(frame: &DataHeader, term: i32) -> bool {
     let end = frame.term_offset + (frame.frame_length + 31) / 32 * 32;
-    // Less is left behind it than the longest frame has, so that padding, or nothing, follows.
+    // Less than one MTU remains after the frame, so padding or the end of the term follows.
     term == 0 && !frame.is_padding && end > TERM - 1_408
 }
 
@@ -291,7 +296,8 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
         );
         assert!(took < 100 * MS, "{case}: {took} ns of virtual time");
         let naks = line.got(SystemCounter::NakMessagesSent);
-        // One a turn, while the sender does not answer: for 10 ms after the one before.
+        // The receiver NAKs once per duty cycle during the 10 ms linger in which the sender ignores
+        // it.
         assert!((1..=20).contains(&naks), "{case}: {naks} NAKs");
         assert_eq!(line.got(SystemCounter::InvalidPackets), 0, "{case}");
         assert_eq!(line.sent(SystemCounter::InvalidPackets), 0, "{case}");
@@ -314,7 +320,7 @@ fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
         let now = nodes[0].now_ns();
         let mut message = [0; 130];
         message[..8].copy_from_slice(&offered.to_le_bytes());
-        // A message each fifty microseconds: 20,000 a second.
+        // Offer a message every 50 microseconds, which is 20,000 a second.
         if offered < count && asked_at.last().is_none_or(|last| now >= last + 50_000) {
             match publication.offer(&message) {
                 Ok(_) => {
@@ -340,7 +346,8 @@ fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
     assert!(line.got(SystemCounter::LossGapFills) > 0);
 }
 
-/// Loses data datagrams by seed, in parts per million, and counts the messages in them.
+/// Randomly drops `ppm` parts per million of the data datagrams, and counts their messages in
+/// `lost`.
 fn lose_at_random(line: &mut Line, seed: u64, ppm: u32, lost: &Rc<RefCell<u64>>) {
     let (mut rng, lost) = (fastrand::Rng::with_seed(seed), Rc::clone(lost));
     line.world
@@ -355,7 +362,7 @@ fn lose_at_random(line: &mut Line, seed: u64, ppm: u32, lost: &Rc<RefCell<u64>>)
         })));
 }
 
-/// 03 §4.8: a NAK waits as long as the channel says.
+/// A NAK is delayed by the channel's `nak-delay` (03 §4.8).
 #[test]
 fn a_channels_nak_delay_is_kept() {
     let mut took = Vec::new();

@@ -1,4 +1,4 @@
-//! Loss on purpose (04 §4.5), and what the loss report says of it (02 §8.1).
+//! Tests of loss injection (04 §4.5) and of the loss report (02 §8.1).
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ fn entries(world: &World) -> Vec<LossEntry> {
     loss_report::read(&names, Path::new(DIRECTORY)).unwrap()
 }
 
-/// A stream after 24 datagrams of 1 KiB have arrived.
+/// Returns a stream on which 24 datagrams of 1 KiB have arrived.
 pub(crate) fn after_24k(settings: &[(&str, &str)]) -> Line {
     let mut line = Line::open(World::of_two(settings), FROM_ZERO, CHANNEL);
     line.connected();

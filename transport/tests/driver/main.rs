@@ -1,4 +1,4 @@
-//! Our media driver, with Java's clients and our own on it, and beside a Java driver.
+//! Integration tests of our media driver, with Java clients, our own clients and a Java driver.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -48,7 +48,7 @@ mod traffic_class;
 mod turns;
 mod world;
 
-/// Counts, per thread, for the test that says where nothing is allocated.
+/// An allocator that counts allocations per thread, for the tests of allocation-free paths.
 #[global_allocator]
 static ALLOCATOR: taranis_runtime::testing::CountingAllocator =
     taranis_runtime::testing::CountingAllocator;

@@ -1,4 +1,4 @@
-//! One datagram to all receivers (03 §6.1, §6.2).
+//! Tests of multicast channels (03 §6.1, §6.2).
 
 #![expect(
     clippy::disallowed_types,
@@ -32,7 +32,7 @@ use crate::{
 const FOUR: &str = "aeron:udp?endpoint=224.20.30.39:40456";
 const SIX: &str = "aeron:udp?endpoint=[ff02::1:39]:40456";
 
-/// Hosts with addresses of both kinds.
+/// Returns a simulation whose hosts have both IPv4 and IPv6 addresses.
 fn world(settings: Settings, drivers: u8) -> World {
     let mut world = World::new(settings, drivers, |_| {});
     for (node, number) in world.drivers.iter().zip(1..) {
@@ -62,16 +62,17 @@ fn all_members_of_a_group_get_every_message_while_datagrams_are_lost() {
     }
 }
 
-/// 03 §3.3: unless it is told otherwise.
+/// The default flow control strategy for multicast is `max` (03 §3.3).
 #[test]
 fn a_group_goes_as_fast_as_its_fastest_member() {
     let mut group = Group::over(world(Settings::seeded(72), 3), FOUR, |_| FOUR.to_owned());
     group.exchange(10, &[0, 1]);
-    // The second reads nothing from here on.
+    // The second receiver stops reading from here on.
     group.exchange(2_000, &[0]);
 }
 
-/// 03 §4.8: who asks for it at once is one of many; the others see that it comes.
+/// Few receivers NAK early, and the others get the retransmission before their own delay ends
+/// (03 §4.8).
 #[test]
 fn few_of_many_members_ask_for_what_all_have_lost() {
     let publish = format!("{FOUR}|fc=min,g:/8");
@@ -102,7 +103,7 @@ fn few_of_many_members_ask_for_what_all_have_lost() {
     assert!(asked < 8 * lost / 2, "{asked} NAKs of 8 for {lost} losses");
 }
 
-/// 03 §6.1.
+/// Status messages go to the control group, whose address follows the data group's (03 §6.1).
 #[test]
 fn members_answer_to_the_group_behind_the_senders() {
     let mut line = Line::open(world(Settings::seeded(74), 2), FOUR, FOUR);
@@ -134,7 +135,7 @@ fn groups_that_share_a_port_are_streams_apart() {
     assert!(stranger.images().is_empty());
 }
 
-/// 04 §2.9, 03 §4.12.
+/// Spies and multi-destination subscriptions can read a multicast stream (04 §2.9, 03 §4.12).
 #[test]
 fn a_groups_stream_is_read_by_spies_and_as_one_of_several_ways() {
     let manual = "aeron:udp?control-mode=manual";
@@ -156,7 +157,7 @@ fn a_groups_stream_is_read_by_spies_and_as_one_of_several_ways() {
     assert!(!line.publication.is_connected());
 }
 
-/// 03 §2.10, §4.9: its members learn that a stream has ended, and go.
+/// Multicast receivers detect the end of a stream and remove its image (03 §2.10, §4.9).
 #[test]
 fn a_groups_stream_ends_with_its_publication() {
     let mut line = Line::open(world(Settings::seeded(76), 2), FOUR, FOUR);
@@ -167,7 +168,8 @@ fn a_groups_stream_ends_with_its_publication() {
     assert!(line.subscription.images().is_empty());
 }
 
-/// 04 §1.6, §1.8.
+/// A multicast channel needs an odd data address and an interface of the same IP family (04 §1.6,
+/// §1.8).
 #[test]
 fn a_group_without_a_place_for_its_answers_is_refused() {
     let mut world = World::new(Settings::seeded(77), 1, |_| {});
@@ -197,7 +199,7 @@ fn two_drivers_of_one_machine_are_members_of_one_group() {
     for channel in groups.into_iter().filter_map(group_of_this_machine) {
         let [sender, receiver] = ["group-sends", "group-receives"].map(OurDriver::start);
         let (mut sending, mut receiving) = (sender.client(), receiver.client());
-        // The sender's own driver is a member, too.
+        // The sender's own driver also subscribes to the group.
         let mut members = [&mut sending, &mut receiving]
             .map(|client| client.add_subscription(&channel, 1001).unwrap());
         let publish = format!("{channel}|fc=min,g:/2");
@@ -218,8 +220,10 @@ fn two_drivers_of_one_machine_are_members_of_one_group() {
     }
 }
 
-/// A channel to a group over the loopback interface, with a port that is free. `None`, as [`left_out`], where that interface carries
-/// no such groups: some containers have no route for them.
+/// Returns a multicast channel on the loopback interface, with a free port.
+///
+/// Calls [`left_out`] and returns `None` if that interface cannot carry the group, as in containers
+/// without a multicast route.
 pub(crate) fn group_of_this_machine(group: IpAddr) -> Option<String> {
     let port = free_ports(1)[0];
     let carried = carries(SocketAddr::new(group, port));
@@ -237,7 +241,8 @@ pub(crate) fn group_of_this_machine(group: IpAddr) -> Option<String> {
     ))
 }
 
-/// Sends a datagram to a group over the loopback interface and nowhere else: a socket bound to its address sends there.
+/// Checks that a datagram sent to `group` over the loopback interface arrives. The sending socket
+/// is bound to the loopback address, so the datagram goes nowhere else.
 fn carries(group: SocketAddr) -> io::Result<()> {
     const LOOPBACK: u32 = 1;
     let (member, sender, to) = match group.ip() {

@@ -1,4 +1,4 @@
-//! Which address a name leads to, and that whoever moves is found again (03 §8).
+//! Tests of hostname resolution, and of re-resolution when a peer moves (03 §8).
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -17,12 +17,12 @@ use crate::{
 const STREAM: i32 = 1001;
 const NAME: &str = "peer.test";
 
-/// Where a driver's host is reached.
+/// Returns the IP address of a driver's host.
 fn address(driver: usize) -> IpAddr {
     [10, 0, 0, driver as u8 + 1].into()
 }
 
-/// Systems give `localhost` as `::1` first; senders and receivers of other drivers would not meet there.
+/// Many systems list `::1` first for `localhost`, whereas other drivers use its IPv4 address.
 #[test]
 fn a_name_with_addresses_of_both_kinds_is_its_first_ipv4_address() {
     let mut world = World::new(Settings::seeded(81), 1, |_| {});
@@ -51,7 +51,7 @@ pub(crate) fn publish(world: &mut World, driver: usize, channel: &str) -> Exclus
     world.answer(pending.unwrap())
 }
 
-/// Sends until something of this stream arrives: what was sent to somebody who was gone is lost.
+/// Offers messages until one arrives, because data sent to a peer's old address is lost.
 fn pass(world: &mut World, publication: &mut ExclusivePublication, to: &mut Subscription) {
     let text = publication.session_id().to_string();
     world.until("a message arrives", |_| {
@@ -63,19 +63,19 @@ fn pass(world: &mut World, publication: &mut ExclusivePublication, to: &mut Subs
     });
 }
 
-/// Three drivers, of which the second has the name.
+/// Returns a simulation of three drivers in which `NAME` resolves to the second.
 fn world(seed: u64) -> World {
     let mut world = World::new(Settings::seeded(seed), 3, |_| {});
     world.simulation.set_name(NAME, &[address(1)]);
     world
 }
 
-/// How often the first driver has found a name elsewhere.
+/// Returns how often re-resolution has changed an address on the first driver.
 fn changes(world: &World) -> i64 {
     world.counter(0, SystemCounter::ResolutionChanges)
 }
 
-/// 03 §2.11: after 5 s without a status message, and no sooner.
+/// The name is re-resolved after 5 s without a status message, and no sooner (03 §2.11).
 #[test]
 fn a_publication_follows_the_name_of_its_receiver() {
     let mut world = world(82);
@@ -97,7 +97,8 @@ fn a_publication_follows_the_name_of_its_receiver() {
     assert_eq!(changes(&world), 1);
 }
 
-/// Publications come and go, and their endpoint stays: whoever tries again and again finds its receiver, too.
+/// The silence timer belongs to the endpoint, so an application that keeps replacing its
+/// publication still finds its receiver.
 #[test]
 fn new_publications_on_an_endpoint_put_no_look_up_off() {
     let mut world = world(90);
@@ -130,7 +131,7 @@ fn a_destination_follows_the_name_of_its_receiver() {
     pass(&mut world, &mut publication, &mut second);
     assert_eq!(changes(&world), 1);
 
-    // It is removed by its name, whatever that leads to by now.
+    // The destination is removed by its hostname, whatever that resolves to now.
     world.simulation.set_name(NAME, &[address(1)]);
     let removed = publication.async_remove_destination(&destination);
     world.answer(removed.unwrap());
@@ -139,7 +140,8 @@ fn a_destination_follows_the_name_of_its_receiver() {
     });
 }
 
-/// A receiver announces itself where its channel says, with a destination of its own, too.
+/// The hostname in `control` is re-resolved, both for a subscription's channel and for an added
+/// destination.
 #[test]
 fn a_subscription_follows_the_name_of_its_sender() {
     let channel =
@@ -165,7 +167,8 @@ fn a_subscription_follows_the_name_of_its_sender() {
     }
 }
 
-/// Whoever shares an endpoint by its tag gives the name, which leads elsewhere than when the endpoint was made.
+/// A channel can share an endpoint by tag even if its hostname resolves to a different address than
+/// when the endpoint was created.
 #[test]
 fn an_endpoint_whose_name_leads_elsewhere_is_found_by_its_tag() {
     let mut world = world(89);
@@ -192,7 +195,8 @@ fn an_endpoint_whose_name_leads_elsewhere_is_found_by_its_tag() {
     }
 }
 
-/// 03 §2.11: it is there from the start, and gets what is sent once its name is known.
+/// A destination with an unresolvable name is still added, and gets data once the name resolves
+/// (03 §2.11).
 #[test]
 fn a_destination_without_an_address_is_found_later() {
     let mut world = world(85);
@@ -210,7 +214,8 @@ fn a_destination_without_an_address_is_found_later() {
     assert_eq!(changes(&world), 1);
 }
 
-/// 03 §8.5: a name that is not known any more keeps its address, and that is said once until it is known again.
+/// A name that no longer resolves keeps its address. The failure is logged once until the name
+/// resolves again (03 §8.5).
 #[test]
 fn a_lost_name_is_reported_once_and_holds_nobody_up() {
     let mut settings = Settings::seeded(86);
@@ -237,7 +242,8 @@ fn a_lost_name_is_reported_once_and_holds_nobody_up() {
             (*count, world.counter(0, SystemCounter::Errors)),
             (times, times.into())
         );
-        // Most of the time its name server is being waited for.
+        // A slow lookup of the lost name is in progress most of the time, but must not delay
+        // others.
         for _ in 0..4 {
             let asked_ns = world.drivers[0].now_ns();
             let _again = publish(&mut world, 0, other);
@@ -255,7 +261,7 @@ fn a_lost_name_is_reported_once_and_holds_nobody_up() {
     assert!(world.counter(0, SystemCounter::NameResolverTimeThresholdExceeded) > 4);
 }
 
-/// 03 §2.1: an interval of nothing means never, and what would never be found is refused.
+/// An interval of 0 disables re-resolution, so an unresolvable destination is rejected (03 §2.1).
 #[test]
 fn names_are_looked_up_once_where_that_is_asked_for() {
     let once = |settings: &mut DriverSettings| settings.reresolution_check_interval.0 = 0;
@@ -276,7 +282,7 @@ fn names_are_looked_up_once_where_that_is_asked_for() {
     );
 }
 
-/// 03 §8.4
+/// The `csv_table` resolver chooses each name's host by its counter (03 §8.4).
 #[test]
 fn a_table_says_where_names_lead_and_its_counters_choose() {
     let with_table = |settings: &mut DriverSettings| {

@@ -1,4 +1,4 @@
-//! The steady data path of sender and receiver allocates nothing.
+//! Tests that the sender and the receiver do not allocate in the steady state.
 
 use super::turns::Turns;
 
@@ -25,7 +25,8 @@ fn a_steady_stream_is_sent_and_received_without_allocating() {
     let copied = turns.work().copied_bytes;
     exchange(&mut turns, MESSAGES);
     assert_eq!(turns.allocated, 0);
-    // Messages go out in place: only status messages and the like are copied.
+    // Messages are sent directly from the log. Only control frames such as status messages are
+    // copied.
     let payload = u64::from(MESSAGES) * MESSAGE.len() as u64;
     let copied = turns.work().copied_bytes - copied;
     assert!(copied * 50 < payload, "{copied} of {payload} bytes");

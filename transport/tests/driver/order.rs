@@ -1,4 +1,4 @@
-//! A command that takes long holds up its own client, and not the others.
+//! Tests that a slow command delays only its own client.
 
 use taranis_runtime::sim::{Delay, Settings};
 use taranis_transport::{
@@ -13,7 +13,8 @@ use crate::{
     world::{MS, SECOND, World},
 };
 
-/// A driver whose client 999 waits a second for a name, with that many counters asked for behind it; their ids.
+/// Returns a simulation in which client 999 waits a second for a name lookup, and the correlation
+/// ids of `counters` add-counter commands queued behind it.
 fn behind_a_slow_name(counters: usize) -> (World, Vec<i64>) {
     let mut settings = Settings::seeded(116);
     settings.unknown_name = Delay::between(SECOND, SECOND + 1);

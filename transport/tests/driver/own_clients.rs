@@ -1,4 +1,4 @@
-//! Our clients on our driver: that both ends agree, no more.
+//! Tests of our clients on our driver. They show that the two agree, not that they match Aeron.
 
 use std::{ffi::OsStr, fs, os::unix::ffi::OsStrExt as _, path::PathBuf, sync::mpsc::channel};
 
@@ -63,7 +63,7 @@ fn exchange(test: &str, channel: &str) {
     assert_eq!(driver.stop(), "done");
 }
 
-/// Nobody waits for a silent sender's time-out, and nothing that was taken is missing.
+/// The receiver does not have to wait for a timeout, and gets every message that was accepted.
 #[test]
 fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end() {
     let (ending, reading) = (
@@ -80,7 +80,7 @@ fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end()
     let mut client = ending.client();
     let mut publication = client.add_exclusive_publication(&channel, 1001).unwrap();
     until("a reader", || publication.is_connected().then_some(()));
-    // All of it fits the reader's window: it is read when the driver has ended.
+    // All messages fit in the receiver window, so they can be read after the driver has stopped.
     for number in 0..LEFT {
         until("the publication takes it", || {
             publication.offer(&number.to_le_bytes()).ok()
@@ -105,7 +105,7 @@ fn a_driver_that_ends_after_its_clients_sends_what_they_left_and_tells_the_end()
     reading.stop();
 }
 
-/// 02 §1.2: clients have working directories of their own.
+/// Log buffer paths must be absolute, because clients have their own working directories (02 §1.2).
 #[test]
 fn a_driver_in_a_relative_directory_gives_whole_paths() {
     let fresh = FreshDir::in_shm("own-relative");
@@ -137,7 +137,7 @@ fn a_driver_in_a_relative_directory_gives_whole_paths() {
     runners.stop("test", "done");
 }
 
-/// Their memory would go only with the subscription.
+/// Otherwise the images' memory would be unmapped only when the subscription closes.
 #[test]
 fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
     let driver = OurDriver::start("own-unpolled");
@@ -151,7 +151,7 @@ fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
         let publication = client.add_publication("aeron:ipc?term-length=64k", 1001);
         drop(publication.unwrap());
     }
-    // What the queue to the poller holds.
+    // 64 is the capacity of the queue of images for the polling thread.
     until("the others are unmapped", || {
         (mappings_below(&driver.dir.join("publications")) <= 64).then_some(())
     });
@@ -163,7 +163,7 @@ fn images_that_went_before_anybody_polled_do_not_stay_mapped() {
     driver.stop();
 }
 
-/// 05 §1.10: its thread can't wait for its own end.
+/// The client's thread must not try to join itself (05 §1.10).
 #[test]
 fn a_client_may_be_dropped_in_its_own_handler() {
     let driver = OurDriver::start("own-handler");

@@ -1,4 +1,4 @@
-//! Ports out of a range, for channels that leave theirs open (04 §1.6).
+//! Tests of port ranges for channels that specify port 0 (04 §1.6).
 
 use taranis_transport::client::ImageHandlers;
 

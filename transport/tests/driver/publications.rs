@@ -1,4 +1,4 @@
-//! Publications that are asked for again: by another client, or by a mistake (04 §2.6).
+//! Tests of publications that are added twice, by another client or by mistake (04 §2.6).
 
 use taranis_runtime::{config::Nanos, sim::Settings};
 use taranis_transport::{
@@ -15,7 +15,7 @@ fn publish(world: &mut World, node: usize, channel: &str) -> Publication {
     world.answer(pending.unwrap())
 }
 
-/// Whoever shares a publication says where it began, not where it is.
+/// A channel that shares a publication specifies its initial position, not its current one.
 #[test]
 fn a_publication_that_began_at_a_position_is_shared_wherever_it_is() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});
@@ -30,7 +30,7 @@ fn a_publication_that_began_at_a_position_is_shared_wherever_it_is() {
     assert_eq!(shared.session_id(), publication.session_id());
 }
 
-/// A client that gives one number twice must not cost the driver a port for good.
+/// A client that reuses a correlation id must not make the driver leak a port.
 #[test]
 fn a_publication_whose_correlation_id_is_taken_is_refused() {
     let mut world = World::new(Settings::seeded(2), 1, |settings| {
@@ -55,7 +55,7 @@ fn a_publication_whose_correlation_id_is_taken_is_refused() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 2);
 }
 
-/// Client 77 does not say that it is ours.
+/// Client 77 does not identify itself as a Taranis client, so it counts as an Aeron client.
 #[test]
 fn an_ipc_window_is_half_a_term_as_long_as_a_client_of_aerons_publishes() {
     let mut world = World::of_two(&[("timer_interval", "10ms")]);

@@ -1,4 +1,4 @@
-//! What an exclusive publication gives back of what it has appended.
+//! Tests of reading back the messages that an exclusive publication has appended.
 
 use taranis_runtime::sim::Settings;
 use taranis_transport::client::ExclusivePublication;
@@ -7,12 +7,13 @@ use crate::{loss::STREAM, world::World};
 
 const TERM: i64 = 64 << 10;
 
-/// Every fifth has several frames.
+/// Returns a test message. Every fifth one is long enough to be fragmented.
 fn message(number: usize) -> Vec<u8> {
     vec![number as u8 | 1; 1 + number % 5 * 400]
 }
 
-/// A publication whose messages have all been read, after more than its log holds; where each begins.
+/// Publishes and consumes more data than the log holds. Returns the publication and the start
+/// position of each message.
 fn published(world: &mut World, channel: &str) -> (ExclusivePublication, Vec<i64>) {
     let mut subscription = world.subscribe(0, channel, STREAM);
     let mut publication = world.publish(0, channel, STREAM);

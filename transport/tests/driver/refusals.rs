@@ -1,4 +1,5 @@
-//! What a channel may say and this driver does not do is refused, not passed over (D-12).
+//! Tests that invalid or unsupported channel parameters are rejected rather than ignored (deviation
+//! D-12).
 
 use taranis_runtime::{
     mem::{broadcast::Receiver, error_log::ErrorLogReader},
@@ -27,7 +28,7 @@ fn options_of_images_are_refused_before_there_is_one() {
     }
 }
 
-/// How the driver refuses a command, which need not be one that our client would send.
+/// Sends a raw command, which our client might never send, and returns the driver's error response.
 pub(crate) fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, String) {
     let mut events = Receiver::open(world.cnc(0).to_clients().clone()).unwrap();
     let asked = world.command(0, 77, body);
@@ -51,7 +52,7 @@ pub(crate) fn refusal(world: &mut World, body: CommandBody<'_>) -> (ErrorCode, S
     })
 }
 
-/// A publication on this channel is refused with these words.
+/// Asserts that adding a publication on `channel` fails with a message that contains `words`.
 pub(crate) fn assert_not_published(world: &mut World, channel: &str, words: &str) {
     let (_, text) = refusal(
         world,
@@ -63,7 +64,7 @@ pub(crate) fn assert_not_published(world: &mut World, channel: &str, words: &str
     assert!(text.contains(words), "{text}");
 }
 
-/// How a publication on this channel is refused, and a subscription.
+/// Returns the errors for adding a publication and a subscription on `channel`.
 pub(crate) fn refusals(world: &mut World, channel: &str) -> [(ErrorCode, String); 2] {
     let stream_id = 1;
     [
@@ -73,7 +74,7 @@ pub(crate) fn refusals(world: &mut World, channel: &str) -> [(ErrorCode, String)
     .map(|body| refusal(world, body))
 }
 
-/// The longest answer has 8,192 bytes (04 §2.2), wherever in a character that is.
+/// An error message is truncated to 8,192 bytes (04 §2.2), but never inside a character.
 #[test]
 fn a_long_refusal_ends_with_a_whole_character() {
     let mut world = World::new(Settings::seeded(3), 1, |_| {});
@@ -121,7 +122,7 @@ fn malformed_channels_are_refused_and_leave_nothing() {
     assert_eq!(world.drivers[0].aeron.counters().iter().count(), counters);
 }
 
-/// A channel parameter that has no meaning is ignored, and reported once in the error log.
+/// An unknown channel parameter is ignored, and gets one entry in the error log.
 #[test]
 fn an_unknown_key_is_no_other_key_and_leaves_a_warning() {
     let mut world = World::new(Settings::seeded(5), 1, |_| {});
@@ -138,7 +139,7 @@ fn an_unknown_key_is_no_other_key_and_leaves_a_warning() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 0);
 }
 
-/// What a driver's error log holds, and how often.
+/// Returns the entries of a driver's error log, each with its observation count.
 pub(crate) fn recorded(world: &World, driver: usize) -> Vec<(i32, String)> {
     let mut all = Vec::new();
     ErrorLogReader::new(world.cnc(driver).error_log().clone())
@@ -146,7 +147,7 @@ pub(crate) fn recorded(world: &World, driver: usize) -> Vec<(i32, String)> {
     all
 }
 
-/// 04 §2.14: operators look there for streams that nobody wants, also within one machine.
+/// Operators look for rejected streams in the error log, including IPC streams (04 §2.14).
 #[test]
 fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
     let mut world = World::new(Settings::seeded(9), 1, |_| {});
@@ -174,7 +175,7 @@ fn who_rejects_an_image_within_a_driver_is_in_its_error_log() {
     assert_eq!(world.counter(0, SystemCounter::Errors), 1);
 }
 
-/// 04 §3.5: who adds a way to a subscription looks for its port by the subscription's id.
+/// A client finds the port of an added destination by the subscription's registration id (04 §3.5).
 #[test]
 fn the_address_of_an_added_way_is_its_subscriptions() {
     let mut world = World::new(Settings::seeded(10), 1, |_| {});
@@ -190,7 +191,8 @@ fn the_address_of_an_added_way_is_its_subscriptions() {
     assert_eq!(address.registration_id(), subscription.registration_id());
 }
 
-/// 03 §6.5: a window is compared with the buffer asked for; hosts grant less by default.
+/// The window is compared with the requested buffer size, because hosts grant less by default
+/// (03 §6.5).
 #[test]
 fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     let mut settings = Settings::seeded(8);
@@ -201,7 +203,7 @@ fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     let text = "WARNING: Could not get desired SO_RCVBUF: attempted=1048576, actual=212992\n";
     assert_eq!(recorded(&line.world, 1), [(1, text.to_owned())]);
     assert_eq!(line.got(SystemCounter::Errors), 0);
-    // What the system is not asked for is what it has.
+    // If no size is requested, the window is compared with the OS default.
     let body = CommandBody::AddSubscription {
         stream_id: 1,
         channel: &format!("{UDP}|so-rcvbuf=0|rcv-wnd=1m"),
@@ -210,7 +212,7 @@ fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     assert!(text.contains("rcv-wnd=1048576 so-rcvbuf=212992"), "{text}");
 }
 
-/// 03 §6.5.4: who shares a socket can't have other buffers.
+/// Channels that share a socket must have the same buffer sizes (03 §6.5.4).
 #[test]
 fn other_socket_buffers_on_a_shared_endpoint_are_refused() {
     let mut world = World::new(Settings::seeded(6), 1, |_| {});
@@ -225,12 +227,12 @@ fn other_socket_buffers_on_a_shared_endpoint_are_refused() {
     assert!(publication.1.contains(&text), "{}", publication.1);
     let text = "so-sndbuf=262144 does not match existing value of OS default: ";
     assert!(subscription.1.contains(text), "{}", subscription.1);
-    // What a publication does not say fits.
+    // A publication that specifies no buffer size matches any.
     let publication = aeron.async_add_publication(UDP, 2).unwrap();
     world.answer(publication);
 }
 
-/// 03 §6.6: whatever the system makes of it.
+/// The requested send buffer size counts, whatever the OS grants (03 §6.6).
 #[test]
 fn an_mtu_is_compared_with_the_send_buffer_asked_for() {
     let mut settings = Settings::seeded(11);

@@ -1,4 +1,4 @@
-//! A way between two drivers that loses datagrams, by seed.
+//! A UDP relay between two drivers that drops datagrams pseudo-randomly.
 
 #![expect(
     clippy::disallowed_methods,
@@ -15,9 +15,10 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 
-/// Passes datagrams on to a receiver, and the answers back to whoever sent last; loses some both ways.
+/// A relay that forwards datagrams to a receiver and replies to the most recent sender, and drops
+/// some in both directions.
 pub(crate) struct Relay {
-    /// Where the sender sends.
+    /// The address to which the sender should send.
     pub(crate) address: SocketAddr,
     stop: Option<Sender<()>>,
     threads: Vec<JoinHandle<u64>>,
@@ -57,7 +58,7 @@ impl Relay {
         }
     }
 
-    /// Ends it; how many datagrams were lost.
+    /// Stops the relay, and returns the number of datagrams that it dropped.
     pub(crate) fn end(mut self) -> u64 {
         self.stop = None;
         let threads = self.threads.drain(..);
@@ -65,7 +66,7 @@ impl Relay {
     }
 }
 
-/// One direction.
+/// One direction of the relay.
 struct Way {
     from: Arc<UdpSocket>,
     to: Arc<UdpSocket>,
@@ -96,7 +97,8 @@ impl Way {
         let mut buffer = vec![0; 65_536];
         let mut lost = 0;
         while self.stopped.try_recv() != Err(TryRecvError::Disconnected) {
-            // A time-out is for looking whether to stop; a refusal is of an earlier datagram's.
+            // An error is either the read timeout for checking `stopped`, or caused by an earlier
+            // send.
             let Ok((length, source)) = self.from.recv_from(&mut buffer) else {
                 continue;
             };
@@ -106,7 +108,7 @@ impl Way {
             if self.rng.u32(..100) < self.lost_of_hundred {
                 lost += 1;
             } else {
-                // One that can't be passed on is one more that is lost.
+                // A failed send is just another lost datagram.
                 let _ = self.to.send_to(&buffer[..length], target);
             }
         }

@@ -1,4 +1,5 @@
-//! Response channels: a server on the first driver answers each client alone (03 §4.14, 04 §2.12).
+//! Tests of response channels, in which a server on the first driver answers each client separately
+//! (03 §4.14, 04 §2.12).
 
 use std::{cell::Cell, rc::Rc};
 
@@ -21,7 +22,7 @@ use crate::{
 const REQUESTS: i32 = 2;
 const RESPONSES: i32 = 1;
 
-/// The channels of requests and of responses.
+/// The request channel and the response channel.
 type Channels = [&'static str; 2];
 
 const UDP: Channels = [
@@ -46,7 +47,7 @@ struct Server {
 struct Caller {
     requests: ExclusivePublication,
     responses: Subscription,
-    /// On which the server answers it.
+    /// The channel on which the server responds to this client.
     channel: String,
 }
 
@@ -65,7 +66,8 @@ impl Server {
         }
     }
 
-    /// A client whose requests have arrived; `options`: of its subscription.
+    /// Adds a client, and waits until the server has its request image. `options` is appended to
+    /// the channel of its response subscription.
     fn caller(&mut self, driver: usize, options: &str) -> Caller {
         let [there, back] = self.channels;
         let responses = self
@@ -89,7 +91,7 @@ impl Server {
         })
     }
 
-    /// Sends more than the log holds, all of which arrives.
+    /// Sends `caller` more responses than the log holds, and checks that all of them arrive.
     fn answer(&mut self, caller: &mut Caller) -> ExclusivePublication {
         let mut responses = self.world.publish(0, &caller.channel, RESPONSES);
         let message = |number: u32| format!("{number} {}", caller.channel).repeat(20);
@@ -107,7 +109,7 @@ impl Server {
         responses
     }
 
-    /// Counts the RSP_SETUPs from now on, and loses the first ones.
+    /// Counts the RSP_SETUP frames from now on, and drops the first `lost` of them.
     fn watch_setups(&mut self, lost: u32) -> Rc<Cell<u32>> {
         let seen = Rc::new(Cell::new(0));
         let count = Rc::clone(&seen);
@@ -124,7 +126,7 @@ impl Server {
         seen
     }
 
-    /// Of both drivers.
+    /// Returns the number of open sockets in both drivers.
     fn sockets(&self) -> usize {
         let nodes = self.world.drivers.iter();
         let counters = nodes.flat_map(|node| node.aeron.counters().iter());

@@ -1,4 +1,4 @@
-//! A stranger on the network, who sends whatever it likes.
+//! A simulated rogue host that sends arbitrary datagrams.
 
 use std::{collections::VecDeque, net::SocketAddr};
 
@@ -12,7 +12,7 @@ use taranis_runtime::{
 
 use crate::world::World;
 
-/// Datagrams in one turn.
+/// The number of datagrams sent per duty cycle.
 const PER_TURN: usize = 8;
 
 struct Rogue {
@@ -20,7 +20,7 @@ struct Rogue {
     datagrams: VecDeque<(SocketAddr, Vec<u8>)>,
 }
 
-/// Starts it on a host of its own; it is at its end when it has sent everything.
+/// Starts the rogue process on its own host. The process ends when it has sent all `datagrams`.
 pub(crate) fn start(world: &mut World, datagrams: Vec<(SocketAddr, Vec<u8>)>) -> ProcessId {
     let simulation = &mut world.simulation;
     let host = simulation.add_host("rogue", &[[10, 0, 0, 99].into()]);
@@ -71,7 +71,8 @@ impl Agent for Rogue {
             let sent = cycle.net.send_copy(socket, &bytes, Some(to));
             sent.map_err(Fault::stop)?;
         }
-        // Not so fast that a receiver's socket overflows: every one of them is to be judged.
+        // Pace the sends so that no socket buffer overflows, because the driver must see every
+        // datagram.
         cycle.wake.at(cycle.now.mono_ns + 50_000);
         Ok(WorkStatus::Worked(0))
     }

@@ -1,4 +1,5 @@
-//! Rows: streams between us and a real Aeron whose every byte is checked at the other end. CI counts what they print.
+//! Interoperability runs (`Row`) between Taranis and Aeron, in which the receiving end verifies
+//! every byte. CI counts the `peer-row` lines that they print.
 
 #![expect(
     clippy::print_stdout,
@@ -18,22 +19,23 @@ use taranis_transport::client::{Refused, Subscription};
 
 use crate::content::Content;
 
-/// Both ends compute the messages from it.
+/// The seed from which both ends generate the messages.
 pub(crate) const SEED: u64 = 20_111;
-/// Without a message that moves.
+/// The time without progress after which a run fails.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// One row; it takes both cores, so there is one at a time.
+/// One interoperability run. A run uses both cores, so only one runs at a time.
 pub(crate) struct Row {
     pub(crate) count: u32,
     begun: Instant,
-    /// When a message moved last.
+    /// The time at which a message was last sent or received.
     moved: Cell<Instant>,
     _turn: MutexGuard<'static, ()>,
 }
 
 impl Row {
-    /// As many messages as `TARANIS_PEER_MESSAGES` says, or 100,000, in a debug build 10,000; no more than `most`.
+    /// Starts a run of `TARANIS_PEER_MESSAGES` messages, but no more than `most`. The default is
+    /// 100,000, or 10,000 in a debug build.
     pub(crate) fn begin(most: u32) -> Self {
         static ROWS: Mutex<()> = Mutex::new(());
         let turn = ROWS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,7 +55,7 @@ impl Row {
         }
     }
 
-    /// Offers all messages; how many bytes they have.
+    /// Offers all messages, and returns their total length in bytes.
     pub(crate) fn send(&self, mut offer: impl FnMut(&[u8]) -> Result<i64, Refused>) -> u64 {
         let mut content = Content::new(SEED);
         let mut bytes = 0;
@@ -69,7 +71,7 @@ impl Row {
         bytes
     }
 
-    /// Reads and checks all messages; how many bytes they have.
+    /// Reads and verifies all messages, and returns their total length in bytes.
     pub(crate) fn read(&self, subscription: &mut Subscription) -> u64 {
         let mut content = Content::new(SEED);
         let (mut number, mut bytes) = (0, 0);
@@ -94,7 +96,7 @@ impl Row {
         thread::sleep(Duration::from_micros(50));
     }
 
-    /// Says that all of it arrived.
+    /// Prints the line that reports a successful run.
     pub(crate) fn end(self, peer: &str, direction: &str, transport: &str, bytes: u64) {
         println!(
             "peer-row: peer={peer} direction={direction} transport={transport} messages={} bytes={bytes} seconds={:.1}",

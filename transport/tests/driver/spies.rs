@@ -1,4 +1,4 @@
-//! Readers of a network publication on its own driver (04 §2.9, §2.12).
+//! Tests of spies, which read a network publication on its own driver (04 §2.9, §2.12).
 
 use taranis_runtime::sim::Settings;
 
@@ -7,7 +7,8 @@ use crate::{
     world::{SECOND, World},
 };
 
-/// With `ssc` nobody else has to receive: spies stand in for receivers, and the slowest holds the stream back.
+/// With `ssc=true` no receiver is needed. Spies simulate the connection, and the slowest one limits
+/// the stream.
 #[test]
 fn a_spy_reads_what_is_published_to_the_network() {
     let mut world = World::new(Settings::seeded(1), 1, |_| {});

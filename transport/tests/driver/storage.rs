@@ -28,12 +28,12 @@ use crate::harness::{OurDriver, run, until};
 
 const MIB: u64 = 1 << 20;
 const ANY_PORT: &str = "aeron:udp?endpoint=127.0.0.1:0";
-/// Its log has three terms of 16 MiB; frames are long, so that little work fills them.
+/// A channel with three terms of 16 MiB. Its MTU is large, so that few frames fill them.
 const LARGE: &str = "aeron:ipc?term-length=16m|mtu=65504";
-/// With a thousand of these each page of such a log is used.
+/// A message of which a thousand touch every page of a `LARGE` log buffer.
 static MESSAGE: [u8; 60_000] = [7; 60_000];
 
-/// A file system in memory with a bound, and a driver in it.
+/// A driver and a client on a tmpfs of limited size.
 struct Small {
     dir: PathBuf,
     client: Client,
@@ -42,7 +42,8 @@ struct Small {
 }
 
 impl Small {
-    /// `None`, and says so, where nothing may be mounted.
+    /// Mounts the tmpfs and starts the driver. If mounting is not permitted, reports the test as
+    /// skipped and returns `None`.
     fn start(test: &str, mib: u64, is_sparse: bool) -> Option<Self> {
         let fresh = FreshDir::in_shm(test);
         let size = format!("size={mib}m");
@@ -56,7 +57,8 @@ impl Small {
             left_out(&format!("no file system can be mounted: {}", why.trim()));
             return None;
         }
-        // From here on it is this process's alone and ends with it, be it by a fatal signal.
+        // After the lazy unmount only this process holds the tmpfs, so it disappears even on a
+        // fatal signal.
         let root = File::open(fresh.path()).unwrap();
         let unmount = Command::new("umount").arg("-l").arg(fresh.path()).status();
         assert!(unmount.unwrap().success());
@@ -89,7 +91,7 @@ impl Small {
         Ok((publication, subscription))
     }
 
-    /// Checks a refusal for want of room.
+    /// Asserts that `refusal` is the error for insufficient storage.
     fn is_full(&self, refusal: &ClientError, log_length: u64) {
         assert_eq!(refusal.code(), Some(ErrorCode::StorageSpace), "{refusal}");
         let usable = free_bytes(&self.dir).unwrap();
@@ -100,7 +102,7 @@ impl Small {
         assert!(refusal.to_string().contains(&expected), "{refusal}");
     }
 
-    /// Whether an entry of the error log has this text.
+    /// Returns whether an entry of the error log contains `text`.
     fn has_recorded(&self, text: &str) -> bool {
         let Ok(CncProbe::Found(cnc)) =
             probe_cnc(&RegionMapper::of_files(), &self.dir.join(CNC_FILE))
@@ -138,7 +140,8 @@ fn exchange((publication, subscription): &mut (Publication, Subscription)) {
     });
 }
 
-/// What containers have by default holds the driver's own file and not one log of the default length.
+/// A container's default 64 MiB of shared memory holds the CnC file, but no log buffer of the
+/// default length.
 #[test]
 fn a_log_without_room_is_refused_and_a_smaller_one_works() {
     let Some(mut small) = Small::start("storage-64", 64, true) else {
@@ -158,7 +161,7 @@ fn a_log_without_room_is_refused_and_a_smaller_one_works() {
     small.stop();
 }
 
-/// What comes in needs room, too.
+/// The storage check also applies to the log buffers of images.
 #[test]
 fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
     let Some(mut small) = Small::start("storage-image", 64, true) else {
@@ -217,7 +220,7 @@ fn whatever_was_given_room_keeps_it() {
         small.add(1_001).map(drop).unwrap_err();
         exchange(&mut again);
         fs::remove_file(other).unwrap();
-        // 01 §12.3: said where operators look, and no error.
+        // Low storage is a warning in the error log, not an error (01 §12.3).
         let warning = "WARNING: space is running low: threshold=167772160 usable=";
         assert!(small.has_recorded(warning));
         drop((streams, again));
@@ -225,7 +228,7 @@ fn whatever_was_given_room_keeps_it() {
     }
 }
 
-/// Takes all that is left.
+/// Writes a file that takes all remaining space.
 fn fill(path: &Path) {
     let left = free_bytes(path.parent().unwrap()).unwrap();
     fs::write(path, vec![1; left as usize]).unwrap();

@@ -67,7 +67,7 @@ fn a_thousand_subscriptions_on_one_port_leave_no_descriptor_and_the_other_stream
         ..Context::new(dir)
     };
     let mut client = Client::launch(context, Handlers::default()).unwrap();
-    // By its number: each subscription to port 0 has a port of its own.
+    // Use an explicit port, because each subscription to port 0 would get its own.
     let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr();
     let channel = format!("aeron:udp?endpoint={}", free.unwrap());
     let mut other = client.add_subscription(&channel, STREAM + 1).unwrap();
@@ -109,7 +109,8 @@ fn pid_of_driver(dir: &Path) -> i64 {
     }
 }
 
-/// The receiver has forgotten that it asked for the image, and asks again: the one that is being made serves.
+/// The receiver forgets its first request for the image and repeats it. The image that is already
+/// being created must serve the new subscription.
 #[test]
 fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     let mut settings = Settings::seeded(2);
@@ -119,7 +120,7 @@ fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     for _ in 0..2 {
         line.subscription.close();
         line.subscription = subscribe(&mut line.world, 1, CHANNEL, STREAM);
-        // Heartbeats make themselves known every 100 ms.
+        // Wait for a heartbeat, which the sender sends every 100 ms.
         line.world.run_for(150 * MS);
     }
     line.world.run_for(2 * SECOND);
@@ -144,7 +145,7 @@ fn a_port_that_somebody_else_holds_is_refused_with_the_whole_channel() {
     until("the port is free", || UdpSocket::bind(address).ok());
 }
 
-/// Writes where a reader is, as its client does, or whoever else has the counters mapped.
+/// Overwrites a subscriber's position counter, as any process that maps the counters could.
 fn scribble(world: &World, driver: usize, subscription: &mut Subscription, position: i64) {
     let counter = subscription.images()[0].info().subscriber_position_id();
     let word = world.cnc(driver).counter_value(counter).unwrap();
@@ -172,7 +173,8 @@ fn a_position_that_can_not_be_hurts_no_other_reader() {
         });
         line.world.run_for(SECOND);
         if position < 0 {
-            // They hold the stream back, as those do that don't read.
+            // Subscribers with negative positions stall the stream, like subscribers that do not
+            // poll.
             drop(strays);
             line.exchange(1_000);
         } else {
@@ -191,7 +193,7 @@ fn a_position_that_can_not_be_hurts_no_later_reader() {
             line.subscription = subscribe(&mut line.world, reader, channel, STREAM);
             line.connected();
             line.exchange(10);
-            // The driver has seen how far it was read.
+            // Let the driver observe the subscriber's position first.
             line.world.run_for(MS);
             scribble(&line.world, reader, &mut line.subscription, position);
             line.world.run_for(SECOND);
@@ -203,7 +205,8 @@ fn a_position_that_can_not_be_hurts_no_later_reader() {
     }
 }
 
-/// 04 §2.7: what one reader has read no later one reads again, however soon after its last message it left.
+/// A later subscriber never rereads what an earlier one consumed, however soon after its last poll
+/// the earlier one left (04 §2.7).
 #[test]
 fn a_reader_joins_an_ipc_stream_where_the_last_one_left_it() {
     let ipc = "aeron:ipc";
@@ -211,7 +214,7 @@ fn a_reader_joins_an_ipc_stream_where_the_last_one_left_it() {
     line.subscription = subscribe(&mut line.world, 0, ipc, STREAM);
     line.connected();
     line.exchange(10);
-    // At once: the driver has not seen yet how far it was read.
+    // Remove the subscription immediately, before the driver has observed its position.
     let client_id = line.world.drivers[0].aeron.client_id();
     let registration_id = line.subscription.registration_id();
     let body = CommandBody::RemoveSubscription { registration_id };

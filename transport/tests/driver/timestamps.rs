@@ -1,4 +1,4 @@
-//! Time stamps that drivers write into messages (03 §4.13).
+//! Tests of the timestamps that drivers write into messages (03 §4.13).
 
 use taranis_runtime::sim::Settings;
 
@@ -9,7 +9,8 @@ use crate::{
     world::World,
 };
 
-/// Too short for a stamp at 3, just long enough, several in a datagram, and in several datagrams.
+/// Message lengths that are too short for a timestamp at offset 3, just long enough, small enough
+/// to share a datagram, and spread over several datagrams.
 const LENGTHS: [usize; 6] = [0, 10, 11, 100, 1_376, 5_000];
 const FILL: u8 = 0xFF;
 
@@ -84,7 +85,8 @@ fn other_time_stamps_on_a_shared_endpoint_are_refused() {
     }
 }
 
-/// Messages of several datagrams, so that the kernel has to say both when they came and where it joined them.
+/// The messages span several datagrams, so the kernel must report both the arrival time and the GRO
+/// segment size.
 #[test]
 fn the_kernel_tells_when_a_message_arrived() {
     let driver = OurDriver::start("media-stamps");
@@ -95,7 +97,7 @@ fn the_kernel_tells_when_a_message_arrived() {
         subscription.try_resolve_channel_endpoint_port()
     });
     let mut publication = client.add_exclusive_publication(&channel, STREAM).unwrap();
-    // The kernel begins to take the time a little after it is asked to.
+    // The kernel starts timestamping shortly after the option is set, so retry.
     until("a message arrived between sending and receiving", || {
         publication.offer(&[FILL; 5_000]).ok()?;
         let [sent, arrived, received] = until("it is read", || {

@@ -1,4 +1,5 @@
-//! A driver in parts, and a client of it, all of which get their turns from the test: what a turn did can be asked.
+//! A driver and a client whose duty cycles the test runs one by one, so that it can inspect the
+//! work of each cycle.
 
 use taranis_runtime::{
     agent::Agent,
@@ -19,19 +20,19 @@ use taranis_transport::{
     driver::{DriverSettings, MediaDriver},
 };
 
-/// Of every publication and image, unless the test says otherwise.
+/// The default term length of publications and images in these tests.
 pub(crate) const TERM_LENGTH: u64 = 1 << 16;
-/// The first stream's id; each has one of its own.
+/// The id of the first stream. Each further stream gets the next id.
 const STREAM: i32 = 1001;
-/// Far more than anything here takes.
+/// The number of duty cycles after which a test fails, far more than any test needs.
 const TURNS_MAX: u32 = 10_000_000;
 
-/// Driver and client.
+/// A driver and a client that the test steps manually.
 pub(crate) struct Turns {
     network: Invoker,
     conductor: Invoker,
     client: Option<(Aeron, ClientConductor)>,
-    /// Allocations of sender and receiver.
+    /// The number of allocations that the sender and the receiver have made.
     pub(crate) allocated: u64,
     turns: u32,
     streams: i32,
@@ -88,7 +89,7 @@ impl Turns {
         turns
     }
 
-    /// One turn of all; the work that the driver's conductor says it has done.
+    /// Runs one duty cycle of every agent, and returns the work count of the driver's conductor.
     pub(crate) fn turn(&mut self) -> usize {
         self.turns += 1;
         assert!(self.turns < TURNS_MAX, "no progress");
@@ -106,19 +107,20 @@ impl Turns {
         }
     }
 
-    /// The bytes of the one log in `publications` or `images`.
+    /// Returns the contents of the only log buffer in `publications` or `images`.
     pub(crate) fn log_in(&self, folder: &str) -> Vec<u8> {
         let mut logs = std::fs::read_dir(self.fresh.join("driver").join(folder)).unwrap();
         std::fs::read(logs.next().unwrap().unwrap().path()).unwrap()
     }
 
-    /// What sender and receiver asked of the system so far.
+    /// Returns the I/O work of the sender and the receiver so far.
     pub(crate) fn work(&self) -> IoWork {
         let work = self.network.io_work();
         work.map(|(_, work)| work).unwrap_or_default()
     }
 
-    /// Both ends of a stream, connected. The port of a network channel is left to the system.
+    /// Returns a connected publication and subscription. A network channel gets its port from the
+    /// OS.
     pub(crate) fn stream(&mut self, channel: &str) -> (ExclusivePublication, Subscription) {
         let stream_id = STREAM + self.streams;
         self.streams += 1;

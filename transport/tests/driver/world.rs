@@ -1,4 +1,4 @@
-//! Our drivers in a simulated world, each on a host of its own, with clients that the test gives turns.
+//! A simulation of our drivers, each on its own host, with clients whose duty cycles the test runs.
 
 use std::path::{Path, PathBuf};
 
@@ -20,28 +20,28 @@ use taranis_transport::{
     driver::{DriverSettings, EventLogReader, MediaDriver, directory::FOLDERS},
 };
 
-/// Longest virtual time that anything here takes.
+/// The maximum virtual time that a test waits for a condition.
 pub(crate) const TIMEOUT_NS: u64 = 120_000_000_000;
 pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1_000 * MS;
-/// Of each driver, on its host.
+/// The directory of each driver on its host.
 pub(crate) const DIRECTORY: &str = "/dev/shm/aeron";
 
-/// A world of drivers, one per host: `10.0.0.1`, `10.0.0.2`, and so on.
+/// A simulated network of drivers, one per host: `10.0.0.1`, `10.0.0.2`, and so on.
 pub(crate) struct World {
     pub(crate) simulation: Simulation,
     pub(crate) drivers: Vec<Node>,
     processes: Vec<ProcessId>,
 }
 
-/// A driver with a client; or another client of a driver that is there.
+/// A driver with its first client, or an additional client of an existing driver.
 pub(crate) struct Node {
     pub(crate) host: HostId,
     pub(crate) aeron: Aeron,
     pub(crate) event_log: Option<EventLogReader>,
     conductor: ClientConductor,
     now_ns: u64,
-    /// The client's process gets no turns, as if it were stopped or killed.
+    /// Whether the client runs no duty cycles, as if its process were stopped or killed.
     pub(crate) is_suspended: bool,
 }
 
@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    /// Two drivers with these settings, as users write them.
+    /// Creates two drivers with the given settings, as keys and values in their text form.
     pub(crate) fn of_two(settings: &[(&str, &str)]) -> Self {
         Self::new(Settings::seeded(115), 2, |driver| {
             for (key, value) in settings {
@@ -71,13 +71,14 @@ impl World {
         })
     }
 
-    /// Ends a driver in order, right behind its client.
+    /// Suspends a driver's client, and then shuts the driver down gracefully.
     pub(crate) fn stop(&mut self, driver: usize) {
         self.drivers[driver].is_suspended = true;
         self.simulation.act(Act::Stop(self.processes[driver]));
     }
 
-    /// Runs the world and the clients until the condition gives something, which is asked after each round.
+    /// Runs the simulation and the clients until `condition` returns a value. The condition is
+    /// checked after each step.
     pub(crate) fn until<T>(
         &mut self,
         what: &str,
@@ -104,7 +105,7 @@ impl World {
         found.expect("it was reached")
     }
 
-    /// Waits for an answer of a driver.
+    /// Runs the simulation until the driver has responded to `pending`.
     pub(crate) fn answer<T>(&mut self, mut pending: Pending<T>) -> T {
         self.until("an answer", |_| pending.poll().unwrap())
     }
@@ -131,7 +132,7 @@ impl World {
         self.answer(asked.unwrap())
     }
 
-    /// Runs the world and the clients for some virtual time.
+    /// Runs the simulation and the clients for `ns` of virtual time.
     pub(crate) fn run_for(&mut self, ns: u64) {
         let mut left = ns.div_ceil(MS);
         while left > 0 {
@@ -143,7 +144,7 @@ impl World {
         }
     }
 
-    /// One more client of a driver; its number among the nodes.
+    /// Connects another client to a driver, and returns its index in `drivers`.
     pub(crate) fn add_client(&mut self, driver: usize, handlers: Handlers) -> usize {
         let host = self.drivers[driver].host;
         let node = connect(&mut self.simulation, host, handlers);
@@ -151,7 +152,7 @@ impl World {
         self.drivers.len() - 1
     }
 
-    /// A driver's CnC file.
+    /// Returns a driver's CnC file.
     pub(crate) fn cnc(&self, driver: usize) -> Cnc {
         let names = self.simulation.names(self.drivers[driver].host);
         match probe_cnc(&names, &Path::new(DIRECTORY).join(CNC_FILE)) {
@@ -160,14 +161,16 @@ impl World {
         }
     }
 
-    /// Gives a driver a command of that client's, which need not be one that our client would send; its correlation id.
+    /// Writes a raw command, which our client might never send, on behalf of `client_id`. Returns
+    /// its correlation id.
     pub(crate) fn command(&self, driver: usize, client_id: i64, body: CommandBody<'_>) -> i64 {
         let correlation_id = self.cnc(driver).next_correlation_id();
         self.command_as(driver, (client_id, correlation_id), body);
         correlation_id
     }
 
-    /// Gives a driver a command of that client's, with a correlation id that need not be new.
+    /// Writes a raw command with the given client id and correlation id, which may already be in
+    /// use.
     pub(crate) fn command_as(
         &self,
         driver: usize,
@@ -186,14 +189,14 @@ impl World {
         ring.write(body.code().to_wire(), &message).unwrap();
     }
 
-    /// The log buffer of a publication.
+    /// Returns the log buffer of a publication.
     pub(crate) fn log_buffer(&self, driver: usize, registration_id: i64) -> Region {
         let names = self.simulation.names(self.drivers[driver].host);
         let path = format!("{DIRECTORY}/publications/{registration_id}.logbuffer");
         names.open(Path::new(&path)).unwrap()
     }
 
-    /// Log buffers that a driver has in its directory.
+    /// Returns the number of log buffer files in a driver's directory.
     pub(crate) fn log_buffers(&self, driver: usize) -> usize {
         let host = self.drivers[driver].host;
         let in_folder = |folder| {
@@ -203,7 +206,7 @@ impl World {
         FOLDERS.into_iter().map(in_folder).sum()
     }
 
-    /// A driver's own counter.
+    /// Returns the value of a driver's system counter.
     pub(crate) fn counter(&self, driver: usize, counter: SystemCounter) -> i64 {
         self.drivers[driver].system(counter)
     }
@@ -218,12 +221,12 @@ impl Node {
         }
     }
 
-    /// Virtual time of the client's last turn.
+    /// Returns the virtual time at which the node was last stepped.
     pub(crate) fn now_ns(&self) -> u64 {
         self.now_ns
     }
 
-    /// The driver's own counter.
+    /// Returns the value of a system counter of the node's driver.
     pub(crate) fn system(&self, counter: SystemCounter) -> i64 {
         let counter = self.aeron.counters().get(counter.id());
         counter.expect("the driver's own counters exist").value()

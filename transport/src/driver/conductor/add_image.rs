@@ -29,12 +29,16 @@ use crate::{
     uri::{CongestionControl, Inferable},
 };
 
-/// Shorter delays are raised to this (03 §4.8).
+/// The minimum unicast NAK delay. Shorter delays are raised to this value (03 §4.8).
 const NAK_DELAY_MIN_NS: i64 = 1_000;
 
 impl Core {
-    /// Checks a SETUP before anything is made for it; gives the length of the log, and whether it may be sparse.
-    /// `None`: nobody wants it any more, or it is there: whoever came while it was made has let the receiver ask again.
+    /// Validates a SETUP frame before any resource is created for it. Returns the length of the log
+    /// buffer and whether it may be sparse.
+    ///
+    /// Returns `None` if no subscription wants the session any more, or if its image already
+    /// exists. The latter happens when a subscription added during image creation makes the
+    /// receiver repeat its request.
     pub(super) fn check_image(
         &self,
         request: &ImageRequest,
@@ -70,7 +74,8 @@ impl Core {
         Ok(Some((log_length, params.is_sparse)))
     }
 
-    /// Makes an image over its mapped log: everything is there before it is announced.
+    /// Creates an image on its mapped log buffer. The image is fully initialised before it is
+    /// announced to clients.
     pub(super) fn create_image(
         &mut self,
         request: &ImageRequest,
@@ -213,7 +218,8 @@ impl Core {
         }
     }
 
-    /// As the settings say, or the endpoint's channel where they leave it to that (03 §5.1).
+    /// Creates an image's congestion control, as chosen by the driver settings or, if they are
+    /// `default`, by the endpoint's channel (03 §5.1).
     fn congestion(&self, request: &ImageRequest, window: i32) -> Result<Congestion, Refusal> {
         let settings = &self.settings;
         let is_cubic = match settings.congestion_control {
@@ -236,7 +242,8 @@ impl Core {
         Ok(Congestion::Cubic(cubic))
     }
 
-    /// As the settings say, but for a unicast stream as the endpoint's channel says where it does (03 §4.8).
+    /// Returns an image's NAK delay from the driver settings. For a unicast stream, the endpoint's
+    /// channel can override the delay (03 §4.8).
     fn nak_delay(
         &self,
         endpoint: ReceiveEndpointId,
@@ -264,7 +271,7 @@ impl Core {
         Ok(NakDelay::Unicast { delay_ns, retry_ns })
     }
 
-    /// Indices of the subscriptions that want a session, the oldest first.
+    /// Returns the indices of the subscriptions that match the requested session, oldest first.
     fn image_subscriptions(&self, request: &ImageRequest) -> impl Iterator<Item = usize> {
         let (endpoint, stream_id, session_id) =
             (request.endpoint, request.stream_id, request.session_id);
@@ -282,7 +289,7 @@ impl Core {
         wanting.map(|(at, _)| at)
     }
 
-    /// A SETUP that comes to nothing: the next one tries again.
+    /// Notifies the receiver that a SETUP produced no image, so that the next SETUP tries again.
     pub(super) fn forget(&mut self, request: &ImageRequest) {
         self.to_receiver.send(ToReceiver::Forget {
             endpoint: request.endpoint,
@@ -326,7 +333,8 @@ fn image_counters(
     })
 }
 
-/// What is wrong with a SETUP's MTU, for a receiver with this window and socket buffer.
+/// Returns an error message if a SETUP's MTU is invalid, or if the MTU, the receiver window and the
+/// socket buffer do not fit each other.
 fn fault_of_mtu(mtu: i32, (window, buffer): (i32, i32)) -> Option<String> {
     if mtu < 32 {
         Some(format!("mtuLength={mtu} < DATA_HEADER_LENGTH=32"))

@@ -33,13 +33,13 @@ use crate::{
     },
 };
 
-/// What an add asks for, checked.
+/// The validated arguments of a command that adds a publication.
 #[derive(Debug)]
 pub(crate) struct AddPublication {
     pub(crate) stream_id: i32,
     pub(crate) is_exclusive: bool,
     pub(crate) params: PublicationParams,
-    /// As the client gave it.
+    /// The channel URI as the client sent it.
     pub(crate) channel: String,
 }
 
@@ -64,11 +64,11 @@ pub(crate) struct MapNetwork {
     endpoint: SendEndpointId,
 }
 
-/// An add that waits for another client's publication.
+/// An add-publication command that waits for another client's pending publication.
 #[derive(Debug)]
 pub(crate) struct AddAgain {
     add: AddPublication,
-    /// `None`: IPC.
+    /// The UDP channel, or `None` for IPC.
     channel: Option<UdpChannel>,
 }
 
@@ -100,7 +100,8 @@ impl Core {
         self.with_channel(asked, &uri, Purpose::AddPublication(add))
     }
 
-    /// Publications are found by the correlation id they were asked for with: a second one would hide the first for good.
+    /// Rejects a correlation id that a publication already has. Publications are indexed by that
+    /// id, so a duplicate would make the first one unreachable.
     fn check_unused(&self, correlation_id: i64) -> Result<(), Refusal> {
         if !self.ipc.contains_key(correlation_id)
             && !self.network.contains_key(correlation_id)
@@ -433,7 +434,7 @@ impl Core {
         of_stream.any(|one| one.holds_session() && one.session_id == session_id)
     }
 
-    /// Answers GET_NEXT_AVAILABLE_SESSION_ID.
+    /// Returns the session id for a GET_NEXT_AVAILABLE_SESSION_ID command.
     pub(super) fn next_session_id_of(&mut self, stream_id: i32) -> i32 {
         self.take_session_id(|core, id| {
             core.ipc
@@ -459,7 +460,8 @@ fn clash(session_id: i32, add: &AddPublication) -> Refusal {
     Refusal::new(ErrorCode::InvalidChannel, text)
 }
 
-/// A shared publication is joined only if what the channel says explicitly is so (04 §2.6).
+/// Checks that every parameter that the channel sets explicitly matches the existing publication
+/// that it would share (04 §2.6).
 fn confirm_match(
     existing: &PublicationParams,
     session_id: i32,
@@ -500,7 +502,7 @@ fn confirm_match(
                 position.initial_term_id.into(),
             );
         }
-        // Where it began, that is: by now it may be anywhere.
+        // Compare with the publication's initial position, since its current one may be anywhere.
         let (term_id, term_offset) = existing
             .position
             .map_or((initial, 0), |start| (start.term_id, start.term_offset));

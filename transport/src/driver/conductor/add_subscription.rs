@@ -32,14 +32,14 @@ use crate::{
     },
 };
 
-/// What an add asks for, checked.
+/// The validated arguments of a command that adds a subscription.
 #[derive(Debug)]
 pub(crate) struct AddSubscription {
     pub(crate) client_id: i64,
     pub(crate) registration_id: i64,
     pub(crate) stream_id: i32,
     pub(crate) params: SubscriptionParams,
-    /// As the client gave it.
+    /// The channel URI as the client sent it.
     pub(crate) channel: String,
 }
 
@@ -225,7 +225,8 @@ impl Core {
         Ok(id)
     }
 
-    /// Subscriptions of one stream of an endpoint agree in their options (03 §6.5.4).
+    /// Checks that a new subscription's options match those of existing subscriptions to the same
+    /// stream and endpoint (03 §6.5.4).
     fn check_options(
         &self,
         endpoint: ReceiveEndpointId,
@@ -261,7 +262,7 @@ impl Core {
     }
 }
 
-/// Where a channel's receiver announces itself, if it says so.
+/// Returns the channel's explicit control address, to which the receiver announces itself.
 pub(super) fn control_of(channel: &UdpChannel, now_ns: i64) -> Option<Place> {
     let address = channel
         .has_explicit_control()
@@ -290,14 +291,16 @@ pub(super) fn new_destination(
     }
 }
 
-/// What only an image would look at is refused when it is said.
+/// Validates the channel parameters that only images use, so that an invalid value fails the
+/// command rather than a later image.
 pub(super) fn check_supported(uri: &ChannelUri) -> Result<(), Refusal> {
     uri.nak_delay_ns()?;
     uri.congestion_control()?;
     Ok(())
 }
 
-/// Whoever shares an endpoint shares its time stamps (04 §1.4). Aeron speaks of a subscription also where it is a publication.
+/// Checks that a channel has the same timestamp offset as the endpoint that it would share
+/// (04 §1.4). As in Aeron, the message says "subscription" even for a publication.
 pub(super) fn confirm_timestamp(
     key: &'static str,
     existing: &ChannelUri,
@@ -321,7 +324,8 @@ pub(super) fn buffer_of(socket: &SocketToken) -> i32 {
     i32::try_from(socket.granted().receive_buffer_bytes).unwrap_or(i32::MAX)
 }
 
-/// A window fits into the buffer asked for; many hosts grant less, and serve all the same (03 §6.5).
+/// Checks that the initial window fits in the requested receive buffer. The granted size is not
+/// used, because many hosts grant less and still work (03 §6.5).
 fn check_window(add: &AddSubscription, buffer: Option<i32>) -> Result<(), Refusal> {
     let window = add.params.initial_window_length;
     let Some(buffer) = buffer.filter(|buffer| window > *buffer) else {

@@ -11,11 +11,11 @@ use crate::{
     counters::{OUR_COMMIT, SystemCounter, heartbeat_key, heartbeat_label, type_id},
 };
 
-/// One client, from its first command that creates something.
+/// A client, tracked from its first command that creates a resource.
 #[derive(Debug)]
 pub(crate) struct Client {
     heartbeat: Allocated,
-    /// What its heartbeat said when it last changed, and when that was.
+    /// The last value of the client's heartbeat, and the monotonic time at which it changed.
     last_beat: (i64, i64),
     publications: Vec<PublicationLink>,
     counters: Vec<ClientCounter>,
@@ -23,14 +23,14 @@ pub(crate) struct Client {
     is_ours: bool,
 }
 
-/// A client's hold on a publication.
+/// A client's reference to a publication.
 #[derive(Clone, Copy, Debug)]
 struct PublicationLink {
     registration_id: i64,
     publication: PublicationRef,
 }
 
-/// A publication by its original registration id.
+/// A publication, identified by its original registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PublicationRef {
     Ipc(i64),
@@ -44,7 +44,8 @@ struct ClientCounter {
 }
 
 impl Client {
-    /// Whether it has said, in the label of its heartbeat, that it is a client of Taranis.
+    /// Returns whether the label of the client's heartbeat counter identifies it as a Taranis
+    /// client.
     pub(super) fn is_ours(&mut self, counters: &DriverCounters) -> bool {
         self.is_ours = self.is_ours || counters.label_has(self.heartbeat.id, OUR_COMMIT);
         self.is_ours
@@ -59,8 +60,8 @@ impl Client {
             })
     }
 
-    /// Whether its heartbeat has not changed for that long. It is a time of day, which somebody may set: what it says does
-    /// not matter, only that it changes.
+    /// Returns whether the client's heartbeat has not changed for `liveness_ns`. The heartbeat is a
+    /// wall-clock time and the clock can be stepped, so only changes matter, not the value.
     fn is_silent(&mut self, now_ns: i64, liveness_ns: i64) -> bool {
         let beat = self.heartbeat.word.load_acquire();
         if beat != self.last_beat.0 {
@@ -71,7 +72,8 @@ impl Client {
 }
 
 impl Core {
-    /// The client, known from now on; its heartbeat counter is announced before any answer to its command.
+    /// Returns the client, registering it if it is new. A new client's heartbeat counter is
+    /// announced before any response to its command.
     pub(super) fn client(&mut self, client_id: i64) -> Result<&mut Client, Refusal> {
         if !self.clients.contains_key(client_id) {
             let ids = Ids {
@@ -108,7 +110,7 @@ impl Core {
             .expect("it was inserted above"))
     }
 
-    /// A client holds a publication from now on.
+    /// Records that a client holds a reference to a publication.
     pub(super) fn hold(
         &mut self,
         client_id: i64,
@@ -122,7 +124,7 @@ impl Core {
         Ok(())
     }
 
-    /// A client lets go of a publication: which one it was.
+    /// Removes a client's reference to a publication, and returns that publication.
     pub(super) fn let_go(
         &mut self,
         client_id: i64,
@@ -234,7 +236,7 @@ impl Core {
         Ok(())
     }
 
-    /// A client that is not known sends no sign of life.
+    /// Updates a client's heartbeat. Keepalives from unknown clients are ignored.
     pub(super) fn keepalive(&mut self, client_id: i64) {
         let now_ms = self.now_ms();
         if let Some(client) = self.clients.get_mut(client_id) {
@@ -242,8 +244,9 @@ impl Core {
         }
     }
 
-    /// The client says that it goes; the timer cleans up. Its counters go at once: an archive that is started again takes
-    /// them for those of a rival.
+    /// Marks a client as closed; the next timer check cleans it up. Its counters are freed
+    /// immediately, because a restarted archive would mistake them for those of another running
+    /// archive.
     pub(super) fn close_client(&mut self, client_id: i64) {
         if let Some(client) = self.clients.get_mut(client_id) {
             client.heartbeat.word.store_release(0);
@@ -254,7 +257,7 @@ impl Core {
         }
     }
 
-    /// Timer: lets go of clients that closed or were not heard of.
+    /// Removes clients that have closed or timed out. Runs once per timer interval.
     pub(super) fn check_clients(&mut self) {
         let (now_ns, liveness_ns) = (self.now_ns(), self.settings.client_liveness_timeout.0);
         let mut gone = Vec::new();
@@ -296,7 +299,7 @@ impl Core {
         self.counters.free(self.now.epoch_ms(), counter_id);
     }
 
-    /// One hold on a publication less; `revoke` drops what was not sent yet.
+    /// Releases one reference to a publication. `revoke` discards the data that is not sent yet.
     pub(super) fn release_publication(&mut self, publication: PublicationRef, revoke: bool) {
         match publication {
             PublicationRef::Ipc(id) => self.release_ipc(id, revoke),

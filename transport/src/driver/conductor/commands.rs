@@ -15,11 +15,11 @@ use crate::command::{Command, CommandBody, CommandRefused, ErrorCode, Event};
 use crate::counters::SystemCounter;
 use crate::driver::delegates::PublicationError;
 
-/// Longest reason of a rejection, in bytes.
+/// The maximum length of the reason for rejecting an image, in bytes.
 const REASON_MAX: usize = 1023;
 
 impl DriverConductor {
-    /// Does the command whose turn it is, or begins it.
+    /// Executes or starts the next client command, and returns the work count.
     pub(super) fn take_command(&mut self, cycle: &mut Cycle<'_>) -> usize {
         if let Some(at_ns) = self
             .order
@@ -188,7 +188,7 @@ impl Core {
                     session_id,
                 });
             }
-            // Taken before: it is the application that ends the driver.
+            // `begin` has already passed this command to the application's termination validator.
             CommandBody::TerminateDriver { .. } => {}
         }
         Ok(Progress::Done)

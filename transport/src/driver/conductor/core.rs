@@ -42,8 +42,10 @@ use crate::{
     uri::CanonicalSuffixes,
 };
 
-/// The conductor's tables. Verbs stand beside their nouns (`ipc.rs`, `network.rs`, `images.rs`, …); each keeps to its own
-/// table and calls the others' named queries.
+/// The conductor's resource tables.
+///
+/// The operations on each kind of resource are in that resource's file (`ipc.rs`, `network.rs`,
+/// `images.rs`, …). Each file accesses its own table directly and the others through methods.
 pub(crate) struct Core {
     pub(in crate::driver) settings: DriverSettings,
     pub(in crate::driver) directory: PathBuf,
@@ -64,7 +66,7 @@ pub(crate) struct Core {
     pub(in crate::driver) receive_endpoints: IdMap<ReceiveEndpoint>,
 
     pub(in crate::driver) look_ups: LookUps,
-    /// With other drivers, where this one has a name.
+    /// The state of name gossip with other drivers, if this driver has a resolver name.
     pub(in crate::driver) gossip: Option<Gossip>,
     pub(in crate::driver) sender_ports: Ports,
     pub(in crate::driver) receiver_ports: Ports,
@@ -75,10 +77,10 @@ pub(crate) struct Core {
 
     pub(in crate::driver) to_sender: Outbox<ToSender>,
     pub(in crate::driver) to_receiver: Outbox<ToReceiver>,
-    /// Chores whose outcome nobody waits for: unlinks and frees.
+    /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
     pub(in crate::driver) loose_blocking_ops: VecDeque<BlockingOp>,
     pub(in crate::driver) is_storage_low: bool,
-    /// A client asked for the driver's end, and may.
+    /// Whether a client has requested termination and the validator has accepted it.
     pub(in crate::driver) wants_end: bool,
 }
 
@@ -91,7 +93,7 @@ impl Core {
         self.now.epoch_ms()
     }
 
-    /// An entry of the event log, if it is wanted.
+    /// Adds an entry to the event log, if `code` is enabled.
     pub(super) fn note(&self, code: Code, what: &dyn Display) {
         self.reply.events.note(code, || what.to_string());
     }
@@ -104,13 +106,13 @@ impl Core {
         log_path(&self.directory, "images", correlation_id)
     }
 
-    /// A new id for something that no command named: an endpoint.
+    /// Returns a new endpoint id. Endpoints have no registration id of their own.
     pub(super) fn endpoint_id(&mut self) -> i64 {
         self.next_endpoint_id += 1;
         self.next_endpoint_id
     }
 
-    /// The log that a chore has mapped.
+    /// Returns the log buffer that a blocking operation has mapped, and counts its bytes as mapped.
     pub(super) fn mapped_log(&mut self, outcome: Outcome) -> Result<Region, Refusal> {
         let Outcome::Region(region) = outcome else {
             return Err(unexpected("map log buffer", &outcome));
@@ -120,7 +122,7 @@ impl Core {
         Ok(region)
     }
 
-    /// Unmaps a log and removes its file, elsewhere: it may block.
+    /// Queues the unmapping of a log buffer and the removal of its file, both of which may block.
     pub(super) fn free_log(&mut self, path: PathBuf, region: Region) {
         let mapped = self.counters.system(SystemCounter::BytesCurrentlyMapped);
         mapped.add(-(region.len() as i64));
@@ -137,14 +139,16 @@ impl Core {
             .push_back(BlockingOp::Free { region });
     }
 
-    /// Whether one more client command may be taken: each queue has room for the worst it can cause.
+    /// Returns whether the conductor may take another client command, which requires room in each
+    /// queue for the most that one command can produce.
     pub(super) fn has_room(&self) -> bool {
         self.to_sender.has_room()
             && self.to_receiver.has_room()
             && self.loose_blocking_ops.len() < 64
     }
 
-    /// The session id for a new publication: the first after the last one that `is_used` does not know (04 §2.5).
+    /// Allocates a session id for a new publication: the next one in sequence that is not reserved,
+    /// not held by a pending publication and not rejected by `is_used` (04 §2.5).
     pub(super) fn take_session_id(&mut self, is_used: impl Fn(&Self, i32) -> bool) -> i32 {
         let mut id = self.unreserved(self.next_session_id);
         let is_promised = |id| self.promised.values().any(|one| one.session_id == Some(id));

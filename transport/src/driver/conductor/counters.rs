@@ -13,34 +13,35 @@ use crate::{
     counters::{ChannelKey, LocalSocketAddressKey, StreamKey, SystemCounter, type_id},
 };
 
-/// Owner of counters that belong to no client.
+/// The owner id of counters that belong to no client.
 pub(crate) const NO_OWNER: i64 = -1;
 
-/// Gives out and takes back counters. Single owner: the conductor.
+/// The allocator of the driver's counters. Only the conductor uses it.
 pub(crate) struct DriverCounters {
     manager: CountersManager,
     cnc: Cnc,
     system: Vec<AtomicCounter>,
-    /// How far the wall clock was set since the start. It is taken off, so that a freed counter rests neither longer nor shorter.
+    /// The sum of all wall-clock steps since startup. It is subtracted from the time, so that a
+    /// step does not change how long a freed counter waits before reuse.
     stepped_ms: i64,
 }
 
-/// Counters for one thing that needs several. Dropped before they were [kept](Self::keep), they are taken back: the thing came
-/// to nothing.
+/// A group of counters that are allocated for one resource. If the batch is dropped before
+/// [`keep`](Self::keep) is called, because creating the resource failed, the counters are freed.
 pub(crate) struct Batch<'a> {
     counters: &'a mut DriverCounters,
     now_ms: i64,
     given: Vec<i32>,
 }
 
-/// A counter of the driver's: its id, and its value as a word for the half that writes it.
+/// An allocated counter: its id, and a handle to its value for the agent that writes it.
 #[derive(Clone, Debug)]
 pub(crate) struct Allocated {
     pub(crate) id: i32,
     pub(crate) word: Word64,
 }
 
-/// Whose counter, and what for.
+/// The registration, owner and reference ids of a counter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ids {
     pub(crate) registration_id: i64,
@@ -49,7 +50,8 @@ pub(crate) struct Ids {
 }
 
 impl DriverCounters {
-    /// Lays out the counters and allocates the driver's own first, so that their ids are their numbers.
+    /// Initialises the counters buffers. The system counters are allocated first, so that each gets
+    /// its fixed id.
     pub(crate) fn new(cnc: &Cnc, free_to_reuse_ms: i64, now_ms: i64) -> Result<Self, BadCounters> {
         let (values, metadata) = (
             cnc.counters_values().clone(),
@@ -85,31 +87,31 @@ impl DriverCounters {
         Ok(counters)
     }
 
-    /// Somebody has set the wall clock.
+    /// Records that the wall clock was stepped by `by_ms`.
     pub(crate) fn on_clock_step(&mut self, by_ms: i64) {
         self.stepped_ms += by_ms;
     }
 
-    /// One of the driver's own, for any thread.
+    /// Returns a system counter, which any thread may update.
     pub(crate) fn system(&self, counter: SystemCounter) -> &AtomicCounter {
         &self.system[counter.id() as usize]
     }
 
-    /// The value of one of the driver's own, as a word.
+    /// Returns a handle to the value of a system counter.
     pub(crate) fn system_word(&self, counter: SystemCounter) -> Word64 {
         self.cnc
             .counter_value(counter.id())
             .expect("the driver's own counters exist")
     }
 
-    /// Appends to the label of one of the driver's own.
+    /// Appends `text` to the label of a system counter.
     pub(crate) fn append_label(&self, counter: SystemCounter, text: &str) {
         if let Ok(label) = self.manager.label(counter.id()) {
             label.append(text);
         }
     }
 
-    /// Replaces the label of a counter that is given out.
+    /// Replaces the label of an allocated counter.
     pub(crate) fn set_label(&self, counter_id: i32, text: &str) {
         if let Ok(label) = self.manager.label(counter_id) {
             label.set(text);
@@ -144,7 +146,7 @@ impl DriverCounters {
         Ok(Allocated { id, word })
     }
 
-    /// A counter about one stream.
+    /// Allocates a counter that describes one stream.
     pub(crate) fn stream(
         &mut self,
         now_ms: i64,
@@ -163,7 +165,7 @@ impl DriverCounters {
         )
     }
 
-    /// The status of a channel, ACTIVE, and the address its socket is bound to.
+    /// Allocates a channel status counter, set to ACTIVE. Its label includes the bound address.
     pub(crate) fn channel(
         &mut self,
         now_ms: i64,
@@ -189,7 +191,7 @@ impl DriverCounters {
         )
     }
 
-    /// The address that a channel's socket is bound to.
+    /// Allocates the counter that holds the local address of a channel's socket.
     pub(crate) fn local_address(
         &mut self,
         now_ms: i64,
@@ -216,7 +218,7 @@ impl DriverCounters {
         )
     }
 
-    /// For something that needs several counters, or none.
+    /// Starts a batch, which allocates either all of a resource's counters or none.
     pub(crate) fn batch(&mut self, now_ms: i64) -> Batch<'_> {
         Batch {
             counters: self,
@@ -225,7 +227,7 @@ impl DriverCounters {
         }
     }
 
-    /// Takes a counter back; one that is not given out is nothing to take.
+    /// Frees a counter. In release builds, freeing an unallocated counter has no effect.
     pub(crate) fn free(&mut self, now_ms: i64, counter_id: i32) {
         let freed = self.manager.free(now_ms - self.stepped_ms, counter_id);
         debug_assert!(freed.is_ok(), "counter {counter_id} is freed once");
@@ -238,7 +240,8 @@ impl DriverCounters {
             .is_some_and(|one| one.label().contains(text))
     }
 
-    /// A static counter that exists: its id, and whether it belongs to nobody, as static ones do.
+    /// Finds a counter by type and registration id. Returns its id and whether it is static, that
+    /// is, has no owner.
     pub(crate) fn find(&self, type_id: i32, registration_id: i64) -> Option<(i32, bool)> {
         let reader = self.manager.reader();
         let id = reader.find(type_id, registration_id)?;
@@ -247,7 +250,7 @@ impl DriverCounters {
 }
 
 impl Batch<'_> {
-    /// One more; `allocate` is given the time, too.
+    /// Adds a counter to the batch. `allocate` receives the allocator and the current time.
     pub(crate) fn add(
         &mut self,
         allocate: impl FnOnce(&mut DriverCounters, i64) -> Result<Allocated, Refusal>,
@@ -257,7 +260,7 @@ impl Batch<'_> {
         Ok(allocated)
     }
 
-    /// From now on they are their owner's to free.
+    /// Commits the batch. From now on the counters' owner must free them.
     pub(crate) fn keep(mut self) {
         self.given.clear();
     }

@@ -33,7 +33,7 @@ pub(crate) struct OpenDestination {
 }
 
 impl Core {
-    /// Checks a destination that is to be added, and resolves its names.
+    /// Validates a send destination that is to be added, and starts to resolve its hostnames.
     pub(super) fn begin_add_destination(
         &mut self,
         asked: Asked,
@@ -44,7 +44,8 @@ impl Core {
         self.with_channel(asked, &uri, Purpose::AddDestination { publication_id })
     }
 
-    /// One that was added under the same name is known by it, wherever that leads now.
+    /// Starts to remove a send destination. A destination that was added by hostname is matched by
+    /// that name, whatever the name resolves to now.
     pub(super) fn begin_remove_destination(
         &mut self,
         asked: Asked,
@@ -72,7 +73,7 @@ impl Core {
         Ok(uri)
     }
 
-    /// `address`: none as long as its name is not known.
+    /// Adds a send destination. `address` is `None` if its hostname could not be resolved yet.
     pub(super) fn add_destination(
         &mut self,
         asked: Asked,
@@ -126,7 +127,7 @@ impl Core {
         Ok(Progress::Done)
     }
 
-    /// Removes those that it is; how many they are.
+    /// Removes the send destinations that match `is_it`, and returns their number.
     fn remove_destinations(
         &mut self,
         publication_id: i64,
@@ -190,8 +191,8 @@ impl Core {
         )
     }
 
-    /// IPC and spies are linked as subscriptions of their own, with the options of their own channel, under the same
-    /// registration id.
+    /// Adds an IPC or spy destination. It is stored as a separate subscription with the options of
+    /// its own channel and the registration id of the parent subscription.
     fn add_local_destination(
         &mut self,
         asked: Asked,
@@ -291,7 +292,7 @@ impl Core {
             "rcv-local-sockaddr",
             endpoint.status.id,
             &bound,
-            // Java's consensus module looks for the port of a destination by that.
+            // Java's consensus module finds a destination's port by the subscription's id.
             subscription_id,
         )?;
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);

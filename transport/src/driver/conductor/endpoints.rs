@@ -19,47 +19,49 @@ use crate::{
     uri::{ControlMode, UdpChannel, keys},
 };
 
-/// The conductor's half of a send endpoint.
+/// The conductor's state for a send endpoint.
 #[derive(Debug)]
 pub(crate) struct SendEndpoint {
     pub(crate) channel: UdpChannel,
     pub(crate) status: Allocated,
     pub(crate) local_address: Allocated,
-    /// That its socket is bound to.
+    /// The local port of the endpoint's socket.
     pub(crate) port: u16,
     pub(crate) destination_count: Option<Allocated>,
-    /// Where all of it goes, if that is one place.
+    /// The single remote address of a unicast endpoint, tracked for re-resolution.
     pub(crate) target: Option<Place>,
-    /// Those that clients added, with `control-mode=manual`.
+    /// The destinations that clients have added, with `control-mode=manual`.
     pub(crate) destinations: Vec<SendDestination>,
-    /// Send buffer that its socket was granted, in bytes.
+    /// The send buffer size that the OS granted to the socket, in bytes.
     pub(crate) send_buffer: usize,
-    /// Publications on it, and those that are promised.
+    /// The number of publications that use the endpoint, including pending ones.
     pub(crate) users: usize,
     pub(crate) is_closing: bool,
-    /// Of its last publication. They go with the socket: whoever sees them go may add the channel again at once.
+    /// The counters of the endpoint's last publication. They are freed only when the socket is
+    /// closed, so a client that sees them disappear can add the channel again immediately.
     pub(crate) last_counters: Vec<i32>,
 }
 
-/// A destination of publications.
+/// A manually added destination of a send endpoint.
 #[derive(Debug)]
 pub(crate) struct SendDestination {
     pub(crate) registration_id: i64,
     pub(crate) place: Place,
 }
 
-/// The conductor's half of a receive endpoint.
+/// The conductor's state for a receive endpoint.
 #[derive(Debug)]
 pub(crate) struct ReceiveEndpoint {
     pub(crate) channel: UdpChannel,
     pub(crate) status: Allocated,
-    /// Per destination: the counter with its local address.
+    /// The endpoint's destinations, each with its own socket.
     pub(crate) destinations: Vec<Destination>,
     interests: BTreeMap<(i32, Option<i32>), usize>,
-    /// Images on it.
+    /// The number of images on the endpoint.
     pub(crate) images: usize,
     pub(crate) is_closing: bool,
-    /// Receive buffer that its channel asks for, else the system's default, in bytes. `None`: no socket has shown that yet.
+    /// The receive buffer size in bytes that the channel requests, or else the OS default. `None`
+    /// until a socket has revealed that default.
     pub(crate) receive_buffer: Option<i32>,
 }
 
@@ -68,12 +70,12 @@ pub(crate) struct ReceiveEndpoint {
 pub(crate) struct Destination {
     pub(crate) registration_id: i64,
     pub(crate) canonical_form: String,
-    /// Where its receiver announces itself, if its channel says so.
+    /// The explicit control address, if any, to which the receiver announces itself.
     pub(crate) control: Option<Place>,
     pub(crate) local_address: Allocated,
-    /// That its socket is bound to.
+    /// The local port of the destination's socket.
     pub(crate) port: u16,
-    /// The receiver was asked to close it.
+    /// Whether the conductor has asked the receiver to close the destination.
     pub(crate) is_closing: bool,
 }
 
@@ -82,7 +84,8 @@ impl SendEndpoint {
         self.channel.control_mode == Some(ControlMode::Manual)
     }
 
-    /// Whether a channel leads here: by tag, else by its canonical form. A mismatched tag means somebody else.
+    /// Returns whether `channel` refers to this endpoint, by tag or else by canonical form. A
+    /// channel whose tag conflicts with the endpoint does not match.
     pub(crate) fn is_meant_by(&self, channel: &UdpChannel) -> bool {
         match channel.matches_tag(&self.channel, (None, None)) {
             Ok(true) => true,
@@ -105,12 +108,13 @@ impl ReceiveEndpoint {
         }
     }
 
-    /// Those that are to stay.
+    /// Returns the destinations that are not closing.
     pub(crate) fn open_destinations(&mut self) -> impl Iterator<Item = &mut Destination> {
         self.destinations.iter_mut().filter(|one| !one.is_closing)
     }
 
-    /// The control address of a destination has changed. Whoever asks for the endpoint by its tag gives the new one.
+    /// Records a destination's new control address. A later channel that refers to the endpoint by
+    /// tag is compared with the new address.
     pub(crate) fn redirect(&mut self, destination: i64, control: SocketAddr) {
         let text = self.channel.uri.get(keys::CONTROL).unwrap_or_default();
         let mut all = self.destinations.iter();
@@ -128,7 +132,7 @@ impl ReceiveEndpoint {
 }
 
 impl Core {
-    /// The send endpoint a channel leads to, if there is one.
+    /// Returns the existing send endpoint that `channel` refers to, if any.
     pub(super) fn find_send_endpoint(
         &self,
         channel: &UdpChannel,
@@ -139,7 +143,7 @@ impl Core {
         Ok(found.map(SendEndpointId))
     }
 
-    /// The receive endpoint a channel leads to, if there is one.
+    /// Returns the existing receive endpoint that `channel` refers to, if any.
     pub(super) fn find_receive_endpoint(
         &self,
         channel: &UdpChannel,
@@ -150,7 +154,7 @@ impl Core {
         Ok(found.map(ReceiveEndpointId))
     }
 
-    /// One publication less on an endpoint; the last one takes it along.
+    /// Releases one publication's use of an endpoint, and closes the endpoint after the last one.
     pub(super) fn release_send_endpoint(&mut self, id: SendEndpointId) {
         let Some(endpoint) = self.send_endpoints.get_mut(id.0) else {
             return;
@@ -166,7 +170,7 @@ impl Core {
         }
     }
 
-    /// The sender has closed an endpoint: its port is free.
+    /// Frees a send endpoint after the sender has closed its socket.
     pub(super) fn on_send_endpoint_closed(&mut self, id: SendEndpointId) {
         let Some(endpoint) = self.send_endpoints.remove(id.0) else {
             return;
@@ -183,7 +187,8 @@ impl Core {
         }
     }
 
-    /// One subscription more wants a stream (or one session of it) of an endpoint.
+    /// Counts a subscription to a stream, or to one of its sessions, on an endpoint. The receiver
+    /// is notified of the first one.
     pub(super) fn add_interest(
         &mut self,
         id: ReceiveEndpointId,
@@ -207,7 +212,7 @@ impl Core {
         }
     }
 
-    /// One subscription less; an endpoint that nobody needs goes.
+    /// Reverses `add_interest`, and closes the endpoint if it is no longer used.
     pub(super) fn remove_interest(
         &mut self,
         id: ReceiveEndpointId,
@@ -236,7 +241,8 @@ impl Core {
         let Some(endpoint) = self.receive_endpoints.get_mut(id.0) else {
             return;
         };
-        // One that waits for its session of responses has no interest yet.
+        // A response subscription that still waits for its session id has not registered an
+        // interest yet, but needs the endpoint.
         let is_here =
             |one: &Subscription| matches!(one.kind, SubscriptionKind::Network(at) if at == id);
         if endpoint.is_unused() && !self.subscriptions.iter().any(is_here) && !endpoint.is_closing {
@@ -249,7 +255,7 @@ impl Core {
         }
     }
 
-    /// The receiver has closed an endpoint: its ports are free.
+    /// Frees a receive endpoint after the receiver has closed its sockets.
     pub(super) fn on_receive_endpoint_closed(&mut self, id: ReceiveEndpointId) {
         let Some(endpoint) = self.receive_endpoints.remove(id.0) else {
             return;
@@ -262,7 +268,7 @@ impl Core {
         self.counters.free(now_ms, endpoint.status.id);
     }
 
-    /// The receiver has closed one destination.
+    /// Frees a destination after the receiver has closed its socket.
     pub(super) fn on_destination_closed(&mut self, id: ReceiveEndpointId, registration_id: i64) {
         let now_ms = self.now_ms();
         let Some(endpoint) = self.receive_endpoints.get_mut(id.0) else {
@@ -277,7 +283,7 @@ impl Core {
     }
 }
 
-/// Refuses one more destination where there are as many as there may be.
+/// Rejects a new destination if the channel already has the maximum number.
 pub(super) fn check_destinations(count: usize, channel: &UdpChannel) -> Result<(), Refusal> {
     if count < DESTINATIONS_MAX {
         return Ok(());
@@ -289,7 +295,8 @@ pub(super) fn check_destinations(count: usize, channel: &UdpChannel) -> Result<(
     Err(Refusal::new(ErrorCode::GenericError, text))
 }
 
-/// The endpoint a channel leads to, by tag first, then by canonical form; refused while that one is closing.
+/// Finds the endpoint that `channel` refers to, first by tag and then by canonical form. Fails if
+/// that endpoint is closing.
 fn find_open<'a>(
     endpoints: impl Iterator<Item = (i64, &'a UdpChannel, bool)>,
     channel: &UdpChannel,

@@ -14,7 +14,7 @@ use crate::{
     driver::delegates::{FromReceiver, FromSender, ImageRequest, PublicationError as ErrorFrame},
 };
 
-/// Images whose logs are made side by side.
+/// The maximum number of images whose log buffers are created concurrently.
 const IMAGES_AT_ONCE: usize = 8;
 
 /// An image whose log is being mapped.
@@ -26,8 +26,8 @@ pub(super) struct ImageWork {
 }
 
 impl DriverConductor {
-    /// Events of both network agents, within the bound of a cycle. While an image has to wait, the receiver's other
-    /// events wait behind it.
+    /// Handles a bounded number of events from the sender and the receiver. While an image request
+    /// has to wait, later events from the receiver stay queued behind it.
     pub(super) fn take_events(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = self.work_on_image();
         if let Some(request) = self.next_image.take() {
@@ -84,7 +84,7 @@ impl DriverConductor {
                 correlation_id,
                 ticket,
             }),
-            // The next SETUP tries again.
+            // The queue of blocking operations is full. The next SETUP tries again.
             Err(_) => self.core.forget(&request),
         }
     }
@@ -106,7 +106,8 @@ impl DriverConductor {
         1
     }
 
-    /// Failures of chores that nobody waits for: a log that can't be removed is counted.
+    /// Discards completions that nothing waits for, and counts the failed ones as log buffers that
+    /// could not be freed.
     pub(super) fn note_loose_outcomes(&mut self) {
         let looked_up = self.core.look_ups.under_way.as_ref();
         let looked_up = looked_up.map(|name| name.ticket);
@@ -179,7 +180,7 @@ impl Core {
                 destination,
             } => self.on_silent(Whose::Control(endpoint, destination)),
             FromReceiver::Problem(text) => self.record_problem(&text),
-            // Taken before: it needs the cycle.
+            // `take_events` handles this event itself, because it needs the `Cycle`.
             FromReceiver::CreateImage(_) => {}
         }
     }
@@ -190,7 +191,7 @@ impl Core {
             .record(now_ms, &Refusal::new(ErrorCode::GenericError, text));
     }
 
-    /// A receiver rejected what a publication sends.
+    /// Logs that a receiver has rejected a publication's stream, and notifies the clients.
     pub(super) fn on_publication_error(&mut self, error: &ErrorFrame) {
         let text = format!(
             "onPublicationError: registrationId={}, destinationRegistrationId={}, sessionId={}, streamId={}, \

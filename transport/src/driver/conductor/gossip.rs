@@ -30,12 +30,13 @@ use crate::{
     uri::HostPort,
 };
 
-/// Longest frame, whatever the MTU: networks carry it.
+/// The maximum length of a resolution frame. It is independent of the configured MTU, so that any
+/// network can carry it.
 const FRAME_MAX: usize = 1_408;
 
 const _: () = assert!(FRAME_MAX <= SMALL_SEND_BYTES);
 
-/// What a driver with a name of its own has.
+/// The gossip state of a driver that has a resolver name.
 #[derive(Debug)]
 pub(crate) struct Gossip {
     interface: SocketAddr,
@@ -47,7 +48,7 @@ pub(crate) struct Gossip {
     bootstrap_rounds: Rounds,
     neighbors: Allocated,
     cache_entries: Allocated,
-    /// Sends whose outcome is not known yet.
+    /// The tickets of sends that have not completed yet.
     sent: Vec<Ticket>,
     failures: SendFailures,
 }
@@ -59,12 +60,13 @@ enum State {
     Open(Socket),
 }
 
-/// A driver that is told of this one before it was heard.
+/// A configured bootstrap neighbour, to which this driver announces itself even before it has
+/// received anything from that neighbour.
 #[derive(Debug)]
 pub(super) struct Bootstrap {
-    /// As it was given.
+    /// The neighbour's host and port as configured.
     text: String,
-    /// `None` where that is no address.
+    /// The parsed address, or `None` if `text` is malformed.
     pub(super) place: Option<Place>,
     counter: Allocated,
 }
@@ -74,7 +76,7 @@ impl Bootstrap {
         self.place.as_ref().and_then(Place::address)
     }
 
-    /// Shows where its name leads now.
+    /// Updates the counter's label with the neighbour's current address.
     pub(super) fn show_address(&self, counters: &DriverCounters) {
         counters.set_label(self.counter.id, &self.label());
     }
@@ -87,7 +89,7 @@ impl Bootstrap {
 }
 
 impl Gossip {
-    /// With its counters.
+    /// Creates the gossip state and allocates its counters.
     pub(crate) fn new(
         settings: GossipSettings,
         counters: &mut DriverCounters,
@@ -137,7 +139,7 @@ impl Gossip {
         })
     }
 
-    /// Those that it was told to know and that are no addresses.
+    /// Returns an error for each bootstrap neighbour that is not a valid host and port.
     pub(crate) fn refusals(&self) -> impl Iterator<Item = Refusal> {
         let malformed = self.bootstrap.iter().filter(|one| one.place.is_none());
         malformed.map(|one| {
@@ -148,7 +150,7 @@ impl Gossip {
         })
     }
 
-    /// Tells of this driver: those that it was told to know, and those that it heard.
+    /// Sends this driver's name to the bootstrap neighbours and to all other known neighbours.
     fn tell_own_name(&mut self, socket: Socket, net: &mut NetOut) {
         let mut frame = [0; FRAME_MAX];
         let len = self.gossip_cache.write_own(&mut frame);
@@ -157,7 +159,7 @@ impl Gossip {
         let others = self.gossip_cache.neighbors();
         let others = others.filter(|address| !bootstrap.contains(address));
         for to in bootstrap.iter().copied().chain(others) {
-            // Who finds no room is told in the next round.
+            // If the send queue is full, the neighbour gets the frame in the next round.
             let ticket = net.send_copy(socket, &frame[..len], Some(to));
             self.sent.extend(ticket);
         }
@@ -168,7 +170,7 @@ impl Gossip {
         }
     }
 
-    /// Tells all neighbours what this driver heard of others.
+    /// Sends the cached names of other drivers to all neighbours.
     fn tell_names(&mut self, socket: Socket, net: &mut NetOut, now_ns: i64) {
         let Self {
             gossip_cache, sent, ..
@@ -187,7 +189,7 @@ impl Gossip {
         self.cache_entries.word.store_release(names as i64);
     }
 
-    /// Those that were not heard yet, or not any more.
+    /// Returns the indices of the bootstrap neighbours that are not currently live neighbours.
     fn missing(&self) -> impl Iterator<Item = usize> {
         let all = self.bootstrap.iter().enumerate();
         let missing = all.filter(|(_, one)| {
@@ -203,7 +205,7 @@ fn neighbors_label(bound: SocketAddr) -> String {
 }
 
 impl DriverConductor {
-    /// Listens to other drivers, and tells them what it is time for.
+    /// Receives resolution frames from other drivers, and sends the announcements that are due.
     pub(super) fn work_on_gossip(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, Fault> {
         let Some(state) = self.core.gossip.as_ref().map(|gossip| gossip.socket) else {
             return Ok(0);
@@ -276,7 +278,7 @@ impl DriverConductor {
         Ok(1)
     }
 
-    /// Takes what other drivers say.
+    /// Processes the resolution frames received from other drivers, and returns their number.
     fn hear(&mut self, cycle: &Cycle<'_>) -> usize {
         let core = &mut self.core;
         let (now_ns, now_ms) = (cycle.now.mono_ns, cycle.now.epoch_ms());
@@ -311,7 +313,7 @@ impl DriverConductor {
         heard
     }
 
-    /// Notes which sends failed.
+    /// Consumes the completions of gossip sends, and logs failures.
     fn note_sends(&mut self, now_ns: i64) {
         let Some(gossip) = &mut self.core.gossip else {
             return;

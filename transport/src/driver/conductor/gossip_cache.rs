@@ -8,14 +8,15 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::frame::{EntryFault, Resolution, ResolutionEntry, ResolutionWriter};
 
-/// Names and neighbours that are remembered. Whoever sends makes them up: beyond this, strangers have to wait.
+/// The limits on cached names and neighbours. Any remote host can invent entries, so new ones are
+/// ignored once a limit is reached.
 const NAMES_MAX: usize = 1024;
 const NEIGHBORS_MAX: usize = 128;
-/// The longest name that Aeron's drivers take.
+/// The maximum name length that Aeron's drivers accept.
 const NAME_LENGTH_MAX: usize = 512;
 const MS: i64 = 1_000_000;
 
-/// Names with their drivers' addresses, and the drivers that are told.
+/// The cached addresses of driver names, and the neighbours that this driver gossips with.
 #[derive(Debug)]
 pub(crate) struct GossipCache {
     own_name: String,
@@ -49,7 +50,7 @@ impl GossipCache {
         }
     }
 
-    /// The socket is bound there, with the port that the system chose if it was to.
+    /// Sets the address that the socket is bound to, including any port that the OS chose.
     pub(crate) fn set_own_address(&mut self, address: SocketAddr) {
         self.own_address = address;
     }
@@ -58,7 +59,7 @@ impl GossipCache {
         self.names.len()
     }
 
-    /// Where the other drivers are, the newest last.
+    /// Returns the addresses of the neighbours, the most recently added last.
     pub(crate) fn neighbors(&self) -> impl Iterator<Item = SocketAddr> {
         self.neighbors.iter().map(|one| one.address)
     }
@@ -67,7 +68,8 @@ impl GossipCache {
         self.neighbors().any(|known| known == address)
     }
 
-    /// Where the driver of that name is: IPv4 before IPv6, as for all names.
+    /// Returns the address of the driver called `name`. As for all names, IPv4 is preferred to
+    /// IPv6.
     pub(crate) fn address_of(&self, name: &str) -> Option<IpAddr> {
         if name == self.own_name {
             return Some(self.own_address.ip());
@@ -78,7 +80,7 @@ impl GossipCache {
         addresses.min_by_key(IpAddr::is_ipv6)
     }
 
-    /// What a driver tells.
+    /// Applies the entries of a resolution frame from another driver.
     pub(crate) fn on_frame(
         &mut self,
         frame: &Resolution<'_>,
@@ -109,7 +111,8 @@ impl GossipCache {
         let has_room = self.neighbors.len() < NEIGHBORS_MAX;
         let mut neighbors = self.neighbors.iter_mut();
         match neighbors.find(|one| one.address == address) {
-            // What others say of it may be of a driver that is gone.
+            // Only a neighbour's own entry refreshes it. Forwarded entries may describe a dead
+            // driver.
             Some(known) if entry.is_self => known.heard_ns = known.heard_ns.max(heard_ns),
             Some(_) => {}
             None if has_room => {
@@ -119,7 +122,8 @@ impl GossipCache {
         }
     }
 
-    /// The latest word counts: drivers pass on what they heard, also of one that has moved since.
+    /// Caches an address for `name`. The most recent entry wins, because drivers also forward stale
+    /// entries for a driver that has since moved.
     fn learn_name(&mut self, name: &[u8], address: SocketAddr, heard_ns: i64) {
         let is_it = |known: &&mut Known| {
             *known.name == *name && known.address.is_ipv4() == address.is_ipv4()
@@ -139,7 +143,8 @@ impl GossipCache {
         }
     }
 
-    /// Forgets whoever was not heard of for too long; `on_gone` is told of each such neighbour.
+    /// Removes the names and neighbours that have timed out, and calls `on_gone` for each removed
+    /// neighbour.
     pub(crate) fn expire(&mut self, now_ns: i64, on_gone: impl FnMut(SocketAddr)) {
         let timeout_ns = self.timeout_ns;
         let is_alive = |heard_ns: i64| now_ns < heard_ns.saturating_add(timeout_ns);
@@ -152,7 +157,7 @@ impl GossipCache {
         now_ns >= heard_ns.saturating_add(self.timeout_ns)
     }
 
-    /// The frame with this driver's own name; how long it is.
+    /// Writes the frame that announces this driver's own name, and returns its length.
     pub(crate) fn write_own(&self, out: &mut [u8]) -> usize {
         let entry = ResolutionEntry {
             is_self: true,
@@ -166,7 +171,7 @@ impl GossipCache {
         added.and_then(|_| writer.finish()).unwrap_or(0)
     }
 
-    /// The frames with all other names, each as long as `buffer` at most.
+    /// Encodes all cached names into frames that fit in `buffer`, and passes each frame to `send`.
     pub(crate) fn write_names(&self, buffer: &mut [u8], now_ns: i64, mut send: impl FnMut(&[u8])) {
         let mut left = self.names.iter().peekable();
         while left.peek().is_some() {
@@ -208,7 +213,7 @@ mod tests {
         GossipCache::new(format!("driver{host}"), at(host), TIMEOUT)
     }
 
-    /// Has a driver hear of another: its own name, and what else it knows.
+    /// Delivers the name and the cached entries of the driver `from` to the driver `to`.
     fn tell(from: &GossipCache, to: &mut GossipCache, now_ns: i64) {
         let mut buffer = [0; 1408];
         let len = from.write_own(&mut buffer);
@@ -230,7 +235,7 @@ mod tests {
         assert_eq!(one.neighbors().collect::<Vec<_>>(), [at(3), at(2)]);
         assert_eq!(one.address_of("driver1"), Some(at(1).ip()), "its own");
 
-        // The first is gone. However often others speak of it, it is not heard of again.
+        // The first driver has died. The entries that the others forward do not keep it alive.
         for now_ns in (2..12).map(|now| now * SECOND) {
             tell(&two, &mut three, now_ns);
             tell(&three, &mut two, now_ns);
@@ -252,7 +257,7 @@ mod tests {
         assert_eq!(three.address_of("driver1"), Some(at(9).ip()));
     }
 
-    /// Somebody who listens at all addresses is where its frame comes from.
+    /// A driver that is bound to the wildcard address is identified by its frame's source address.
     #[test]
     fn a_wildcard_is_the_sender() {
         let [one, mut two] = [1, 2].map(driver);

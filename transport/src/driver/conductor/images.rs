@@ -20,14 +20,14 @@ use crate::{
     loss_report::{ImageLoss, LossReport},
 };
 
-/// The conductor's half of an image.
+/// The conductor's state for an image.
 #[derive(Debug)]
 pub(crate) struct PublicationImage {
     pub(crate) endpoint: ReceiveEndpointId,
     pub(crate) session_id: i32,
     pub(crate) stream_id: i32,
     pub(crate) path_text: Vec<u8>,
-    /// `ip:port` of the source.
+    /// The source identity, as `ip:port`.
     pub(crate) identity: Vec<u8>,
     pub(crate) subscribers: Subscribers,
     pub(crate) responses: Responses,
@@ -36,7 +36,8 @@ pub(crate) struct PublicationImage {
     counters: ImageCounters,
     shared: ConductorImageState,
     rebuild: Rebuild,
-    /// `rcv-pos`: kept here, because anybody may write to the counter that shows it.
+    /// The rebuild position. The `rcv-pos` counter is only a copy, because any client can write to
+    /// it.
     rebuilt: i64,
     loss: LossDetector,
     reported: ImageLoss,
@@ -46,13 +47,13 @@ pub(crate) struct PublicationImage {
     is_released: bool,
 }
 
-/// An image's counters; the receiver writes the first and the last.
+/// An image's counters. The receiver writes `high_water_mark` and `naks_sent`.
 #[derive(Debug)]
 pub(super) struct ImageCounters {
     pub(super) high_water_mark: Allocated,
     pub(super) position: Allocated,
     pub(super) naks_sent: Allocated,
-    /// Round trip and window, where the window follows the network.
+    /// The round-trip time and window counters, present with CUBIC congestion control.
     pub(super) congestion: Option<[Allocated; 2]>,
 }
 
@@ -65,7 +66,7 @@ enum State {
 }
 
 impl PublicationImage {
-    /// Over a log that was just laid out, from `join` on.
+    /// Creates an image on a newly initialised log buffer, starting at position `join`.
     pub(super) fn new(
         (request, channel): (&ImageRequest, String),
         (path, log): (PathBuf, LogBuffer),
@@ -106,8 +107,8 @@ impl PublicationImage {
         }
     }
 
-    /// Whether a subscriber may join now. With its last one the receiver has forgotten the image, and makes a new one for
-    /// whoever comes after.
+    /// Returns whether a subscriber may join now. Once the last subscriber has left, the receiver
+    /// has dropped the session, and later subscribers get a new image.
     pub(crate) fn accepts(&self) -> bool {
         match self.state {
             State::Active => self.subscribers.has_working(),
@@ -118,27 +119,29 @@ impl PublicationImage {
         }
     }
 
-    /// Where a subscriber joins: no further than what is there, and with the slowest.
+    /// Returns the position at which a new subscriber joins: that of the slowest subscriber, but no
+    /// further than the rebuild position.
     pub(crate) fn join_position(&self) -> i64 {
         self.subscribers
             .min_working(self.rebuilt)
             .unwrap_or(self.rebuilt)
     }
 
-    /// Whether somebody reads on, so that what is missing is asked for.
+    /// Returns whether the image is live and has subscribers, so that its gaps must be reported.
     fn is_followed(&self) -> bool {
         let is_over = self.log.status().is_publication_revoked() || self.state == State::Done;
         !is_over && self.subscribers.has_working()
     }
 
-    /// Each cycle: follows what arrived, reports gaps, cleans and promises (03 §4.7). Returns the work: senders may wait for it.
+    /// Advances the rebuild position, reports gaps, cleans old terms and publishes the receiver
+    /// window (03 §4.7). Returns a work count, because senders may be waiting for the window.
     fn track(&mut self, now: Now, rng: &mut Rng, report: &mut LossReport) -> usize {
         let now_ns = now.mono_ns;
         if !self.is_followed() {
             return 0;
         }
         let mut work = 0;
-        // The receiver knows where nothing is missing: only what lies behind is looked at.
+        // The receiver tracks where the contiguous data ends, so scan only beyond that.
         let known = self.rebuilt.max(self.shared.complete());
         let found = self.rebuild.scan(known, self.shared.high_water_mark());
         if found.position > self.rebuilt {
@@ -181,7 +184,7 @@ impl PublicationImage {
 }
 
 impl Core {
-    /// Each cycle.
+    /// Runs `track` on every image. Called in each duty cycle.
     pub(super) fn track_images(&mut self) -> usize {
         let (now, rng, report) = (self.now, &mut self.rng, &mut self.loss_report);
         let mut work = 0;
@@ -190,13 +193,13 @@ impl Core {
         work
     }
 
-    /// When the next gap is to be reported, if there is one.
+    /// Returns the earliest time at which a gap of any image is due to be reported.
     pub(super) fn next_gap_ns(&self) -> Option<i64> {
         let images = self.images.values().filter(|image| image.is_followed());
         images.filter_map(|image| image.loss.due_ns()).min()
     }
 
-    /// Timer: life of each image, the last first.
+    /// Advances the lifecycle of each image, in reverse order. Runs once per timer interval.
     pub(super) fn check_images(&mut self) {
         let ids: Vec<i64> = self.images.keys().collect();
         for id in ids.into_iter().rev() {
@@ -249,7 +252,8 @@ impl Core {
         }
     }
 
-    /// The receiver lets go of it, its readers are told, and new data may make a new one.
+    /// Removes the image from the receiver and notifies its subscribers. With `rejoin`, new data
+    /// for the session can then create a new image.
     fn end_image(&mut self, id: i64) {
         let Some(image) = self.images.get(id) else {
             return;
@@ -293,7 +297,8 @@ impl Core {
         self.apply_untethered(Source::Image(id), join, events);
     }
 
-    /// From now on nothing of an image comes in, and its sources are told; whether there is one of that id.
+    /// Makes the receiver drop an image's packets and send errors to its sources. Returns whether
+    /// the image exists.
     pub(super) fn reject_network_image(&mut self, id: i64, reason: &[u8]) -> bool {
         if !self.images.contains_key(id) {
             return false;
@@ -305,7 +310,7 @@ impl Core {
         true
     }
 
-    /// The receiver has released its half.
+    /// Records that the receiver has released its state for the image.
     pub(super) fn on_image_released(&mut self, id: i64) {
         if let Some(image) = self.images.get_mut(id) {
             image.is_released = true;

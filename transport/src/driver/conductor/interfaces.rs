@@ -11,7 +11,7 @@ use super::{
 };
 use crate::uri::{InterfaceQuery, LocalInterface, Resolved, UdpNames};
 
-/// A UDP channel whose names are resolved, and that waits for the list of interfaces.
+/// A resolved UDP channel that waits for the list of network interfaces.
 #[derive(Debug)]
 pub(crate) struct ChooseInterface {
     purpose: Purpose,
@@ -21,7 +21,8 @@ pub(crate) struct ChooseInterface {
 }
 
 impl Core {
-    /// Goes on with a channel whose names are resolved; at once when any interface will do.
+    /// Selects the local interface for a resolved channel. If any interface will do, the command
+    /// continues without listing the interfaces.
     pub(super) fn choose_interface(
         &mut self,
         asked: Asked,

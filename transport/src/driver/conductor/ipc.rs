@@ -11,10 +11,12 @@ use super::{
 };
 use crate::{counters::SystemCounter, uri::PublicationParams};
 
-/// Terms up to this length are short: a publisher fills half a one before another thread has had its turn.
+/// The length up to which a term counts as short. A publisher can fill half of such a term before
+/// another thread completes a duty cycle.
 const SHORT_TERM: i64 = 1 << 20;
 
-/// One IPC publication: its log is the stream, its subscribers are what holds it back.
+/// An IPC publication. Subscribers read its log buffer directly, and their positions limit the
+/// publishers.
 #[derive(Debug)]
 pub(crate) struct IpcPublication {
     pub(crate) registration_id: i64,
@@ -26,11 +28,11 @@ pub(crate) struct IpcPublication {
     pub(crate) subscribers: Subscribers,
     state: State,
     holders: usize,
-    /// How far publishers may be ahead of the slowest reader.
+    /// The number of bytes that publishers may be ahead of the slowest subscriber.
     window: i64,
-    /// Furthest position ever consumed.
+    /// The furthest position that any subscriber has consumed.
     consumed: i64,
-    /// After a rejection: nobody is linked until then.
+    /// The end of the cool-down after a rejection. No subscriber is linked before then.
     cool_down_until_ns: Option<i64>,
 }
 
@@ -70,12 +72,12 @@ impl IpcPublication {
         self.state == State::Active
     }
 
-    /// Whether its session id is taken.
+    /// Returns whether the publication still reserves its session id.
     pub(crate) fn holds_session(&self) -> bool {
         self.state != State::Linger
     }
 
-    /// Whether a subscriber may join now.
+    /// Returns whether a subscriber may join now.
     pub(crate) fn accepts(&self) -> bool {
         let position = self.log.producer_position();
         let lives = match self.state {
@@ -90,15 +92,16 @@ impl IpcPublication {
         self.holders += 1;
     }
 
-    /// Where a subscriber joins.
+    /// Returns the position at which a new subscriber joins.
     pub(crate) fn join_position(&self) -> i64 {
         self.subscribers
             .min_working(self.consumed)
             .unwrap_or(self.consumed)
     }
 
-    /// Takes a reader's entry out; gives the counter to free, as [`Subscribers::remove`] does. What it has read since the last
-    /// cycle counts, so that nobody reads it again.
+    /// Removes a subscriber and returns the counter to free, as [`Subscribers::remove`] does. The
+    /// consumed position is updated first, so that a later subscriber does not read the same data
+    /// again.
     pub(crate) fn remove_subscriber(&mut self, subscription_id: i64) -> Option<Option<i32>> {
         let position = self.log.producer_position();
         if let Some(furthest) = self.subscribers.max_working(position) {
@@ -111,7 +114,8 @@ impl IpcPublication {
         Some(removed)
     }
 
-    /// Each cycle: shows the position, raises the limit, cleans (04 §2.7). Returns the work: publishers may wait for it.
+    /// Updates `pub-pos`, raises the publisher limit and cleans consumed data (04 §2.7). Returns a
+    /// work count, because publishers may be waiting for the limit.
     fn update(&mut self) -> usize {
         if self.state != State::Active {
             return 0;
@@ -170,8 +174,9 @@ impl IpcPublication {
     }
 }
 
-/// The window of our own clients. Short terms that nobody shortened the window of are used whole: of half
-/// a one there is so little that publishers would wait for the next turn most of the time.
+/// Returns the publication window for Taranis clients. Unless the window was configured smaller, a
+/// short term is used in full. With only half of it, publishers would spend most of their time
+/// waiting for the conductor's next duty cycle.
 fn own_window(params: &PublicationParams) -> i64 {
     let (window, term_length) = (window(params), i64::from(params.term_length.value));
     if params.window_length.is_explicit || window < term_length / 2 {
@@ -182,7 +187,7 @@ fn own_window(params: &PublicationParams) -> i64 {
 }
 
 impl Core {
-    /// Each cycle.
+    /// Runs `update` on every IPC publication. Called in each duty cycle.
     pub(super) fn update_ipc(&mut self) -> usize {
         let mut work = 0;
         self.ipc
@@ -190,7 +195,8 @@ impl Core {
         work
     }
 
-    /// Gives Aeron's window to each publication that a client of Aeron's holds: its programs count on where back pressure begins.
+    /// Sets the window of each IPC publication. A publication that an Aeron client holds gets
+    /// Aeron's window, because Aeron applications rely on where back pressure begins.
     pub(super) fn fit_ipc_windows(&mut self) {
         self.ipc
             .for_each_mut(|_, one| one.window = own_window(&one.params));
@@ -212,7 +218,8 @@ impl Core {
         }
     }
 
-    /// Answers an add: the client holds it, and knows it before any image of it is announced.
+    /// Links the publication to the client and sends the response, which precedes the announcement
+    /// of any image of the publication.
     pub(super) fn announce_ipc(
         &mut self,
         id: i64,
@@ -225,7 +232,7 @@ impl Core {
         };
         publication.hold();
         if held.is_err() {
-            // One that was made for this client ends with that, as if it had been closed.
+            // If the publication was created for this client, it now ends as if it had been closed.
             self.release_ipc(id, false);
             return held;
         }
@@ -240,9 +247,10 @@ impl Core {
         Ok(())
     }
 
-    /// Timer: life of each IPC publication, the last first.
+    /// Advances the lifecycle of each IPC publication, in reverse order. Runs once per timer
+    /// interval.
     pub(super) fn check_ipc(&mut self) {
-        // A client says what it is only after its first command.
+        // A client identifies itself as a Taranis client only after its first command.
         self.fit_ipc_windows();
         let ids: Vec<i64> = self.ipc.keys().collect();
         for id in ids.into_iter().rev() {
@@ -305,7 +313,8 @@ impl Core {
         self.apply_untethered(Source::Ipc(id), join, events);
     }
 
-    /// A subscriber rejected what comes in (04 §2.14): its readers lose the stream for a while.
+    /// Handles a subscriber's rejection of an IPC image (04 §2.14). All subscribers lose the stream
+    /// for the image liveness timeout.
     pub(super) fn reject_ipc(&mut self, id: i64) {
         let until_ns = self.now_ns() + self.settings.image_liveness_timeout.0;
         let Some(publication) = self.ipc.get_mut(id) else {

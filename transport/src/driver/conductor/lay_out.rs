@@ -52,7 +52,7 @@ impl Core {
         }
     }
 
-    /// Lays out a publication's log; gives the position that it starts at, too.
+    /// Initialises a publication's log buffer, and returns it with its initial position.
     pub(super) fn lay_out_log(
         &mut self,
         new: NewPublication<'_>,
@@ -132,7 +132,8 @@ impl Core {
             flow_control: self.flow_control(channel)?,
             initial_window: length(settings.rcv_initial_window_length),
             ttl: channel.ttl,
-            // As late as Aeron, whose archive needs the time to record the last of a copy; but while the stream is still there.
+            // Signal end of stream as late as Aeron does, because its archive needs that time to
+            // record the end of a replication, but before the publication stops lingering.
             end_delay_ns: HEARTBEAT_INTERVAL_NS.min(params.linger_timeout_ns / 2),
             signal_eos: params.signals_eos,
             spies_simulate_connection: params.spies_simulate_connection,
@@ -144,7 +145,8 @@ impl Core {
         })
     }
 
-    /// As the channel says for a group, else unicast (03 §3.1).
+    /// Returns a channel's flow control strategy. Only channels with group semantics can choose one
+    /// (03 §3.1).
     fn flow_control(&self, channel: &UdpChannel) -> Result<FlowControlSettings, Refusal> {
         if !channel.has_group_semantics() {
             return Ok(FlowControlSettings::Unicast);
@@ -174,7 +176,7 @@ impl Core {
         })
     }
 
-    /// The chore that binds a socket for what a channel sends.
+    /// Returns the blocking operation that binds a channel's send socket.
     pub(super) fn bind_send(&self, channel: &UdpChannel) -> Result<BlockingOp, Refusal> {
         check_sockets("sender", self.send_endpoints.len(), channel)?;
         let options = self.socket_options(&channel.uri)?;
@@ -195,7 +197,8 @@ impl Core {
         })
     }
 
-    /// The chore that binds a socket for what a channel receives; `endpoint`: the one that says what its buffers are like.
+    /// Returns the blocking operation that binds a channel's receive socket. The buffer sizes come
+    /// from the `endpoint` URI.
     pub(super) fn bind_receive(
         &self,
         channel: &UdpChannel,
@@ -214,7 +217,8 @@ impl Core {
         })
     }
 
-    /// The chore that makes a socket a member of a group, on the channel's interface. Other members on this machine share the port.
+    /// Returns the blocking operation that binds a socket and joins a multicast group on the
+    /// channel's interface. Other group members on this machine share the port.
     fn bind_in_group(
         &self,
         channel: &UdpChannel,
@@ -244,7 +248,8 @@ impl Core {
         }
     }
 
-    /// The receive buffer that a channel asks for, in bytes; `None`: the system's default.
+    /// Returns the receive buffer size that a channel requests, in bytes, or `None` for the OS
+    /// default.
     pub(super) fn asked_receive_buffer(&self, uri: &ChannelUri) -> Result<Option<i32>, Refusal> {
         let bytes = self.socket_options(uri)?.receive_buffer_bytes;
         Ok(i32::try_from(bytes).ok().filter(|bytes| *bytes > 0))
@@ -263,7 +268,8 @@ impl Core {
         })
     }
 
-    /// A datagram fits into the send buffer asked for, whatever the system makes of that; else into the one `granted` (03 §6.6).
+    /// Checks that the MTU fits in the requested send buffer, whatever the OS granted. If no size
+    /// was requested, the MTU must fit in `granted` (03 §6.6).
     pub(super) fn check_mtu(
         &self,
         add: &AddPublication,
@@ -284,7 +290,8 @@ impl Core {
         Ok(())
     }
 
-    /// Whoever shares an endpoint shares its sockets' buffers (03 §6.5.4); `is_open`: what a channel does not say fits.
+    /// Checks that a channel's socket buffer sizes match those of the endpoint that it would share
+    /// (03 §6.5.4). If `is_open` is set, a size that the channel omits always matches.
     pub(super) fn confirm_buffers(
         &self,
         existing: &ChannelUri,
@@ -351,7 +358,7 @@ impl Core {
                 connected: is_connected(&channel),
             },
         };
-        // A group's socket is a member of it: it does not follow the group's name elsewhere.
+        // A multicast socket has joined its group, so the group's name is not re-resolved.
         let follows = matches!(target, SendTarget::One { .. })
             && !channel.is_multicast()
             && !channel.uri.has_control_mode_response();
@@ -400,14 +407,18 @@ impl Core {
     }
 }
 
-/// Whether a socket is connected to where its channel leads. One that was connected keeps the source address that led there, so where
-/// a name leads is said with each send. One that is connected to a group hears none of its members, and responses go to whoever asks.
+/// Returns whether a channel's send socket is connected to its endpoint address.
+///
+/// The socket stays unconnected in three cases. A hostname may resolve to a new address, and a
+/// connected socket would keep its old source address. A socket connected to a group receives
+/// nothing from the members. Responses go to whichever receiver requests them.
 fn is_connected(channel: &UdpChannel) -> bool {
     let is_one = channel.has_explicit_endpoint() && !channel.has_group_semantics();
     is_one && !channel.uri.has_control_mode_response() && !is_name(&channel.uri, Key::Endpoint)
 }
 
-/// Refuses a socket that the agent it is for could not take. Those being closed count: the agent still has them.
+/// Rejects a new socket if the agent already has the maximum number. Sockets that are closing
+/// count, because the agent still holds them.
 fn check_sockets(agent: &str, count: usize, channel: &UdpChannel) -> Result<(), Refusal> {
     let limit = usize::from(SOCKETS_PER_AGENT);
     if count < limit {
@@ -420,7 +431,7 @@ fn check_sockets(agent: &str, count: usize, channel: &UdpChannel) -> Result<(), 
     Err(Refusal::new(ErrorCode::GenericError, text))
 }
 
-/// How many windows one retransmission may have, where a group's channel says (03 §3.4).
+/// Returns the retransmission limit in receiver windows, if a group channel sets one (03 §3.4).
 fn retransmit_windows(channel: &UdpChannel) -> Result<Option<u32>, Refusal> {
     if !channel.has_group_semantics() {
         return Ok(None);

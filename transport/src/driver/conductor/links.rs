@@ -17,16 +17,16 @@ use crate::{
     uri::UntetheredTimeouts,
 };
 
-/// Where a stream comes from.
+/// A publication or image that subscriptions can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Ipc(i64),
-    /// A network publication, for its spies.
+    /// A network publication, which spies read.
     Spied(i64),
     Image(i64),
 }
 
-/// What is said of a source when it is linked.
+/// The details of a source that are announced to a subscription when it is linked.
 struct Stream<'a> {
     id: i64,
     session_id: i32,
@@ -35,11 +35,11 @@ struct Stream<'a> {
     identity: &'a [u8],
 }
 
-/// Source of IPC streams, as events name it.
+/// The channel and source identity that events give for IPC streams.
 const IPC_CHANNEL: &[u8] = b"aeron:ipc";
 
 impl Core {
-    /// Links a source that is new, or has cooled down, with all subscriptions that want it.
+    /// Links a source to all matching subscriptions, when it is new or its cool-down has ended.
     pub(super) fn link_all(&mut self, source: Source) {
         for at in 0..self.subscriptions.len() {
             if self.wants(&self.subscriptions[at], source) {
@@ -48,7 +48,7 @@ impl Core {
         }
     }
 
-    /// Links a new subscription with all sources it wants that are there.
+    /// Links a new subscription to all existing sources that match it.
     pub(super) fn link_subscription(&mut self, at: usize) {
         for source in self.all_sources() {
             if self.wants(&self.subscriptions[at], source) && self.accepts(source) {
@@ -57,7 +57,7 @@ impl Core {
         }
     }
 
-    /// Timer: subscriptions that found no counter try again.
+    /// Retries the links that failed because no counter was free. Runs once per timer interval.
     pub(super) fn check_links(&mut self) {
         for at in 0..self.subscriptions.len() {
             if std::mem::take(&mut self.subscriptions[at].lacks_link) {
@@ -66,7 +66,7 @@ impl Core {
         }
     }
 
-    /// Ends the images that a subscription had by one of its destinations alone, which is gone.
+    /// Unlinks the images that a subscription received only through the removed destination `gone`.
     pub(super) fn unlink_destination(&mut self, gone: &Subscription) {
         let id = gone.registration_id;
         for source in self.all_sources() {
@@ -78,7 +78,7 @@ impl Core {
         }
     }
 
-    /// Ends the images of all readers of a source.
+    /// Unlinks all subscribers of a source, and notifies them that the image is unavailable.
     pub(super) fn unlink_source(&mut self, source: Source) {
         let readers: Vec<i64> = self
             .subscribers(source)
@@ -91,7 +91,7 @@ impl Core {
         }
     }
 
-    /// Ends the image of one reader of a source, if it reads it.
+    /// Unlinks one subscription from a source and notifies its client, if the two are linked.
     fn end_link(&mut self, source: Source, subscription_id: i64) {
         if self
             .subscribers(source)
@@ -102,7 +102,8 @@ impl Core {
         }
     }
 
-    /// Takes all readers' entries out of a source, without a word: they were told before.
+    /// Removes all subscribers from a source without notifying them, because they were notified
+    /// earlier.
     pub(super) fn drop_subscribers(&mut self, source: Source) {
         let readers: Vec<i64> = self
             .subscribers(source)
@@ -114,14 +115,15 @@ impl Core {
         }
     }
 
-    /// Takes a subscription's entry out of every source, without a word: the client knows that it closed it.
+    /// Removes a subscription from every source. No event is sent, because the client closed the
+    /// subscription itself.
     pub(super) fn unlink_subscription(&mut self, subscription_id: i64) {
         for source in self.all_sources() {
             self.drop_subscriber(source, subscription_id);
         }
     }
 
-    /// An entry of the event log about a source, if it is wanted.
+    /// Adds an entry about a source to the event log, if `code` is enabled.
     pub(super) fn note_stream(&self, code: Code, source: Source, what: Arguments<'_>) {
         if let Some(stream) = self.stream_of(source) {
             let (session_id, stream_id) = (stream.session_id, stream.stream_id);
@@ -132,7 +134,8 @@ impl Core {
         }
     }
 
-    /// A publication was revoked at `position`: its readers here lose it at once.
+    /// Handles the revocation of a publication at `position`. Its local subscribers lose their
+    /// images immediately.
     pub(super) fn on_revoked(&mut self, source: Source, position: i64) {
         self.counters
             .system(SystemCounter::PublicationsRevoked)
@@ -145,7 +148,7 @@ impl Core {
         self.unlink_source(source);
     }
 
-    /// What became of untethered subscribers of a source.
+    /// Applies the state changes of a source's untethered subscribers.
     pub(super) fn apply_untethered(&mut self, source: Source, join: i64, events: Vec<Untethered>) {
         for event in events {
             let (id, change) = event.change();
@@ -173,7 +176,8 @@ impl Core {
         }
     }
 
-    /// Timer: untethered readers don't keep a stream from ending at `end`.
+    /// Times out untethered subscribers that keep a draining stream from ending at `end`. Runs once
+    /// per timer interval.
     pub(super) fn check_draining(&mut self, source: Source, end: i64) {
         let now_ns = self.now_ns();
         if let Some(subscribers) = self.subscribers_mut(source) {
@@ -182,7 +186,7 @@ impl Core {
         }
     }
 
-    /// Tells a reader that its image is gone, unless it knows.
+    /// Notifies a subscriber that its image is unavailable, unless it was already notified.
     pub(super) fn tell_unavailable(&mut self, source: Source, subscription_id: i64) {
         let subscribers = self.subscribers(source);
         if subscribers.is_some_and(|all| all.is_reading(subscription_id)) {
@@ -236,7 +240,8 @@ impl Core {
         self.reply.send(&Event::AvailableImage(image));
     }
 
-    /// One subscription reads one source from now on: position first, then the announcement.
+    /// Links a subscription to a source. The position counter is allocated before the image is
+    /// announced.
     fn link(&mut self, at: usize, source: Source) {
         if let Err(refusal) = self.try_link(at, source) {
             let subscription = &mut self.subscriptions[at];
@@ -300,7 +305,8 @@ impl Core {
         Ok(())
     }
 
-    /// Readers of a publication's own log have its time-outs, unless they ask for others than the driver's.
+    /// Returns a subscriber's untethered timeouts. IPC subscribers and spies inherit those of the
+    /// publication, unless their own differ from the driver's defaults.
     fn timeout_with(&self, source: Source, asked: UntetheredTimeouts) -> UntetheredTimeouts {
         let published = match source {
             Source::Ipc(id) => self.ipc.get(id).map(|it| it.params.untethered),
@@ -320,7 +326,8 @@ impl Core {
             .unwrap_or(asked)
     }
 
-    /// An IPC publication is connected as soon as somebody reads it, not only at the next timer.
+    /// Marks an IPC publication as connected as soon as it has a subscriber, without waiting for
+    /// the next timer check.
     fn mark_connected(&mut self, source: Source) {
         if let Source::Ipc(id) = source
             && let Some(publication) = self.ipc.get_mut(id)

@@ -8,32 +8,32 @@ use taranis_runtime::io::Ticket;
 use super::name_table::NameTable;
 use crate::driver::stall::StallTracker;
 
-/// Longest time between two turns of the conductor while a name is looked up again.
+/// The longest time that the conductor sleeps between duty cycles during a re-resolution.
 pub(super) const TURN_NS: i64 = 10_000_000;
-/// How much longer than it was held up by a look-up the conductor has its thread for itself.
+/// After a lookup has stalled the conductor, the next one is delayed by this multiple of the stall.
 const FREE_SHARE: i64 = 100;
 
-/// Names to be looked up again, and all that look-ups have in common.
+/// The queue of hostnames to re-resolve, and the state that all lookups share.
 #[derive(Debug)]
 pub(crate) struct LookUps {
     table: Option<NameTable>,
     hosts: VecDeque<String>,
     pub(super) under_way: Option<UnderWay>,
     next_ns: i64,
-    /// Those that nobody waits for any more.
+    /// The tickets of abandoned lookups, whose results are no longer awaited.
     given_up: Vec<Ticket>,
-    /// Shows how long they take.
+    /// The tracker that publishes lookup times in the system counters.
     time: StallTracker,
 }
 
-/// A name that is being looked up again.
+/// A re-resolution in progress.
 #[derive(Debug)]
 pub(super) struct UnderWay {
     pub(super) host: String,
     pub(super) ticket: Ticket,
     asked_ns: i64,
     turn_ns: i64,
-    /// Longest time that the conductor had no turn meanwhile, beyond what it may rest.
+    /// The longest gap between conductor duty cycles during the lookup, minus the allowed sleep.
     stall_ns: i64,
 }
 
@@ -52,8 +52,11 @@ impl UnderWay {
         self.stall_ns.max(now_ns - self.turn_ns - TURN_NS)
     }
 
-    /// When the next one may be made. A name server that is slow with one name must not keep those waiting who ask for another; and
-    /// where names are looked up on the conductor's own thread, it must not have that thread for itself.
+    /// Returns the earliest time for the next re-resolution.
+    ///
+    /// The pause keeps a name server that is slow for one name from delaying commands that resolve
+    /// other names. If lookups run on the conductor's thread, it also keeps them from monopolising
+    /// that thread.
     fn next_after(&self, now_ns: i64) -> i64 {
         let took_ns = now_ns - self.asked_ns;
         now_ns + took_ns + FREE_SHARE * self.stall_by(now_ns).max(0)
@@ -72,12 +75,13 @@ impl LookUps {
         }
     }
 
-    /// What the system is asked for in place of a name; an error says why that is in vain.
+    /// Maps `host` through the name table, if any, to the host that the OS should resolve. An error
+    /// gives the reason why the name cannot be resolved.
     pub(super) fn host_for<'a>(&'a self, host: &'a str) -> Result<&'a str, &'static str> {
         self.table.as_ref().map_or(Ok(host), |it| it.host_for(host))
     }
 
-    /// Has a name looked up again, if it is not about to be.
+    /// Queues `host` for re-resolution, unless it is already queued or in progress.
     pub(super) fn want(&mut self, host: String) {
         let is_under_way = self.under_way.as_ref().is_some_and(|one| one.host == host);
         if !is_under_way && !self.hosts.contains(&host) {
@@ -85,7 +89,7 @@ impl LookUps {
         }
     }
 
-    /// The name whose turn it is.
+    /// Returns the next hostname to re-resolve, if one is due.
     pub(super) fn next(&mut self, now_ns: i64) -> Option<String> {
         if now_ns < self.next_ns {
             return None;
@@ -104,18 +108,18 @@ impl LookUps {
         self.took(under_way.asked_ns, now_ns);
     }
 
-    /// A look-up has ended.
+    /// Records the duration of a finished lookup.
     pub(super) fn took(&mut self, asked_ns: i64, now_ns: i64) {
         self.time.start(asked_ns);
         self.time.measure(now_ns);
     }
 
-    /// Nobody waits for that outcome any more.
+    /// Marks a lookup as abandoned, so that its result is ignored.
     pub(super) fn give_up(&mut self, ticket: Ticket) {
         self.given_up.push(ticket);
     }
 
-    /// Whether this is the outcome of one that was given up.
+    /// Returns whether `ticket` belongs to an abandoned lookup, and forgets the ticket.
     pub(super) fn was_given_up(&mut self, ticket: Ticket) -> bool {
         let at = self.given_up.iter().position(|one| *one == ticket);
         at.map(|at| self.given_up.swap_remove(at)).is_some()
@@ -148,7 +152,7 @@ mod tests {
         assert_eq!(under_way.next_after(5_000 * MS), 10_000 * MS);
     }
 
-    /// With one thread for everything the driver stands still meanwhile, and with it all who rely on it.
+    /// If the driver runs on a single thread, a lookup stalls the driver and all of its clients.
     #[test]
     fn a_look_up_that_holds_the_driver_up_is_rare() {
         let next_ns = begun().next_after(5_000 * MS);

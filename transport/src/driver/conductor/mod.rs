@@ -63,13 +63,15 @@ use super::{
 };
 use crate::{cnc::DriverHeartbeat, counters::SystemCounter};
 
-/// Events taken from each network agent in one cycle.
+/// The maximum number of events taken from each of the sender and the receiver per duty cycle.
 const EVENTS_PER_CYCLE: usize = 16;
 
-/// The two clocks are not read at the same instant: less than this between them is no step.
+/// The smallest difference between the wall clock and the monotonic clock that counts as a clock
+/// step. The two clocks are not read at the same instant.
 const CLOCK_STEP_NS: i64 = 10_000_000;
 
-/// The conductor agent.
+/// The driver's conductor agent, which executes client commands and manages the lifecycle of
+/// publications, subscriptions and images.
 pub struct DriverConductor {
     core: Core,
     commands: Consumer,
@@ -79,7 +81,7 @@ pub struct DriverConductor {
     wake_slots: WakeSlots,
     event_log: Option<EventLogReader>,
     image_work: Vec<ImageWork>,
-    /// An image that has to wait for one of those.
+    /// An image request that waits until an entry of `image_work` has finished.
     next_image: Option<Box<ImageRequest>>,
     completions: Vec<Completion>,
     next_timer_ns: i64,
@@ -88,10 +90,11 @@ pub struct DriverConductor {
     on_terminate: TerminationValidator,
 }
 
-/// Decides whether a client may end the driver, by the token it sent.
+/// A callback that receives the token of a client's termination request, and returns whether the
+/// driver should terminate.
 pub type TerminationValidator = Box<dyn FnMut(&[u8]) -> bool + Send>;
 
-/// What the conductor is made of, besides its tables.
+/// The conductor's queues and other parts, apart from its resource tables.
 pub(crate) struct Ends {
     pub(crate) commands: Consumer,
     pub(crate) event_log: Option<EventLogReader>,
@@ -101,7 +104,8 @@ pub(crate) struct Ends {
     pub(crate) on_terminate: TerminationValidator,
 }
 
-/// The longest turn of each agent, and how many were too long.
+/// For each agent, the counters of its maximum cycle time and of cycles that exceeded the
+/// threshold.
 const DUTY_CYCLES: [(SystemCounter, SystemCounter); 3] = [
     (
         SystemCounter::ConductorMaxCycleTime,
@@ -117,7 +121,7 @@ const DUTY_CYCLES: [(SystemCounter, SystemCounter); 3] = [
     ),
 ];
 
-/// How long the to-driver ring has not moved.
+/// The consumer position of the to-driver ring, and the time since which it has been stuck there.
 struct BlockedCommand {
     position: i64,
     since_ns: i64,
@@ -154,13 +158,15 @@ impl DriverConductor {
         }
     }
 
-    /// For whoever starts it, until it has turns.
+    /// Returns a handle to the driver's heartbeat, so that startup code can keep it fresh until the
+    /// conductor's duty cycle runs.
     pub fn driver_heartbeat(&self) -> DriverHeartbeat {
         self.core.cnc.driver_heartbeat()
     }
 
-    /// The events that [`event_log`](super::DriverSettings::event_log) asks for, for whoever writes them somewhere. `None` if it asks
-    /// for none, and from the second call on.
+    /// Takes the reader of the events that [`event_log`](super::DriverSettings::event_log) enables.
+    ///
+    /// Returns `None` if no events are enabled, or if the reader was already taken.
     pub fn take_event_log(&mut self) -> Option<EventLogReader> {
         self.event_log.take()
     }
@@ -169,7 +175,8 @@ impl DriverConductor {
         let core = &mut self.core;
         let step_ns = (now.epoch_ns - core.now.epoch_ns) - (now.mono_ns - core.now.mono_ns);
         if step_ns.abs() > CLOCK_STEP_NS {
-            // Aeron's clients hold the heartbeat against their wall clock: it can't wait for the timer.
+            // Aeron clients compare the heartbeat with their wall clock, so update it now rather
+            // than at the next timer check.
             core.cnc.heartbeat(now.epoch_ms());
             core.counters.on_clock_step(step_ns / 1_000_000);
         }
@@ -177,7 +184,7 @@ impl DriverConductor {
         core.reply.events.now_ns = now.mono_ns;
     }
 
-    /// Time-outs, once per timer interval (04 §2.3.2).
+    /// Updates the heartbeat and checks all timeouts, once per timer interval (04 §2.3.2).
     fn on_timer(&mut self, waker_registry: &WakerRegistry) -> usize {
         let now_ns = self.core.now.mono_ns;
         if now_ns < self.next_timer_ns {
@@ -197,7 +204,8 @@ impl DriverConductor {
         1
     }
 
-    /// A client that died between claim and commit must not block all others (01 §3.5).
+    /// Unblocks the to-driver ring if a client died between claim and commit, which would otherwise
+    /// block all other clients (01 §3.5).
     fn check_blocked_command(&mut self) {
         let now_ns = self.core.now.mono_ns;
         let ring = self.commands.ring();
@@ -217,7 +225,7 @@ impl DriverConductor {
         }
     }
 
-    /// Takes the outcome of a chore, if it is there.
+    /// Takes the completion of a blocking operation, if it has arrived.
     fn outcome_of(&mut self, ticket: Ticket) -> Option<Completion> {
         let at = self
             .completions
@@ -226,7 +234,7 @@ impl DriverConductor {
         Some(self.completions.swap_remove(at))
     }
 
-    /// Goes on with the client commands under way.
+    /// Advances the client commands in progress, and returns how many of them moved on.
     fn work_on_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut done = 0;
         for _ in 0..self.order.under_way.len() {
@@ -263,7 +271,7 @@ impl DriverConductor {
         1
     }
 
-    /// What will do in place of the outcome of a chore that takes long.
+    /// Returns the last known address as a substitute result for a lookup that takes too long.
     fn stand_in(&mut self, step: &Step, ticket: Ticket, cycle: &mut Cycle<'_>) -> Option<Outcome> {
         let Step::Resolve(step) = step else {
             return None;
@@ -316,7 +324,7 @@ impl DriverConductor {
         }
     }
 
-    /// Hands over what waits for room elsewhere.
+    /// Submits the queued messages and blocking operations, as far as their queues have room.
     fn flush(&mut self, cycle: &mut Cycle<'_>) {
         self.core.to_sender.flush();
         self.core.to_receiver.flush();
@@ -349,7 +357,8 @@ impl Agent for DriverConductor {
         self.stall.measure(cycle.now.mono_ns);
         self.completions.extend(cycle.mail.take_completions());
         let mut work = self.on_timer(cycle.waker_registry);
-        // After one has ended, those that waited for it go on before a new one begins.
+        // After a command has finished, the commands that waited for it run before a new one
+        // starts.
         work += match self.work_on_commands(cycle) {
             done if done > 0 && !self.order.under_way.is_empty() => done,
             done => done + self.take_command(cycle),
@@ -361,7 +370,7 @@ impl Agent for DriverConductor {
         work += self.core.update_network();
         work += self.core.update_ipc();
         self.flush(cycle);
-        // What is left belongs to chores whose outcome nobody waits for.
+        // Discard the completions that nothing waits for.
         self.note_loose_outcomes();
         if work > 0 {
             let mut clients = self.core.clients.keys();

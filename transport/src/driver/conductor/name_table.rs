@@ -11,21 +11,21 @@ use super::{
 };
 use crate::counters::{ChannelKey, LABEL_MAX, clipped, type_id};
 
-/// Most rows of a table.
+/// The maximum number of rows in a table.
 const ROWS_MAX: usize = 1024;
 
-/// Names that lead to one of two hosts each, as their counters say.
+/// A table of names, each of which resolves to one of two hosts, selected by a counter.
 #[derive(Debug)]
 pub(crate) struct NameTable(Vec<Entry>);
 
 #[derive(Debug)]
 struct Entry {
     row: Row,
-    /// −1: nowhere; 0: to the first host; 1: to the second.
+    /// The counter that selects the host: 0 for the first, 1 for the second, −1 to fail.
     choice: Word64,
 }
 
-/// A row as it is written: `name,host,other host`.
+/// One row of the table, written as `name,host,other host`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     name: String,
@@ -34,10 +34,10 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// The rows of a table, with a `|` between them.
+    /// Parses the rows of a table, which are separated by `|`.
     ///
     /// # Errors
-    /// What is wrong, and what is allowed.
+    /// Returns a message if a row is malformed or the number of rows is out of range.
     pub(crate) fn parse_all(text: &str) -> Result<Vec<Self>, String> {
         let rows = text.split('|').filter(|row| !row.is_empty());
         let rows = rows.map(|row| {
@@ -83,7 +83,8 @@ impl Row {
 }
 
 impl NameTable {
-    /// With a counter for each row, which leads to its first host.
+    /// Creates the table and allocates a counter for each row, which initially selects the first
+    /// host.
     pub(crate) fn new(
         rows: Vec<Row>,
         counters: &mut DriverCounters,
@@ -106,7 +107,7 @@ impl NameTable {
         entries.collect::<Result<_, _>>().map(Self)
     }
 
-    /// The host to look up for a name; an error says why there is none.
+    /// Returns the host to look up for `name`, or the reason why the name must fail to resolve.
     pub(super) fn host_for<'a>(&'a self, name: &'a str) -> Result<&'a str, &'static str> {
         let Some(entry) = self.0.iter().find(|entry| entry.row.name == name) else {
             return Ok(name);

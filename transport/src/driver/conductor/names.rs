@@ -24,45 +24,45 @@ use crate::{
     uri::{ChannelUri, Host, HostPort},
 };
 
-/// Where a channel leads.
+/// A peer's host and port as given in a channel, with the address that they resolve to.
 #[derive(Debug)]
 pub(crate) struct Place {
     key: Key,
     name: HostPort,
-    /// `None` as long as the name is not known.
+    /// The resolved address, or `None` if the hostname has not been resolved yet.
     address: Option<SocketAddr>,
-    /// When that was found out.
+    /// The time at which `address` was resolved.
     found_ns: i64,
-    /// Nothing is heard from there: the next look-up of the name is for it, too.
+    /// Whether the peer is silent, so that the next lookup of the hostname updates `address`.
     is_silent: bool,
-    /// The last look-up was in vain, and the error log says so.
+    /// Whether the last lookup failed. That failure is already in the error log.
     is_lost: bool,
 }
 
-/// Whose place it is.
+/// The resource that a peer address belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Whose {
-    /// Of all publications of an endpoint.
+    /// A send endpoint, whose publications all go to one address.
     Publications(SendEndpointId),
-    /// Of a destination of theirs.
+    /// A manual destination of a send endpoint, by registration id.
     Destination(SendEndpointId, i64),
-    /// Of a driver that this one tells its name to, by its place in the list.
+    /// A gossip bootstrap neighbour, by its index in the list.
     Bootstrap(usize),
     /// The control address of a receive destination.
     Control(ReceiveEndpointId, i64),
 }
 
-/// How a name is looked up.
+/// The way in which a hostname is to be resolved.
 pub(super) enum Way {
-    /// Not at all: this is where it leads.
+    /// The address is known from gossip, so no lookup is needed.
     Known(IpAddr),
     Ask(BlockingOp),
-    /// In vain, and why.
+    /// The name cannot be resolved, for the given reason.
     Nowhere(&'static str),
 }
 
 impl Place {
-    /// What a channel has under a key, if anything, and the address that it leads to.
+    /// Returns the host and port that `uri` has under `key`, if any, paired with `address`.
     pub(super) fn of(
         uri: &ChannelUri,
         key: Key,
@@ -79,7 +79,7 @@ impl Place {
         })
     }
 
-    /// Nobody has looked yet where a name leads.
+    /// Creates an entry for a host that has not been looked up yet.
     pub(super) fn to(name: HostPort) -> Self {
         Self {
             key: Key::Endpoint,
@@ -95,7 +95,7 @@ impl Place {
         self.address
     }
 
-    /// The name, if it is none that was written as an address.
+    /// Returns the hostname, or `None` if the host was given as an IP address.
     pub(super) fn host(&self) -> Option<&str> {
         match &self.name.host {
             Host::Name(host) => Some(host),
@@ -103,12 +103,13 @@ impl Place {
         }
     }
 
-    /// Whether it was written just like that, as a name.
+    /// Returns whether the peer was given by hostname, and exactly as `text`.
     pub(super) fn is_named(&self, text: &str) -> bool {
         self.host().is_some() && self.name.text == text
     }
 
-    /// The new address, if the name leads elsewhere now.
+    /// Applies the result of a lookup. Returns the new address if the peer was silent and its
+    /// address has changed.
     fn found(&mut self, ip: IpAddr, now_ns: i64) -> Option<SocketAddr> {
         self.is_lost = false;
         if !std::mem::take(&mut self.is_silent) {
@@ -120,13 +121,13 @@ impl Place {
     }
 }
 
-/// Whether what a channel has under a key is a name.
+/// Returns whether the value of `key` in `uri` is a hostname rather than an IP address.
 pub(super) fn is_name(uri: &ChannelUri, key: Key) -> bool {
     Place::of(uri, key, None, 0).is_some_and(|place| place.host().is_some())
 }
 
 impl Core {
-    /// How a name is looked up: other drivers may have told where it leads.
+    /// Decides how to resolve `host`. The gossip cache is consulted first, then the name table.
     pub(super) fn way_to(&self, host: &str) -> Way {
         let gossip = self.gossip.as_ref();
         if let Some(ip) = gossip.and_then(|gossip| gossip.gossip_cache.address_of(host)) {
@@ -145,7 +146,7 @@ impl Core {
         }
     }
 
-    /// Nothing is heard from where a name leads.
+    /// Marks a peer as silent, and queues its hostname for re-resolution.
     pub(super) fn on_silent(&mut self, whose: Whose) {
         let Some(place) = self.place_of(whose) else {
             return;
@@ -180,7 +181,7 @@ impl Core {
         }
     }
 
-    /// A name that was looked up again leads there.
+    /// Applies a successful re-resolution of `host`, and redirects the peers whose address changed.
     fn on_found(&mut self, host: &str, ip: IpAddr) {
         let (now_ns, mut moved) = (self.now_ns(), Vec::new());
         self.each_place(|whose, place| {
@@ -198,7 +199,8 @@ impl Core {
         }
     }
 
-    /// A name that was looked up again is not known any more: its last address stays. That is said once, until it is known again.
+    /// Handles a failed re-resolution of `host`. The last address stays in use. The failure is
+    /// logged only once until the name resolves again.
     fn on_lost(&mut self, host: &str, why: &str) {
         let (mut was_said, mut refusal) = (false, None);
         self.each_place(|_, place| {
@@ -228,7 +230,8 @@ impl Core {
             }
             Whose::Publications(endpoint) => {
                 if let Some(moved) = self.send_endpoints.get_mut(endpoint.0) {
-                    // Whoever asks for the endpoint by its tag gives the address that the name has now.
+                    // A later channel that refers to the endpoint by tag is compared with the new
+                    // address.
                     moved.channel.remote_data = address;
                     moved.channel.remote_control = address;
                 }
@@ -256,7 +259,7 @@ impl Core {
         }
     }
 
-    /// Where a name led when it was last looked up for something that is still there.
+    /// Returns the most recently resolved address of `host` among the existing resources.
     pub(super) fn last_known(&mut self, host: &str) -> Option<IpAddr> {
         let mut last = None;
         self.each_place(|_, place| {
@@ -297,7 +300,8 @@ impl Core {
 }
 
 impl DriverConductor {
-    /// Goes on with the names that are looked up again, one at a time: whoever waits for another one has its turn in between.
+    /// Advances re-resolution. Only one name is looked up at a time, so that lookups for client
+    /// commands can run in between.
     pub(super) fn work_on_names(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let now_ns = self.core.now.mono_ns;
         if let Some(under_way) = self.core.look_ups.under_way.take() {
@@ -328,7 +332,7 @@ impl DriverConductor {
                     self.core.look_ups.under_way = Some(under_way);
                     cycle.wake.at(now_ns + TURN_NS);
                 }
-                // There is no room now.
+                // The queue of blocking operations is full, so retry later.
                 Err(_) => self.core.look_ups.want(host),
             },
         }

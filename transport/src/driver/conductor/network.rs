@@ -19,7 +19,7 @@ use crate::{
     uri::{PublicationParams, UdpChannel},
 };
 
-/// The conductor's half of a network publication.
+/// The conductor's state for a network publication.
 #[derive(Debug)]
 pub(crate) struct NetworkPublication {
     pub(crate) registration_id: i64,
@@ -38,7 +38,7 @@ pub(crate) struct NetworkPublication {
     furthest_spy: i64,
 }
 
-/// Counters of a network publication besides its log's.
+/// The counters of a network publication, other than `pub-pos` and `pub-lmt`.
 #[derive(Debug)]
 pub(crate) struct NetworkCounters {
     pub(crate) sender_position: Allocated,
@@ -53,7 +53,7 @@ enum State {
     Active,
     Draining,
     Linger,
-    /// The sender was asked to release it.
+    /// The conductor has asked the sender to release the publication.
     Done,
 }
 
@@ -89,7 +89,7 @@ impl NetworkPublication {
         self.state == State::Active
     }
 
-    /// Whether its session id is taken.
+    /// Returns whether the publication still reserves its session id.
     pub(crate) fn holds_session(&self) -> bool {
         self.state != State::Done
     }
@@ -108,13 +108,13 @@ impl NetworkPublication {
         }
     }
 
-    /// A spy joins where the sender is.
+    /// Returns the position at which a new spy joins, which is the sender position.
     pub(crate) fn spy_join_position(&self) -> i64 {
         self.shared.sent_position()
     }
 
-    /// Each cycle: shows the position, raises the limit, cleans, tells the sender of spies. Returns the work: publishers may wait
-    /// for it.
+    /// Updates `pub-pos`, raises the publisher limit, cleans old data and passes the spy position
+    /// to the sender. Returns a work count, because publishers may be waiting for the limit.
     fn update(&mut self) -> usize {
         if self.state != State::Active {
             return 0;
@@ -133,12 +133,13 @@ impl NetworkPublication {
             }
             (sent, false)
         };
-        // What was sent last may be asked for again.
+        // Keep the last term length of data, because receivers may still NAK it.
         let spent = slowest - i64::from(self.params.term_length.value);
         usize::from(is_raised) + usize::from(self.log.clean(spent, window))
     }
 
-    /// Whether somebody receives, or spies stand in for receivers; shown in the log's metadata.
+    /// Returns whether the publication has enough receivers, or spies that simulate a connection,
+    /// and writes the result to the log's metadata.
     fn refresh_connected(&self) -> bool {
         let spied = self.params.spies_simulate_connection && self.spies.has_working();
         let is_connected = self.shared.has_enough_receivers() || spied;
@@ -184,7 +185,7 @@ impl NetworkPublication {
         self.state = State::Linger;
     }
 
-    /// Whether a draining publication has nothing more to wait for.
+    /// Checks whether a draining publication has finished, and unblocks any abandoned claim.
     fn is_drained(&mut self) -> Drained {
         let position = self.log.show_position();
         let sent = self.spy_join_position();
@@ -214,7 +215,7 @@ enum Drained {
 }
 
 impl Core {
-    /// Each cycle.
+    /// Runs `update` on every network publication. Called in each duty cycle.
     pub(super) fn update_network(&mut self) -> usize {
         let mut work = 0;
         self.network
@@ -229,14 +230,15 @@ impl Core {
         }
     }
 
-    /// Whether a spy's channel means this publication.
+    /// Returns whether a spy's `channel` refers to the endpoint of publication `id`.
     pub(super) fn is_spied_by(&self, id: i64, channel: &UdpChannel) -> bool {
         let endpoint = self.network.get(id).map(|publication| publication.endpoint);
         let endpoint = endpoint.and_then(|endpoint| self.send_endpoints.get(endpoint.0));
         endpoint.is_some_and(|endpoint| endpoint.is_meant_by(channel))
     }
 
-    /// Answers an add: the client holds it, and knows it before any image of it is announced.
+    /// Links the publication to the client and sends the response, which precedes the announcement
+    /// of any image of the publication.
     pub(super) fn announce_network(
         &mut self,
         id: i64,
@@ -248,7 +250,7 @@ impl Core {
         };
         publication.hold();
         if held.is_err() {
-            // One that was made for this client ends with that, as if it had been closed.
+            // If the publication was created for this client, it now ends as if it had been closed.
             self.release_network(id, false);
             return held;
         }
@@ -267,7 +269,8 @@ impl Core {
         Ok(())
     }
 
-    /// Timer: life of each network publication, the last first.
+    /// Advances the lifecycle of each network publication, in reverse order. Runs once per timer
+    /// interval.
     pub(super) fn check_network(&mut self) {
         let ids: Vec<i64> = self.network.keys().collect();
         for id in ids.into_iter().rev() {
@@ -339,7 +342,8 @@ impl Core {
         self.apply_untethered(Source::Spied(id), join, events);
     }
 
-    /// The sender has released its half: nothing of the log is in flight any more.
+    /// Frees a publication after the sender has released it, when no send from its log buffer is in
+    /// flight any more.
     pub(super) fn on_publication_released(&mut self, id: i64) {
         self.end_response_setup(id);
         self.unlink_source(Source::Spied(id));

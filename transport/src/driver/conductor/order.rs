@@ -14,20 +14,22 @@ use super::work::{Waiting, Work};
 use crate::command::{Command, CommandBody};
 
 const TIMEOUT_NS: i64 = 10_000_000;
-/// With so many commands under way or set aside, further ones stay in the ring.
+/// The maximum number of commands that are in progress or deferred. Further commands stay in the
+/// to-driver ring.
 const COMMANDS_MAX: usize = 1_024;
 
-/// Commands that were taken from the ring and have no answer yet.
+/// The commands that were read from the to-driver ring and have not been answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// Those that wait for a chore or a promise: one of a client at most.
+    /// The commands that wait for a blocking operation or a pending publication, at most one per
+    /// client.
     pub(super) under_way: VecDeque<Work>,
-    /// Those that have not begun, by client.
+    /// The deferred commands, which have not started yet, by client id.
     held: IdMap<VecDeque<Held>>,
     next_number: u64,
 }
 
-/// A command as it stood in the ring.
+/// A deferred command, stored as the bytes read from the ring.
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) type_id: i32,
@@ -37,7 +39,7 @@ pub(super) struct Held {
 }
 
 impl Order {
-    /// From when on the commands under way may be passed.
+    /// Returns the time from which other commands may overtake those in progress.
     pub(super) fn passable_ns(&self) -> Option<i64> {
         self.under_way
             .iter()
@@ -59,11 +61,12 @@ impl Order {
         held + self.under_way.len() >= COMMANDS_MAX
     }
 
-    /// Sets a new command aside if it is not its turn; whether it did.
+    /// Defers a new command if it may not start yet, and returns whether it was deferred.
     pub(super) fn hold(&mut self, command: &Command<'_>, message: &[u8]) -> bool {
         let (client_id, may_bind) = (command.client_id, may_bind(&command.body));
         let is_next = !self.held.contains_key(client_id) && self.may_begin(client_id, may_bind);
-        // Who waits for an answer must not look dead meanwhile.
+        // Keepalives are never deferred, so that a client that waits for a response does not time
+        // out.
         if is_next || command.body == CommandBody::ClientKeepalive {
             return false;
         }
@@ -78,7 +81,7 @@ impl Order {
         true
     }
 
-    /// The oldest of those set aside whose turn has come.
+    /// Removes and returns the oldest deferred command that may start now.
     pub(super) fn release(&mut self) -> Option<Held> {
         let firsts = self
             .held
@@ -101,7 +104,7 @@ impl Order {
     }
 }
 
-/// Whether a command may come to need a socket.
+/// Returns whether a command may need to bind a socket.
 fn may_bind(body: &CommandBody<'_>) -> bool {
     match body {
         CommandBody::AddPublication { channel, .. }

@@ -7,7 +7,7 @@ use taranis_runtime::config::Setting;
 
 use super::{core::Core, reply::Refusal};
 
-/// The lowest and the highest of some ports, written `20700 20799`. With `0 0` the system chooses.
+/// An inclusive range of ports, written as `20700 20799`. With `0 0`, the OS chooses the port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PortRange {
     low: u16,
@@ -15,7 +15,7 @@ pub struct PortRange {
 }
 
 impl PortRange {
-    /// `None` unless both are 0, or `0 < low <= high`.
+    /// Creates a range. Returns `None` unless both ports are 0, or `0 < low <= high`.
     pub fn new(low: u16, high: u16) -> Option<Self> {
         (low <= high && (low > 0 || high == 0)).then_some(Self { low, high })
     }
@@ -32,7 +32,8 @@ impl Setting for PortRange {
     }
 }
 
-/// Gives out a range in turn: a port that another process has costs one refusal, and is not tried again at once.
+/// A round-robin port allocator. A port that another process holds fails one command, and is not
+/// retried immediately.
 #[derive(Debug)]
 pub(crate) struct Ports {
     range: PortRange,
@@ -47,7 +48,8 @@ impl Ports {
 }
 
 impl Core {
-    /// The address to bind: with the next port that no socket of this driver has, if it leaves that open.
+    /// Returns the address to bind. If `local` has port 0 and a range is configured, the port is
+    /// the next one in the range that this driver does not use.
     pub(super) fn with_port(
         &self,
         mut local: SocketAddr,

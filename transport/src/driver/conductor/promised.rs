@@ -6,19 +6,19 @@
 use super::{add_publication::AddPublication, core::Core};
 use crate::driver::delegates::SendEndpointId;
 
-/// What a publication will be, as far as other adds depend on it.
+/// The properties of a pending publication that other add-publication commands depend on.
 #[derive(Debug)]
 pub(crate) struct Promised {
-    /// `None`: IPC.
+    /// The send endpoint, or `None` for IPC.
     endpoint: Option<SendEndpointId>,
     stream_id: i32,
-    /// `None`: it takes a free one in the end.
+    /// The session id, or `None` if a free one is chosen when the publication is created.
     pub(super) session_id: Option<i32>,
     is_exclusive: bool,
 }
 
 impl Core {
-    /// Keeps a publication's place, and its endpoint open, until [`Self::end_promise`].
+    /// Registers a pending publication, and keeps its endpoint open until [`Self::end_promise`].
     pub(super) fn promise(
         &mut self,
         id: i64,
@@ -38,14 +38,15 @@ impl Core {
         self.promised.insert(id, promised);
     }
 
-    /// The publication is there, or was refused.
+    /// Removes a pending publication after it has been created or has failed.
     pub(super) fn end_promise(&mut self, id: i64) {
         if let Some(endpoint) = self.promised.remove(id).and_then(|one| one.endpoint) {
             self.release_send_endpoint(endpoint);
         }
     }
 
-    /// The publication on whose outcome the answer to an add depends.
+    /// Returns the id of a pending publication that `add` would share or conflict with, and must
+    /// therefore wait for.
     pub(super) fn promise_before(
         &self,
         add: &AddPublication,

@@ -12,7 +12,7 @@ use crate::{
     driver::delegates::FlowControlSettings,
 };
 
-/// A new publication, as its counters name it.
+/// The details of a new publication that go into its counters' keys and labels.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewPublication<'a> {
     pub(super) asked: Asked,
@@ -21,7 +21,7 @@ pub(super) struct NewPublication<'a> {
 }
 
 impl NewPublication<'_> {
-    /// `pub-pos` and `pub-lmt`, which IPC publications have, too.
+    /// Allocates `pub-pos` and `pub-lmt`, which both IPC and network publications have.
     pub(super) fn log_counters(
         self,
         batch: &mut Batch<'_>,
@@ -53,7 +53,7 @@ impl NewPublication<'_> {
         })
     }
 
-    /// `fc-receivers`, where flow control counts them.
+    /// Allocates `fc-receivers`, if the flow control strategy tracks its receivers.
     pub(super) fn flow_control_counter(
         self,
         batch: &mut Batch<'_>,

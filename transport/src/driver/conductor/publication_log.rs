@@ -12,14 +12,14 @@ use crate::{
     uri::PublicationParams,
 };
 
-/// Bytes that are zeroed at once.
+/// The maximum number of bytes zeroed per duty cycle.
 const CLEANED_PER_TURN: i64 = 64 * 1024;
 
-/// What IPC and network publications have in common.
+/// The log buffer state that IPC and network publications have in common.
 #[derive(Debug)]
 pub(crate) struct PublicationLog {
     pub(crate) path: PathBuf,
-    /// The path as events carry it.
+    /// The path as the bytes that are sent to clients in events.
     pub(crate) path_text: Vec<u8>,
     log: LogBuffer,
     tails: Tails,
@@ -28,7 +28,8 @@ pub(crate) struct PublicationLog {
     is_exclusive: bool,
     pub(crate) status: StatusWriter,
     pub(crate) position: Allocated,
-    /// How far publishers may go; kept here, because anybody may write to the counter that shows it.
+    /// The publisher limit. The `pub-lmt` counter is only a copy, because any client can write to
+    /// it.
     limit: i64,
     pub(crate) limit_counter: Allocated,
     blocked_at: i64,
@@ -36,7 +37,7 @@ pub(crate) struct PublicationLog {
 }
 
 impl PublicationLog {
-    /// Over a log that was just laid out; both counters hold `start`.
+    /// Wraps a newly initialised log buffer. Both counters must hold `start`.
     pub(crate) fn new(
         path: PathBuf,
         mut log: LogBuffer,
@@ -61,7 +62,8 @@ impl PublicationLog {
         })
     }
 
-    /// Leaves the cleaning of an exclusive publication to its publisher, if that can do it.
+    /// Offers the cleaning of an exclusive publication's terms to its publisher, which takes it
+    /// over if it supports that.
     pub(crate) fn cleaned_ahead(mut self, is_wanted: bool) -> Self {
         if is_wanted && self.is_exclusive {
             self.cleaner.offer_to_publisher();
@@ -69,7 +71,7 @@ impl PublicationLog {
         self
     }
 
-    /// What a client that added the publication is told.
+    /// Returns the response for a client that has added the publication.
     pub(super) fn ready(
         &self,
         correlation_id: i64,
@@ -117,7 +119,8 @@ impl PublicationLog {
         self.tails.producer_position()
     }
 
-    /// Shows `pub-pos`; gives it. Publishers go by the `pub-lmt` they read, so one that somebody else wrote is put right.
+    /// Updates `pub-pos` and returns the producer position. Also restores `pub-lmt` if another
+    /// process has overwritten it, because publishers obey that counter.
     pub(crate) fn show_position(&self) -> i64 {
         let position = self.producer_position();
         self.position.word.store_release(position);
@@ -136,8 +139,11 @@ impl PublicationLog {
         self.limit_counter.word.store_release(limit);
     }
 
-    /// Lets publishers go on up to `limit`, by steps: each costs them the line they read it from. Whoever waits at the old one
-    /// is always a step away. Never over a partition that is still dirty (03 §2.9.3). Returns whether it did.
+    /// Raises the publisher limit to `limit`, and returns whether it did.
+    ///
+    /// The limit moves only by more than a minimum step, because each update costs publishers a
+    /// cache miss. A publisher that is blocked at the old limit always gets such a step once the
+    /// consumers catch up. The limit never moves over a partition that is still dirty (03 §2.9.3).
     pub(crate) fn raise_limit(&mut self, limit: i64, window: i64) -> bool {
         let raises = limit - self.limit > step(window)
             && (self.cleaner.is_relieved() || self.is_clean_for(limit));
@@ -147,31 +153,37 @@ impl PublicationLog {
         raises
     }
 
-    /// Whether all is zero that publishers write to, and their readers look at, up to `limit`.
+    /// Returns whether all memory that publishers write and subscribers read up to `limit` is
+    /// zeroed.
     fn is_clean_for(&self, limit: i64) -> bool {
         let shape = self.shape();
         let (limited, cleaned) = (shape.place(limit), shape.place(self.cleaner.position()));
-        // The limit may lie behind the last term: its count has wrapped.
+        // The limit may lie beyond the last term, in which case its term count has wrapped.
         let terms_apart = limited.term_count.wrapping_sub(cleaned.term_count);
         let is_at_term_start = cleaned.offset == 0;
         terms_apart < 2 || (terms_apart == 2 && !is_at_term_start)
     }
 
-    /// Zeroes what was consumed up to `position`, piece by piece, one a turn: the thread's other agents don't wait long for it,
-    /// and what they work on stays in the caches. Returns whether there was a piece to do.
+    /// Zeroes the next chunk of the data consumed before `position`, and returns whether there was
+    /// one. Cleaning one chunk per duty cycle avoids delaying the thread's other agents and
+    /// evicting their data from the CPU caches.
     pub(crate) fn clean(&mut self, position: i64, window: i64) -> bool {
         let piece = step(window).min(CLEANED_PER_TURN);
         let end = self.cleaner.position().saturating_add(piece);
         end <= position && !self.cleaner.is_relieved() && self.cleaner.clean(end) > 0
     }
 
-    /// Turns a claim that stands open at `position` into padding, now: for a publication whose clients are gone.
+    /// Immediately replaces an uncommitted claim at `position` with padding. This is for a
+    /// publication whose clients are gone.
     pub(crate) fn unblock(&self, position: i64) -> bool {
         self.unblocker.unblock_abandoned(position)
     }
 
-    /// Timer: the same, once the consumer has stood at `position` for `timeout_ns` though something is claimed. Nobody else
-    /// waits for the claims of an exclusive publication while its client lives: it may take its time.
+    /// Replaces an uncommitted claim with padding once the consumer has been stuck at `position`
+    /// for `timeout_ns`, and returns whether it did. Runs once per timer interval.
+    ///
+    /// Exclusive publications are exempt while their client lives, because their claims block no
+    /// other publisher.
     pub(crate) fn check_blocked(&mut self, position: i64, now_ns: i64, timeout_ns: i64) -> bool {
         let is_blocked = !self.is_exclusive && self.unblocker.is_possibly_blocked(position);
         if position != self.blocked_at || !is_blocked {
@@ -183,12 +195,13 @@ impl PublicationLog {
     }
 }
 
-/// What moves less than this is not worth a turn's work (04 §2.7).
+/// Returns the smallest advance of the limit or of cleaning that is worth making (04 §2.7).
 fn step(window: i64) -> i64 {
     window / 8
 }
 
-/// The publication window: as the channel or the driver says, else half a term (03 §2.9).
+/// Returns the publication window that the channel or the driver configures. The default and the
+/// maximum are half a term (03 §2.9).
 pub(crate) fn window(params: &PublicationParams) -> i64 {
     let half = i64::from(params.term_length.value / 2);
     match i64::from(params.window_length.value) {

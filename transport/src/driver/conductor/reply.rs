@@ -13,7 +13,8 @@ use crate::{
     uri::UriError,
 };
 
-/// Why a command is refused, or what went wrong: a number (an Aeron code, or the system's) and a text.
+/// An error for a client or for the error log. It consists of an Aeron error code or an `errno`,
+/// and a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     number: Number,
@@ -34,7 +35,8 @@ impl Refusal {
         }
     }
 
-    /// A failure of the system's, or a rule that Aeron reports with the system's number for invalid arguments.
+    /// Creates an error with an `errno`, for an OS failure or for a validation error that Aeron
+    /// reports as `EINVAL`.
     pub(crate) fn system(errno: i32, text: impl Into<String>) -> Self {
         Self {
             number: Number::System(errno),
@@ -46,7 +48,7 @@ impl Refusal {
         Self::system(EINVAL, text)
     }
 
-    /// Without number and description.
+    /// Returns the message without the error number and its description.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
@@ -59,7 +61,8 @@ impl Refusal {
         }
     }
 
-    /// `(<number>) <description>` and the text on a line of its own, as Aeron's tools expect it.
+    /// Formats the error as Aeron's tools expect: `(<number>) <description>`, and then the message
+    /// on its own line.
     fn message(&self) -> String {
         match self.number {
             Number::Aeron(code) => format!(
@@ -80,7 +83,7 @@ impl Refusal {
 impl From<UriError> for Refusal {
     fn from(error: UriError) -> Self {
         match ErrorCode::from_wire(error.code()) {
-            // Aeron reports a parameter's fault with the system's number for invalid arguments.
+            // Aeron reports an invalid parameter as `EINVAL`.
             ErrorCode::GenericError => Self::invalid(error.to_string()),
             code => Self::new(code, error.to_string()),
         }
@@ -93,7 +96,7 @@ impl From<LogError> for Refusal {
     }
 }
 
-/// The driver's voice.
+/// The conductor's writer of client events, error log entries and event log entries.
 pub(crate) struct Reply {
     transmitter: Transmitter,
     scratch: Vec<u8>,
@@ -119,8 +122,8 @@ impl Reply {
         }
     }
 
-    /// Tells all clients. An event too long for the buffer is cut by its maker; one that still doesn't fit is dropped
-    /// and counted as an error.
+    /// Broadcasts an event to all clients. The caller truncates long texts. An event that still
+    /// does not fit in the buffer is dropped and counted as an error.
     pub(crate) fn send(&mut self, event: &Event<'_>) {
         self.events.answer(event);
         let sent = event.encode(&mut self.scratch).ok().and_then(|len| {
@@ -137,7 +140,8 @@ impl Reply {
         self.send(&Event::OperationSuccess { correlation_id });
     }
 
-    /// Answers a command with its refusal, logs and counts it; a mere "try again" is only answered.
+    /// Sends an error response to a command. The error is also logged and counted, unless it only
+    /// asks the client to retry.
     pub(crate) fn refuse(&mut self, now_ms: i64, correlation_id: i64, refusal: &Refusal) {
         let message = clipped(refusal.message(), ERROR_TEXT_MAX);
         let (code, text) = (refusal.code(), message.as_bytes());
@@ -151,7 +155,7 @@ impl Reply {
         }
     }
 
-    /// Logs and counts what went wrong outside a command.
+    /// Records an error in the error log and increments the error counter.
     pub(crate) fn record(&mut self, now_ms: i64, refusal: &Refusal) {
         self.errors.increment();
         let number = match refusal.number {
@@ -161,12 +165,13 @@ impl Reply {
         self.log(now_ms, number, &refusal.message());
     }
 
-    /// Logs what is no error, and so is not counted.
+    /// Records a warning in the error log without incrementing the error counter.
     pub(crate) fn warn(&mut self, now_ms: i64, warning: &str) {
         self.log(now_ms, 0, &format!("WARNING: {warning}\n"));
     }
 
-    /// Says that a socket has a smaller receive buffer than it was to have: its host's limits are to be raised.
+    /// Logs a warning if a socket got a smaller receive buffer than requested, which means that the
+    /// host's limits should be raised.
     pub(crate) fn note_buffer(&mut self, now_ms: i64, asked: i32, granted: i32) {
         if granted < asked {
             let text =
@@ -187,14 +192,14 @@ impl Reply {
 
 const EINVAL: i32 = 22;
 const ENOSPC: i32 = 28;
-/// Longest error text (01 §15).
+/// The maximum length of an error message sent to a client (01 §15).
 const ERROR_TEXT_MAX: usize = 8192;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// 04 §2.2: the first line is what tools and system tests look at.
+    /// Tools and system tests match on the first line of an error (04 §2.2).
     #[test]
     fn texts_begin_with_number_and_description() {
         let refusal = Refusal::new(ErrorCode::InvalidChannel, "channel=x");

@@ -32,7 +32,7 @@ pub(crate) struct Resolve {
     asked_ns: i64,
 }
 
-/// Under which key a channel has an address.
+/// The channel parameter that holds an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     Endpoint,
@@ -50,12 +50,13 @@ impl Key {
     }
 }
 
-/// How long whoever sends to a name waits for an answer, if it is known where the name led last.
+/// How long adding a publication or send destination waits for a lookup before it falls back to the
+/// hostname's last known address.
 const LATE_NS: i64 = 200_000_000;
-/// Why a name leads nowhere, as far as anybody knows.
+/// The reason that is reported when a lookup fails.
 pub(super) const UNANSWERED: &str = "the name is not known, or its server does not answer";
 
-/// What a channel is resolved for.
+/// The command for which a channel is being resolved.
 #[derive(Debug)]
 pub(crate) enum Purpose {
     AddPublication(AddPublication),
@@ -65,7 +66,7 @@ pub(crate) enum Purpose {
     AddDestination {
         publication_id: i64,
     },
-    /// Of whose endpoint it is not known yet where it is.
+    /// Adds a send destination whose endpoint hostname could not be resolved yet.
     AddLostDestination {
         publication_id: i64,
     },
@@ -97,7 +98,7 @@ impl Purpose {
 }
 
 impl Resolve {
-    /// What is looked up, as it is written, and its port.
+    /// Returns the host that is being resolved, its text in the channel, and its port.
     fn name(&self) -> Option<(&Host, &str, u16)> {
         let name = match self.key {
             Key::Endpoint => self.names.endpoint.as_ref()?,
@@ -133,7 +134,7 @@ impl Resolve {
         }
     }
 
-    /// The scope of `[fe80::1%eth0]` is the index of that interface.
+    /// Resolves the scope of an address such as `[fe80::1%eth0]` to the index of that interface.
     fn find_scope(&mut self, interfaces: &[InterfaceAddress]) -> Result<(), Refusal> {
         let Some((Host::Scoped(ip, Scope::Name(name)), _, port)) = self.name() else {
             return Err(self.refusal(UNANSWERED));
@@ -145,7 +146,8 @@ impl Resolve {
         Ok(())
     }
 
-    /// The address that a look-up found. An interface's is of the channel's family, if it has one.
+    /// Picks the address from a lookup's result. For an interface, an address of the channel's IP
+    /// family is preferred.
     fn address_in(&self, outcome: &Outcome) -> Option<IpAddr> {
         if let (Key::Interface, Outcome::Addresses(addresses)) = (self.key, outcome) {
             let is_ipv6 = self.names.is_ipv6(&self.resolved).unwrap_or(false);
@@ -161,7 +163,9 @@ impl Resolve {
         unknown_host(self.key, self.name().map_or("", |(_, text, _)| text), why)
     }
 
-    /// From when on the last address of the name will do, if there is one: whoever only sends there follows the name later.
+    /// Returns the time from which the hostname's last known address may be used instead of the
+    /// lookup's result. Only senders can do this, because re-resolution corrects their address
+    /// later.
     pub(super) fn late_ns(&self) -> Option<i64> {
         let sends = matches!(
             self.purpose,
@@ -172,7 +176,8 @@ impl Resolve {
 }
 
 impl Core {
-    /// A channel as a client gave it. What in it is passed over, and may be a slip, is said in the error log.
+    /// Parses a client's channel URI. Parts that are ignored, and may be typos, are recorded as
+    /// warnings in the error log.
     pub(super) fn read_channel(&mut self, text: &str) -> Result<ChannelUri, Refusal> {
         let uri = ChannelUri::parse(text)?;
         let now_ms = self.now_ms();
@@ -183,7 +188,7 @@ impl Core {
         Ok(uri)
     }
 
-    /// Begins with a UDP channel; goes on at once when it has no names.
+    /// Starts to resolve a UDP channel. If it has no hostnames, the command continues immediately.
     pub(super) fn with_channel(
         &mut self,
         asked: Asked,
@@ -217,13 +222,14 @@ impl Core {
         }
     }
 
-    /// Where a name led last, for when its look-up takes long.
+    /// Returns the hostname's last known address, as a substitute result for a slow lookup.
     pub(super) fn stand_in(&mut self, step: &Resolve) -> Option<Outcome> {
         let ip = self.last_known(step.host()?)?;
         Some(Outcome::Addresses(vec![ip]))
     }
 
-    /// A name leads nowhere. A destination is added all the same: it gets what is sent once its name is known (03 §2.11).
+    /// Handles a hostname that cannot be resolved. If re-resolution is enabled, a send destination
+    /// is still added, and receives data once its name resolves (03 §2.11).
     fn on_unresolved(
         &mut self,
         asked: Asked,
@@ -238,12 +244,12 @@ impl Core {
                 let (now_ms, text) = (self.now_ms(), refusal.text());
                 let warning = format!("{text}\nIt gets what is sent once its name is known.");
                 self.reply.warn(now_ms, &warning);
-                // Only its port is looked at.
+                // Use a placeholder address. Only its port is used.
                 step.found(Ipv4Addr::UNSPECIFIED.into());
                 let purpose = Purpose::AddLostDestination { publication_id };
                 self.next_name(asked, purpose, step.names, step.resolved)
             }
-            // Nobody was added under that name who is still there.
+            // No current destination has that name, so there is nothing to remove.
             Purpose::RemoveDestination { .. } => {
                 self.reply.success(asked.correlation_id);
                 Ok(Progress::Done)
@@ -284,12 +290,13 @@ impl Core {
                 asked_ns: self.now_ns(),
             };
             let Some(host) = step.host() else {
-                // An address that is open without being a name has a scope that is one.
+                // An unresolved host that is not a hostname is an IPv6 address whose scope names an
+                // interface.
                 let step = Step::Resolve(Box::new(step));
                 return Ok(Progress::Waits(step, BlockingOp::ListInterfaces));
             };
             let way = match key {
-                // What it is called here is no matter of other drivers.
+                // An interface name is local to this machine, so the gossip cache is not consulted.
                 Key::Interface => Way::Ask(BlockingOp::Resolve {
                     host: host.to_owned(),
                 }),
@@ -340,13 +347,14 @@ impl Core {
     }
 }
 
-/// IPv4 before IPv6, whatever the system prefers (03 §8.1): all drivers are to meet at the same address.
+/// Picks an address, preferring IPv4 to IPv6 regardless of the OS's order, so that all drivers
+/// choose the same one (03 §8.1).
 fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
     let four = addresses.iter().find(|ip| ip.is_ipv4());
     four.or_else(|| addresses.first()).copied()
 }
 
-/// The address that a look-up found.
+/// Returns the preferred address from a lookup's result, or `None` if the lookup failed.
 pub(super) fn address_of(outcome: &Outcome) -> Option<IpAddr> {
     match outcome {
         Outcome::Addresses(addresses) => preferred(addresses),
@@ -354,7 +362,8 @@ pub(super) fn address_of(outcome: &Outcome) -> Option<IpAddr> {
     }
 }
 
-/// `text`: the name as the channel has it.
+/// Returns the error for an unresolvable host. `text` is the host and port as written in the
+/// channel.
 pub(super) fn unknown_host(key: Key, text: &str, why: &str) -> Refusal {
     let key = key.text();
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);

@@ -25,26 +25,27 @@ use crate::{
     uri::{PublicationParams, ResponseCorrelation, UdpChannel},
 };
 
-/// How far a response subscription is with learning its session from the network.
+/// A response subscription's progress in learning its session id from the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handshake {
     Pending,
     Complete,
-    /// Its channel names another session than the server does.
+    /// The subscription's channel specifies a different session id from the server's.
     Failed,
 }
 
-/// What the source of an image has to do with responses.
+/// Whether the sender of an image has requested a response channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Responses {
     Unwanted,
     Wanted,
-    /// It is being told of the publication with that registration id.
+    /// The sender is being notified of the response publication with this registration id.
     Offered(i64),
 }
 
 impl Core {
-    /// What a network publication names must be there: an image that asked for responses, or a subscription to read them.
+    /// Checks a network publication's `response-correlation-id`. It must refer to an image that
+    /// requested responses or, for a request publication, to a subscription.
     pub(super) fn check_correlation(&self, params: &PublicationParams) -> Result<(), Refusal> {
         let no_subscription = "unable to find response subscription for response-correlation-id";
         let text = match (params.is_response, params.response_correlation) {
@@ -68,7 +69,7 @@ impl Core {
         Err(Refusal::invalid(text))
     }
 
-    /// Has the source of the image that a new publication answers told of its session.
+    /// Starts to send a new response publication's session id to the sender of the request image.
     pub(super) fn begin_response_setup(&mut self, id: i64) {
         if let Some((correlation_id, session_id)) = self.answered_image(id)
             && let Some(image) = self.images.get_mut(correlation_id)
@@ -81,7 +82,8 @@ impl Core {
         }
     }
 
-    /// A publication has its receiver, or is gone. A later one that answers the same image is still told of.
+    /// Stops sending the session id of a response publication that has connected or is gone. A
+    /// later publication for the same image is not affected.
     pub(super) fn end_response_setup(&mut self, id: i64) {
         if let Some((correlation_id, _)) = self.answered_image(id)
             && let Some(image) = self.images.get_mut(correlation_id)
@@ -95,13 +97,16 @@ impl Core {
         }
     }
 
-    /// Of a publication of responses: the image that it answers, and its own session.
+    /// Returns the id of the image that a response publication answers, and the publication's
+    /// session id.
     fn answered_image(&self, id: i64) -> Option<(i64, i32)> {
         let publication = self.network.get(id).filter(|one| one.params.is_response)?;
         Some((named_by(&publication.params)?, publication.session_id))
     }
 
-    /// A server said in which session it answers. It says so until it hears the subscription, which keeps the first it was told of.
+    /// Handles an RSP_SETUP frame with the server's response session id. The server repeats the
+    /// frame until the subscription connects, and the subscription keeps the first id that it
+    /// receives.
     pub(super) fn on_response_setup(&mut self, subscription_id: i64, offered: i32) {
         let Some((at, endpoint)) = self.network_subscription(subscription_id) else {
             return;
@@ -137,7 +142,7 @@ impl Core {
         }
     }
 
-    /// Its index and its endpoint.
+    /// Returns the index and the endpoint of the network subscription with registration id `id`.
     fn network_subscription(&self, id: i64) -> Option<(usize, ReceiveEndpointId)> {
         let mut all = self.subscriptions.iter().enumerate();
         all.find_map(|(at, one)| match one.kind {
@@ -148,7 +153,7 @@ impl Core {
         })
     }
 
-    /// Refuses responses over IPC that their subscription would never read.
+    /// Rejects an IPC response publication whose session id its subscription would never accept.
     pub(super) fn check_ipc_response(
         &self,
         asked: Asked,
@@ -175,14 +180,16 @@ impl Core {
         Err(Refusal::new(ErrorCode::GenericError, text))
     }
 
-    /// The subscription that a new IPC publication answers, if any, takes its session.
+    /// Assigns a new IPC response publication's session id to the subscription that it answers, if
+    /// any.
     pub(super) fn direct_ipc_response(&mut self, params: &PublicationParams, session_id: i32) {
         if let Some(at) = self.ipc_response_subscription(params) {
             self.subscriptions[at].session_id = Some(session_id);
         }
     }
 
-    /// An image over IPC has the id of its publication, which names the subscription.
+    /// Returns the index of the subscription that an IPC response publication answers. An IPC image
+    /// has the id of its request publication, whose parameters name that subscription.
     fn ipc_response_subscription(&self, responses: &PublicationParams) -> Option<usize> {
         let requests = self.ipc.get(named_by(responses)?)?;
         let id = named_by(&requests.params)?;
@@ -207,7 +214,8 @@ pub(super) fn role_of(params: &PublicationParams) -> Role {
     })
 }
 
-/// A prototype only keeps the socket of responses open between clients: it gets the smallest log, whatever the channel says of theirs.
+/// Gives a prototype publication the smallest log buffer, whatever its channel specifies. A
+/// prototype only keeps the response socket open between clients.
 pub(super) fn shrink_prototype(params: &mut PublicationParams) {
     if params.is_response && params.response_correlation == ResponseCorrelation::Prototype {
         let longest = max_message_length(TERM_MIN_LENGTH);
@@ -218,7 +226,8 @@ pub(super) fn shrink_prototype(params: &mut PublicationParams) {
     }
 }
 
-/// An endpoint that was made for responses alone leads nowhere for any other publication.
+/// Rejects an ordinary publication on an endpoint that was created for responses and therefore has
+/// no remote address.
 pub(super) fn check_sharing(existing: &UdpChannel, add: &AddPublication) -> Result<(), Refusal> {
     let leads_nowhere =
         existing.uri.has_control_mode_response() && !existing.has_explicit_endpoint();

@@ -11,7 +11,7 @@ use taranis_runtime::{
 use super::{core::Core, reply::Refusal};
 use crate::command::ErrorCode;
 
-/// A log buffer that is to be made.
+/// A log buffer that is to be created.
 #[derive(Debug)]
 pub(crate) struct NewLog {
     pub(crate) path: PathBuf,
@@ -20,10 +20,11 @@ pub(crate) struct NewLog {
 }
 
 impl Core {
-    /// The chore that makes a log buffer, if there is room for all of it.
+    /// Returns the blocking operation that creates a log buffer, if there is space for all of it.
     ///
-    /// A page that finds no room when it is first touched ends the process that touches it, which may be a client's. So where
-    /// storage is low, a log has its pages from the start, also one that was to be sparse.
+    /// Touching a sparse page on a full file system kills the process, which may be a client. When
+    /// storage is low, the pages are therefore allocated up front, even if a sparse log was
+    /// requested.
     pub(super) fn make_log(
         &mut self,
         log: NewLog,
@@ -49,7 +50,8 @@ impl Core {
         let threshold = self.settings.low_file_store_warning_threshold.0;
         let is_low = usable <= threshold;
         if is_low && !self.is_storage_low {
-            // Once until there is room again: each would be an entry of its own.
+            // Warn only once until space recovers, because each warning would be a distinct log
+            // entry.
             let warning = format!(
                 "space is running low: threshold={threshold} usable={usable} in {directory}"
             );

@@ -5,16 +5,17 @@ use crate::{frame::limits::FRAME_ALIGNMENT, uri::UntetheredTimeouts};
 
 use super::counters::Allocated;
 
-/// Bits that no position of a frame has.
+/// The low bits that are zero in every frame-aligned position.
 const FRAME_MASK: i64 = FRAME_ALIGNMENT as i64 - 1;
 
-/// Who reads a stream: a publication's spies or IPC subscribers, or an image's subscribers.
+/// The subscribers of one stream: a publication's spies or IPC subscribers, or an image's
+/// subscribers.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribers {
     list: Vec<Subscriber>,
 }
 
-/// One of them.
+/// One subscription's link to a stream.
 #[derive(Debug)]
 pub(crate) struct Subscriber {
     pub(crate) subscription_id: i64,
@@ -26,7 +27,7 @@ pub(crate) struct Subscriber {
     since_ns: i64,
 }
 
-/// Whether a subscriber counts.
+/// The state of a subscriber. A tethered subscriber always stays `Active`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tether {
     Active,
@@ -35,16 +36,16 @@ enum Tether {
     Closed,
 }
 
-/// What becomes of an untethered subscriber.
+/// A state change of an untethered subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Untethered {
-    /// Its image is unavailable from now on.
+    /// The subscriber's image becomes unavailable.
     Lost { subscription_id: i64 },
-    /// It holds nothing back any more.
+    /// The subscriber starts to rest, and no longer limits the stream.
     Rests { subscription_id: i64 },
-    /// It joins again, at the stream's join position.
+    /// The subscriber rejoins at the stream's join position.
     Rejoins { subscription_id: i64 },
-    /// Its counter is to be freed; it stays lost.
+    /// The subscriber does not rejoin, and its counter must be freed.
     Closed {
         subscription_id: i64,
         counter_id: i32,
@@ -52,7 +53,7 @@ pub(crate) enum Untethered {
 }
 
 impl Untethered {
-    /// Whose it is, and the change in Aeron's words.
+    /// Returns the subscription id, and the transition as Aeron's event log names it.
     pub(super) fn change(self) -> (i64, &'static str) {
         match self {
             Self::Lost { subscription_id } => (subscription_id, "ACTIVE -> LINGER"),
@@ -85,12 +86,13 @@ impl Subscriber {
         }
     }
 
-    /// Whether it holds the stream back.
+    /// Returns whether the subscriber's position limits the stream.
     fn is_working(&self) -> bool {
         matches!(self.state, Tether::Active | Tether::Linger)
     }
 
-    /// Whether it has its image: the others were told that it is gone, and read no further.
+    /// Returns whether the subscriber still has its image. In the other states it has been notified
+    /// that the image is unavailable, and reads no further.
     fn is_reading(&self) -> bool {
         self.state == Tether::Active
     }
@@ -99,7 +101,7 @@ impl Subscriber {
         self.position.word.load_acquire()
     }
 
-    /// Whether its position counter is still its own.
+    /// Returns whether the subscriber's position counter has not been freed yet.
     fn holds_counter(&self) -> bool {
         self.state != Tether::Closed
     }
@@ -145,7 +147,8 @@ impl Subscribers {
         self.list.push(subscriber);
     }
 
-    /// Removes a subscription's entry; gives the counter to free, unless it was freed before.
+    /// Removes a subscription. Returns `None` if it was not a subscriber, and otherwise the id of
+    /// the counter to free, unless that was already freed.
     pub(crate) fn remove(&mut self, subscription_id: i64) -> Option<Option<i32>> {
         let at = self
             .list
@@ -167,14 +170,14 @@ impl Subscribers {
             .find(|subscriber| subscriber.subscription_id == subscription_id)
     }
 
-    /// Subscriptions in the order they joined.
+    /// Returns the subscription ids in the order in which they joined.
     pub(crate) fn subscription_ids(&self) -> impl Iterator<Item = i64> {
         self.list
             .iter()
             .map(|subscriber| subscriber.subscription_id)
     }
 
-    /// Whether a subscription has an image of the stream.
+    /// Returns whether a subscription currently has an image of the stream.
     pub(crate) fn is_reading(&self, subscription_id: i64) -> bool {
         self.get(subscription_id)
             .is_some_and(Subscriber::is_reading)
@@ -188,17 +191,18 @@ impl Subscribers {
         self.list.iter().any(Subscriber::is_working)
     }
 
-    /// The slowest that holds back a stream of which there is as much as `end`.
+    /// Returns the lowest position of the subscribers that limit the stream, capped at `end`.
     pub(crate) fn min_working(&self, end: i64) -> Option<i64> {
         self.working(end).min()
     }
 
-    /// The furthest that counts, in a stream of which there is as much as `end`.
+    /// Returns the highest position of the subscribers that limit the stream, capped at `end`.
     pub(crate) fn max_working(&self, end: i64) -> Option<i64> {
         self.working(end).max()
     }
 
-    /// Clients write where their readers are: what can't be is taken for the nearest that can.
+    /// Returns the positions of the subscribers that limit the stream. Clients write these values,
+    /// so each is clamped to `0..=end` and aligned to a frame.
     fn working(&self, end: i64) -> impl Iterator<Item = i64> {
         let working = self
             .list
@@ -207,13 +211,14 @@ impl Subscribers {
         working.map(move |subscriber| subscriber.at().min(end).max(0) & !FRAME_MASK)
     }
 
-    /// Whether all that still read have consumed up to `position`.
+    /// Returns whether all subscribers that still have an image have consumed up to `position`.
     pub(crate) fn are_drained(&self, position: i64) -> bool {
         let mut reading = self.list.iter().filter(|one| one.is_reading());
         reading.all(|one| one.at().max(0) >= position)
     }
 
-    /// As [`Self::check_untethered`], of a stream that has ended at `end`: there they have to get in their time, and none joins again.
+    /// Like [`Self::check_untethered`], for a stream that has ended at `end`. Untethered
+    /// subscribers must reach `end` within their timeout, and none rejoins.
     pub(crate) fn check_draining(&mut self, now_ns: i64, end: i64) -> Vec<Untethered> {
         let working = self.list.iter_mut().filter(|one| one.is_working());
         working
@@ -221,7 +226,8 @@ impl Subscribers {
             .collect()
     }
 
-    /// Looks after untethered subscribers: `limit` is the position that one must be past. Timer interval.
+    /// Advances the states of untethered subscribers, which must be past `limit` to stay active.
+    /// Runs once per timer interval.
     pub(crate) fn check_untethered(&mut self, now_ns: i64, limit: i64) -> Vec<Untethered> {
         self.list
             .iter_mut()
@@ -254,7 +260,8 @@ mod tests {
         )
     }
 
-    /// 04 §2.10: out of the window for 5 s → lost, after 5 s more it rests, after 10 s more it joins again.
+    /// A subscriber that is outside the window for 5 s loses its image, rests after another 5 s,
+    /// and rejoins after another 10 s (04 §2.10).
     #[test]
     fn an_untethered_subscriber_that_lags_is_lost_rests_and_rejoins() {
         let mut subscribers = Subscribers::default();

@@ -7,25 +7,25 @@ use crate::{
     uri::{SubscriptionParams, UdpChannel},
 };
 
-/// One subscription, or one local destination (IPC or spy) of one with several.
+/// A subscription, or one local (IPC or spy) destination of a multi-destination subscription.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) registration_id: i64,
     pub(crate) client_id: i64,
     pub(crate) stream_id: i32,
-    /// The one session it takes.
+    /// The session that the subscription is restricted to, if any.
     pub(crate) session_id: Option<i32>,
-    /// As the client gave it.
+    /// The channel URI as the client sent it.
     pub(crate) channel: String,
     pub(crate) params: SubscriptionParams,
     pub(crate) kind: SubscriptionKind,
-    /// With `control-mode=response`.
+    /// The state of the response handshake, present with `control-mode=response`.
     pub(crate) handshake: Option<Handshake>,
-    /// There was no counter for its position in a stream that it wants.
+    /// Whether linking to a matching stream failed because no position counter was free.
     pub(crate) lacks_link: bool,
 }
 
-/// Where its streams come from.
+/// The kind of source that a subscription reads.
 #[derive(Debug)]
 pub(crate) enum SubscriptionKind {
     Ipc,
@@ -34,7 +34,8 @@ pub(crate) enum SubscriptionKind {
 }
 
 impl Subscription {
-    /// Whether it knows what the receiver is to take for it.
+    /// Returns whether the subscription registers an interest with the receiver. A response
+    /// subscription does so only after its handshake.
     fn has_interest(&self) -> bool {
         matches!(self.handshake, None | Some(Handshake::Complete))
     }
@@ -46,7 +47,7 @@ impl Subscription {
 }
 
 impl Core {
-    /// Registers a subscription, answers, and links what is there, in that order.
+    /// Registers a subscription, responds to the client, and then links the existing sources.
     pub(super) fn register_subscription(
         &mut self,
         subscription: Subscription,
@@ -94,12 +95,12 @@ impl Core {
         Ok(())
     }
 
-    /// The client is gone.
+    /// Removes all subscriptions of a client that has closed or timed out.
     pub(super) fn remove_subscriptions_of(&mut self, client_id: i64) {
         self.drop_subscription(|subscription| subscription.client_id == client_id);
     }
 
-    /// The network endpoint of a subscription with several destinations.
+    /// Returns the receive endpoint of a subscription with `control-mode=manual`.
     pub(super) fn manual_endpoint_of(
         &self,
         registration_id: i64,
@@ -131,21 +132,22 @@ impl Core {
         }
     }
 
-    /// The first entry of a subscription, for what its local destinations inherit.
+    /// Returns the first entry of a subscription, from which its local destinations inherit the
+    /// client and stream ids.
     pub(super) fn subscription(&self, registration_id: i64) -> Option<&Subscription> {
         self.subscriptions
             .iter()
             .find(|subscription| subscription.registration_id == registration_id)
     }
 
-    /// Whether a subscription has a local destination of exactly that channel.
+    /// Returns whether a subscription has a local destination with exactly this channel.
     pub(super) fn has_local_destination(&self, registration_id: i64, channel: &str) -> bool {
         self.subscriptions
             .iter()
             .any(|one| one.is_local_destination(registration_id, channel))
     }
 
-    /// Ends a local destination of a subscription, and the images of it.
+    /// Removes a local destination from a subscription, and unlinks its images.
     pub(super) fn remove_local_destination(&mut self, registration_id: i64, channel: &str) {
         let is_it = |one: &Subscription| one.is_local_destination(registration_id, channel);
         let Some(at) = self.subscriptions.iter().position(is_it) else {

@@ -5,7 +5,7 @@ use taranis_runtime::io::SocketToken;
 use super::reply::Refusal;
 use crate::uri::{ChannelUri, keys};
 
-/// Gives a new socket the traffic class that the channel of its endpoint asks for.
+/// Sets the traffic class of a new socket, if its endpoint's channel requests one.
 pub(super) fn apply(socket: &mut SocketToken, endpoint: &ChannelUri) -> Result<(), Refusal> {
     let Some(class) = endpoint.traffic_class()? else {
         return Ok(());
@@ -16,7 +16,7 @@ pub(super) fn apply(socket: &mut SocketToken, endpoint: &ChannelUri) -> Result<(
     })
 }
 
-/// Refuses a channel that asks for another traffic class than the endpoint that it would share.
+/// Rejects a channel whose traffic class differs from that of the endpoint that it would share.
 pub(super) fn confirm(existing: &ChannelUri, requested: &ChannelUri) -> Result<(), Refusal> {
     let old = existing.traffic_class()?;
     let Some(new) = requested.traffic_class()?.filter(|new| Some(*new) != old) else {

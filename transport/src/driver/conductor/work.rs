@@ -1,5 +1,5 @@
-//! The state of a client command that waits for a blocking operation (`BlockingOp`), such as resolving a
-//! hostname, binding a socket or mapping a log buffer (spec 04 §2.3).
+//! The state of a client command that waits for a blocking operation (`BlockingOp`), such as
+//! resolving a hostname, binding a socket or mapping a log buffer (spec 04 §2.3).
 //!
 //! [`order`](super::order) decides which commands may be in progress at the same time. The
 //! conductor continues its other work while they wait.
@@ -17,7 +17,7 @@ use super::{
     storage::NewLog,
 };
 
-/// Who asked: client and correlation id.
+/// The client id and correlation id of a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
     pub(crate) client_id: i64,
@@ -30,7 +30,7 @@ impl Asked {
     }
 }
 
-/// How far a command is.
+/// The step at which a waiting command resumes.
 #[derive(Debug)]
 pub(crate) enum Step {
     Resolve(Box<Resolve>),
@@ -44,7 +44,7 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    /// Whether it waits for a socket.
+    /// Returns whether the step waits for a socket to be bound.
     pub(super) fn binds(&self) -> bool {
         matches!(
             self,
@@ -52,7 +52,7 @@ impl Step {
         )
     }
 
-    /// Whether its next step may be to ask for one.
+    /// Returns whether the following step may bind a socket.
     pub(super) fn may_bind_next(&self) -> bool {
         matches!(
             self,
@@ -61,42 +61,43 @@ impl Step {
     }
 }
 
-/// What became of a step.
+/// The result of running one step of a command.
 #[derive(Debug)]
 pub(crate) enum Progress {
-    /// The command was answered.
+    /// The command is finished, and its response has been sent.
     Done,
-    /// It goes on when the chore is done.
+    /// The command resumes when the blocking operation completes.
     Waits(Step, BlockingOp),
-    /// It goes on when the log buffer is there.
+    /// The command resumes when the log buffer has been mapped.
     Maps(Step, NewLog),
-    /// It goes on when the publication that is promised under that id is there, or refused.
+    /// The command resumes when the pending publication with this id has been created or has
+    /// failed.
     Follows(Step, i64),
 }
 
-/// A command under way.
+/// A client command in progress.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) asked: Asked,
     pub(crate) step: Step,
     pub(crate) waiting: Waiting,
-    /// When it began to wait for this step.
+    /// The time at which the command began to wait for this step.
     pub(crate) since_ns: i64,
 }
 
-/// What it waits for.
+/// The event that a command in progress waits for.
 #[derive(Debug)]
 pub(crate) enum Waiting {
-    /// Room among the chores.
+    /// Room in the queue of blocking operations, to submit this one.
     Room(BlockingOp),
-    /// The outcome of a chore.
+    /// The completion of a blocking operation.
     Outcome(Ticket),
-    /// The end of a promise.
+    /// The creation or failure of the pending publication with this id.
     Promise(i64),
 }
 
 impl Core {
-    /// Goes on with a command whose chore is done.
+    /// Resumes a command with the result that it was waiting for.
     pub(super) fn advance(
         &mut self,
         asked: Asked,
@@ -121,7 +122,8 @@ impl Core {
     }
 }
 
-/// The outcome of a chore that does not fit what was asked: a fault of ours, answered like one of the system's.
+/// Converts a blocking operation's failure into an error. A result of the wrong kind is a bug in
+/// the driver, and is reported like an OS error.
 pub(super) fn unexpected(what: &str, outcome: &Outcome) -> Refusal {
     match outcome {
         Outcome::Failed(failure) => Refusal::system(failure.errno, format!("{what}: {failure}")),

@@ -92,7 +92,8 @@ events! {
     ImageRevoke = 60 "PUBLICATION_IMAGE_REVOKE";
 }
 
-/// Events of Aeron's that never happen here: no library is loaded, and nobody asks for the machine's name. Lists may name them.
+/// Aeron events that never occur in this driver, which loads no libraries and never looks up the
+/// machine's name. Event lists may still contain them.
 const SILENT: [&str; 4] = [
     "NAME_TEXT_DATA",
     "NAME_RESOLUTION_HOST_NAME",
@@ -102,7 +103,8 @@ const SILENT: [&str; 4] = [
 
 pub(super) const FRAMES: u64 = Code::FrameIn.bit() | Code::FrameOut.bit();
 
-/// The events of a list. A word that is none is named, and keeps no driver from starting, as in Aeron.
+/// Parses a list of events into a bit mask. As in Aeron, an unknown name causes a warning but does
+/// not prevent startup.
 pub(super) fn mask(setting: &str, list: Option<&str>) -> u64 {
     let mut mask = 0;
     for word in list.unwrap_or_default().split(',').map(str::trim) {

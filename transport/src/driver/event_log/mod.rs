@@ -25,9 +25,9 @@ use crate::{
     tools::printable,
 };
 
-/// Events that wait for the reader at most.
+/// The maximum number of events queued for the reader.
 const CAPACITY: usize = 16_384;
-/// Bytes that are kept of a datagram: enough for every header.
+/// The number of bytes captured from each datagram, which is enough for every header.
 const CAPTURED: usize = 64;
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ enum Body {
     },
 }
 
-/// What happens to a publication in the sender.
+/// An event of a publication in the sender.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamEvent {
     Resend {
@@ -60,11 +60,11 @@ pub(super) enum StreamEvent {
         term_offset: i32,
         length: i64,
     },
-    /// A receiver comes or goes; then there are `count`.
+    /// A receiver was added or removed, leaving `count` receivers.
     Receiver { id: i64, count: usize },
 }
 
-/// The sender's way into the log for one publication. By default it is off.
+/// The sender's handle to the event log for one publication. The default value logs nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StreamLog {
     log: EventLog,
@@ -82,18 +82,19 @@ impl StreamLog {
     }
 }
 
-/// An agent's way into the log. By default it is off.
+/// An agent's handle to the event log. The default value logs nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventLog {
-    /// A bit for each code.
+    /// The mask of enabled events, with one bit per code.
     enabled: u64,
-    /// With the number of events that found it full.
+    /// The queue to the reader, and the number of events dropped because it was full.
     queue: Option<(Sender<Record>, Word64)>,
-    /// The time of the conductor's turn.
+    /// The time of the conductor's current duty cycle.
     pub(super) now_ns: i64,
 }
 
-/// The events of a driver as lines of text, for a thread that may wait for a file.
+/// A reader that formats a driver's events as lines of text. It is meant for a thread that can
+/// block on file I/O.
 #[derive(Debug)]
 pub struct EventLogReader {
     records: Receiver<Record>,
@@ -101,7 +102,7 @@ pub struct EventLogReader {
 }
 
 impl EventLogReader {
-    /// The next line, without its line feed, if there is one now.
+    /// Returns the next line, without a line feed, or `None` if no event is queued.
     pub fn poll(&mut self) -> Option<String> {
         match self.lost.fetch_set(0) {
             0 => Some(printable::line(&text::line(&self.records.try_recv().ok()?))),
@@ -111,7 +112,7 @@ impl EventLogReader {
 }
 
 impl EventLog {
-    /// With a reader, if the settings ask for any event.
+    /// Creates the event log, and a reader for it if the settings enable any event.
     pub(super) fn open(settings: &DriverSettings) -> (Self, Option<EventLogReader>) {
         let enabled = codes::mask("event_log", settings.event_log.as_deref())
             & !codes::mask("event_log_disable", settings.event_log_disable.as_deref());
@@ -136,7 +137,7 @@ impl EventLog {
         }
     }
 
-    /// An event of the conductor's; its text is made only if it is wanted.
+    /// Logs a conductor event. `text` is called only if `code` is enabled.
     pub(super) fn note(&self, code: Code, text: impl FnOnce() -> String) {
         self.push(code, self.now_ns, || Body::Text(text()));
     }
@@ -158,7 +159,7 @@ impl EventLog {
         self.enabled & (codes::FRAMES | Code::NakSent.bit() | Code::NakReceived.bit()) != 0
     }
 
-    /// The datagrams of a turn.
+    /// Logs the datagrams that were received or queued for sending in this duty cycle.
     #[cold]
     pub(super) fn frames(&self, cycle: &Cycle<'_>) {
         let log = |(any, nak), bytes: &[u8], len: usize, peer| {

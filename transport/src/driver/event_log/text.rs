@@ -51,7 +51,7 @@ fn frame(head: &[u8]) -> String {
         Ok(Frame::Setup(setup)) => format!("{setup:?}"),
         Ok(Frame::Rttm(rttm)) => format!("{rttm:?}"),
         Ok(Frame::ResponseSetup(setup)) => format!("{setup:?}"),
-        // The others may be longer than what was kept.
+        // Other frames may be longer than the captured bytes, so show only their base header.
         _ => match BaseHeader::decode(head) {
             Ok(base) => format!("{base:?}"),
             Err(invalid) => format!("invalid: {}", invalid.rule()),

@@ -3,19 +3,21 @@
 
 use taranis_runtime::config::Setting;
 
-/// What a group's publication does whose channel has no `fc`.
+/// The flow control strategy of multicast and multi-destination publications whose channel has no
+/// `fc` parameter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupFlowControl {
-    /// As fast as its fastest receiver.
+    /// The fastest receiver sets the pace.
     #[default]
     Max,
-    /// As fast as its slowest receiver.
+    /// The slowest receiver sets the pace.
     Min,
-    /// As fast as the slowest receiver with the group's tag.
+    /// The slowest receiver with the group tag sets the pace.
     Tagged,
 }
 
-/// Each with the name that Aeron shows, and that of the function in its driver.
+/// Each strategy with its short name in Aeron and the name of its supplier function in Aeron's C
+/// driver.
 const NAMES: [(GroupFlowControl, &str, &str); 3] = [
     (
         GroupFlowControl::Max,

@@ -9,19 +9,21 @@ use crate::{
     frame::StatusMessage,
 };
 
-/// Receivers of which room is kept for without allocating.
+/// The number of receivers for which memory is preallocated.
 const RECEIVERS_RESERVED: usize = 64;
-/// Receivers that are waited for. Ids come from outside: beyond this nobody joins.
+/// The maximum number of tracked receivers. Receiver ids come from the network, so further
+/// receivers are ignored.
 const RECEIVERS_MAX: usize = 1024;
 
-/// The receivers that hold a publication back.
+/// The receivers whose positions limit a publication.
 #[derive(Debug)]
 pub(crate) struct Group {
     receivers: Vec<Receiver>,
     min_size: usize,
     timeout_ns: i64,
     setup_was_asked: bool,
-    /// While a newcomer joins, the limit stays where it was when its SETUP was sent.
+    /// The limit at the time of the last requested SETUP, which stays in force while the new
+    /// receiver joins.
     held: Option<Held>,
     pub(super) events: StreamLog,
 }
@@ -52,7 +54,8 @@ impl Group {
         }
     }
 
-    /// A receiver consumed up to `position`; `matches`: it is one of the group. Gives the new limit.
+    /// Handles a status message that reports `position`, and returns the new sender limit.
+    /// `matches` is whether the receiver belongs to the group.
     pub(super) fn on_status_message(
         &mut self,
         message: &StatusMessage,
@@ -76,7 +79,7 @@ impl Group {
         }
     }
 
-    /// Takes in what a receiver of the group says; gives the slowest one's limit.
+    /// Updates or adds a receiver of the group, and returns the limit of the slowest receiver.
     fn note(&mut self, message: &StatusMessage, claimed: i64, now_ns: i64) -> i64 {
         let known = self
             .receivers
@@ -89,7 +92,8 @@ impl Group {
             return self.slowest(now_ns);
         }
         let slowest = self.slowest(now_ns);
-        // One that is more than a window behind the slowest can't drag the others back.
+        // A new receiver that is more than a window behind the slowest one is not admitted, so that
+        // it cannot stall the group.
         let keeps_up = claimed >= slowest.saturating_sub(message.receiver_window.into());
         let joins = self.receivers.is_empty() || keeps_up;
         if message.is_end_of_stream() || !joins || self.receivers.len() >= RECEIVERS_MAX {
@@ -202,7 +206,7 @@ mod tests {
         }
     }
 
-    /// 03 §3.5: the slowest decides, and one that says nothing for the timeout is let go.
+    /// The slowest receiver sets the limit until it has been silent for the timeout (03 §3.5).
     #[test]
     fn the_slowest_decides_until_it_is_silent_for_too_long() {
         let mut group = group(0);
@@ -252,7 +256,7 @@ mod tests {
         assert!(!group.has_required());
     }
 
-    /// 03 §3.5: the limit is held while a newcomer that asked for a SETUP joins.
+    /// The limit is frozen while a new receiver that requested a SETUP joins (03 §3.5).
     #[test]
     fn the_limit_is_held_while_a_newcomer_joins() {
         let mut group = group(0);

@@ -11,20 +11,20 @@ use self::group::Group;
 use super::{delegates::FlowControlSettings, event_log::StreamLog};
 use crate::frame::{GroupTag, StatusMessage};
 
-/// Retransmission limit in receiver windows, for one receiver and for a group (03 §3.2, §3.3).
+/// The retransmission limits in receiver windows, for unicast and for a group (03 §3.2, §3.3).
 const UNICAST_RETRANSMIT_WINDOWS: i64 = 16;
 const GROUP_RETRANSMIT_WINDOWS: i64 = 4;
 
-/// The strategy of one publication.
+/// The flow control strategy of one publication, with its state.
 #[derive(Debug)]
 pub(crate) enum FlowControl {
-    /// The one receiver's limit.
+    /// Uses the limit of the single receiver.
     Unicast,
-    /// The furthest limit any receiver gave.
+    /// Uses the highest limit that any receiver has reported.
     Max,
-    /// The limit of the slowest receiver.
+    /// Uses the limit of the slowest receiver.
     Min(Group),
-    /// The limit of the slowest receiver with the tag.
+    /// Uses the limit of the slowest receiver that has the group tag.
     Tagged { group: Group, tag: i64 },
 }
 
@@ -41,14 +41,14 @@ impl FlowControl {
         }
     }
 
-    /// Has receivers logged as they come and go, where they are counted.
+    /// Sets the event log for added and removed receivers, if the strategy tracks receivers.
     pub(crate) fn log_to(&mut self, events: &StreamLog) {
         if let Self::Min(group) | Self::Tagged { group, .. } = self {
             group.events = events.clone();
         }
     }
 
-    /// A receiver consumed up to `position`; gives the new limit.
+    /// Handles a status message that reports `position`, and returns the new sender limit.
     pub(crate) fn on_status_message(
         &mut self,
         message: &StatusMessage,
@@ -67,7 +67,7 @@ impl FlowControl {
         }
     }
 
-    /// Nothing was sent; gives the new limit.
+    /// Handles a duty cycle in which nothing was sent, and returns the new sender limit.
     pub(crate) fn on_idle(&mut self, limit: i64, now_ns: i64) -> i64 {
         match self {
             Self::Unicast | Self::Max => limit,
@@ -75,7 +75,7 @@ impl FlowControl {
         }
     }
 
-    /// A receiver asked for a SETUP.
+    /// Records that a receiver has requested a SETUP.
     pub(crate) fn on_setup_asked(&mut self, message: &StatusMessage) {
         match self {
             Self::Unicast | Self::Max => {}
@@ -88,7 +88,7 @@ impl FlowControl {
         }
     }
 
-    /// A SETUP that was asked for is being sent.
+    /// Records that a requested SETUP is being sent.
     pub(crate) fn on_setup_sent(&mut self, limit: i64, now_ns: i64) {
         match self {
             Self::Unicast | Self::Max => {}
@@ -96,7 +96,7 @@ impl FlowControl {
         }
     }
 
-    /// A receiver rejected the stream.
+    /// Records that a receiver has rejected the stream.
     pub(crate) fn on_error(&mut self, receiver_id: i64) {
         match self {
             Self::Unicast | Self::Max => {}
@@ -104,7 +104,8 @@ impl FlowControl {
         }
     }
 
-    /// Whether as many receivers are there as the publication needs to be connected.
+    /// Returns whether the publication has as many receivers as the strategy requires for a
+    /// connection.
     pub(crate) fn has_required_receivers(&self) -> bool {
         match self {
             Self::Unicast | Self::Max => true,
@@ -112,7 +113,7 @@ impl FlowControl {
         }
     }
 
-    /// Receivers that are counted; `None` where the strategy counts none.
+    /// Returns the number of tracked receivers, or `None` if the strategy does not track them.
     pub(crate) fn receivers(&self) -> Option<usize> {
         match self {
             Self::Unicast | Self::Max => None,
@@ -120,7 +121,7 @@ impl FlowControl {
         }
     }
 
-    /// How many initial windows one retransmission may have.
+    /// Returns the maximum length of a retransmission, in initial windows.
     pub(crate) fn retransmit_windows(&self) -> i64 {
         match self {
             Self::Unicast => UNICAST_RETRANSMIT_WINDOWS,
@@ -170,8 +171,8 @@ mod tests {
         }
     }
 
-    /// 03 §3.5: only receivers with the tag are waited for and counted. The publication is not
-    /// connected until there are enough of them.
+    /// Only receivers with the tag limit the sender and are counted. The publication is not
+    /// connected until there are enough of them (03 §3.5).
     #[test]
     fn only_receivers_with_the_tag_hold_a_tagged_stream_back() {
         let mut flow = tagged(1);
@@ -187,7 +188,7 @@ mod tests {
         assert_eq!(flow.on_status_message(&fast, 9_000, 1_000, 0), 1_000);
     }
 
-    /// 03 §3.5.4: with no one to wait for, and none required, a tagged stream follows whoever listens.
+    /// If no tagged receiver is present or required, any receiver advances the limit (03 §3.5.4).
     #[test]
     fn a_tagged_stream_without_tagged_receivers_follows_any() {
         let mut flow = tagged(0);

@@ -8,10 +8,10 @@ use crate::{driver::image_state::Gap, frame::StreamState};
 /// The length of every data frame in these tests.
 const FRAME: i64 = 64;
 const TERM_LENGTH: i64 = TERM as i64;
-/// From this position on, the terms hold the frames of the previous round.
+/// The position from which the terms still hold frames of the log's previous rotation.
 const SECOND_ROUND: i64 = 3 * TERM_LENGTH;
 
-/// Something that happens to an image. `from` counts frames from the high-water mark.
+/// An event in the life of an image. `from` is an offset from the high-water mark, in frames.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// A datagram of `count` data frames arrives.
@@ -104,7 +104,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// The oracle has zeros everywhere ahead of its frames, as an image of Aeron's driver has.
+    /// The oracle image is zeroed everywhere ahead of its frames, as in Aeron's driver.
     #[test]
     #[cfg_attr(miri, ignore = "slow: whole terms, frame by frame")]
     fn frames_of_the_previous_round_are_never_reachable(

@@ -16,7 +16,7 @@ use crate::driver::{
     timestamps::{RUN_BYTES_MAX, ReceiveStamps},
 };
 
-/// Commands taken in one turn.
+/// The maximum number of conductor commands executed per duty cycle.
 const COMMANDS_PER_TURN: usize = 4;
 
 impl Receiver {

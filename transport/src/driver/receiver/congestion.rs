@@ -4,20 +4,20 @@
 
 use taranis_runtime::config::{Nanos, Setting};
 
-/// How fast a window grows, and by how much it shrinks at a loss: RFC 8312's, as Aeron has them.
+/// CUBIC's growth constant and its decrease factor on loss (RFC 8312), with Aeron's values.
 const C: f64 = 0.4;
 const B: f64 = 0.2;
 const FIRST_DATAGRAMS: i32 = 10;
 
-/// What receivers do whose channel has no `cc`.
+/// The driver-wide choice of congestion control for receivers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CongestionSupplier {
-    /// As channels say, a static window where they don't.
+    /// Each channel chooses with its `cc` parameter. The default is a static window.
     #[default]
     Default,
-    /// A static window, whatever channels say.
+    /// All channels use a static window, regardless of `cc`.
     Static,
-    /// CUBIC, whatever channels say.
+    /// All channels use CUBIC, regardless of `cc`.
     Cubic,
 }
 
@@ -43,27 +43,27 @@ impl Setting for CongestionSupplier {
     }
 }
 
-/// The window of one image.
+/// The congestion control of one image.
 #[derive(Clone, Debug)]
 pub(crate) enum Congestion {
     Static { window: i32 },
     Cubic(Cubic),
 }
 
-/// What an image's window goes by in one cycle.
+/// The inputs to congestion control in one duty cycle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen {
     pub(crate) now_ns: i64,
-    /// Something is missing that was not missing before.
+    /// Whether a new gap was detected.
     pub(crate) is_lossy: bool,
-    /// The slowest reader is further than what was promised last.
+    /// Whether the slowest subscriber has passed the last advertised position.
     pub(crate) has_moved: bool,
-    /// The last round trip that was measured; 0 for none.
+    /// The last measured round-trip time, or 0 if there is none.
     pub(crate) rtt_ns: i64,
 }
 
 impl Congestion {
-    /// The window in force, in bytes.
+    /// Returns the current receiver window, in bytes.
     pub(crate) fn window(&self) -> i32 {
         match self {
             Self::Static { window } => *window,
@@ -71,7 +71,7 @@ impl Congestion {
         }
     }
 
-    /// Adapts the window. Returns whether the sender is to hear of it at once.
+    /// Adapts the window, and returns whether a status message should be sent immediately.
     pub(crate) fn adapt(&mut self, seen: Seen) -> bool {
         match self {
             Self::Static { .. } => false,
@@ -80,23 +80,24 @@ impl Congestion {
     }
 }
 
-/// Settings of [`Cubic`].
+/// The settings of [`Cubic`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CubicSettings {
     pub(crate) initial_rtt: Nanos,
     pub(crate) tcp_mode: bool,
 }
 
-/// A window that grows with the cube of the time since the last loss, in whole datagrams.
+/// CUBIC congestion control. The window is a whole number of datagrams, and grows with the cube of
+/// the time since the last loss.
 #[derive(Clone, Debug)]
 pub(crate) struct Cubic {
     settings: CubicSettings,
     mtu: i32,
     datagrams: i32,
     datagrams_max: i32,
-    /// What it was when something was lost last.
+    /// The window just before the last loss, in datagrams.
     before_loss: i32,
-    /// Seconds from a loss to there.
+    /// The number of seconds after a loss until the window is back at `before_loss`.
     back_after: f64,
     lost_ns: i64,
     adapted_ns: i64,
@@ -129,7 +130,8 @@ impl Cubic {
         if self.datagrams < self.datagrams_max && is_due {
             self.grow(seen);
         }
-        // What little a single datagram leaves of its window may be too short for the next one.
+        // With a one-datagram window, the remaining space may be too short for the next datagram,
+        // so advertise every advance.
         self.datagrams == 1 && seen.has_moved
     }
 
@@ -177,7 +179,8 @@ mod tests {
         }
     }
 
-    /// 03 §5.2: ten datagrams at first, a fifth less at a loss, back there after the cube root's time, and never more than the receiver has.
+    /// The window starts at ten datagrams, shrinks by a fifth on loss, recovers along the cubic
+    /// curve, and never exceeds the configured window (03 §5.2).
     #[test]
     fn a_window_shrinks_at_a_loss_and_grows_back() {
         let mut window = cubic(false);
@@ -219,7 +222,8 @@ mod tests {
         assert!(!window.adapt(calm(40)));
     }
 
-    /// 03 §5.2: with a short round trip TCP would be faster, and so is it.
+    /// With a short round-trip time, standard TCP grows faster than CUBIC, and TCP mode matches it
+    /// (03 §5.2).
     #[test]
     fn in_tcp_mode_it_is_no_slower_than_tcp() {
         let (mut plain, mut tcp) = (cubic(false), cubic(true));

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The interests of one receive endpoint, shared by all its destinations.
+/// The subscribed streams and session states of one receive endpoint, shared by all its
+/// destinations.
 #[derive(Debug, Default)]
 pub(super) struct Dispatcher {
     streams: BTreeMap<i32, Interest>,
@@ -16,21 +17,21 @@ struct Interest {
     states: BTreeMap<i32, State>,
 }
 
-/// What is known of a session that may have no image. Nothing is kept of one that nobody wants: sessions are named by whoever
-/// sends, and would fill the memory.
+/// The state of a session. Sessions without a subscription have no state, because remote senders
+/// choose session ids and could otherwise exhaust memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// A SETUP was asked for.
+    /// The receiver has requested a SETUP.
     PendingSetup,
-    /// The conductor is making the image.
+    /// The conductor is creating the image.
     InitInProgress,
-    /// It has an image, by correlation id.
+    /// The session has the image with this correlation id.
     Active(i64),
-    /// Its image went without an end of stream.
+    /// The session's image was removed without an end of stream.
     CoolDown,
 }
 
-/// What to do with a data datagram.
+/// The action to take for a data datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnData {
     Drop,
@@ -38,19 +39,20 @@ pub(super) enum OnData {
     ElicitSetup,
 }
 
-/// What to do with a SETUP.
+/// The action to take for a SETUP frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnSetup {
     Drop,
-    /// The session has its image: refresh the source.
+    /// The session already has this image, whose connection is to be refreshed.
     Refresh(i64),
     Create,
-    /// The stream has as many images as it may.
+    /// The stream has reached its session limit.
     OverLimit,
 }
 
 impl Dispatcher {
-    /// A datagram with data, padding or a heartbeat; `is_end` when its first frame says that the stream ends.
+    /// Dispatches a data, padding or heartbeat datagram. `is_end` is whether its first frame has
+    /// the end-of-stream flag.
     pub(super) fn on_data(&mut self, stream_id: i32, session_id: i32, is_end: bool) -> OnData {
         let Some(interest) = self.streams.get_mut(&stream_id) else {
             return OnData::Drop;
@@ -68,7 +70,8 @@ impl Dispatcher {
         }
     }
 
-    /// A SETUP; `limit`: images that a stream may have, those that are being made included.
+    /// Dispatches a SETUP frame. `limit` is the maximum number of images per stream, including
+    /// those being created.
     pub(super) fn on_setup(&mut self, stream_id: i32, session_id: i32, limit: usize) -> OnSetup {
         let Some(interest) = self.streams.get_mut(&stream_id) else {
             return OnSetup::Drop;
@@ -85,7 +88,7 @@ impl Dispatcher {
         }
     }
 
-    /// The image of a session, if it has one.
+    /// Returns the correlation id of a session's image, if it has one.
     pub(super) fn image(&self, stream_id: i32, session_id: i32) -> Option<i64> {
         match self.streams.get(&stream_id)?.states.get(&session_id)? {
             State::Active(image) => Some(*image),
@@ -93,7 +96,7 @@ impl Dispatcher {
         }
     }
 
-    /// Interest in all sessions of a stream, or in one.
+    /// Subscribes to one session of a stream, or to all sessions if `session_id` is `None`.
     pub(super) fn add(&mut self, stream_id: i32, session_id: Option<i32>) {
         let interest = self.streams.entry(stream_id).or_default();
         match session_id {
@@ -104,7 +107,7 @@ impl Dispatcher {
         }
     }
 
-    /// Interest ends; sessions that nobody else wants are forgotten.
+    /// Reverses `add`, and forgets the sessions that are no longer subscribed.
     pub(super) fn remove(&mut self, stream_id: i32, session_id: Option<i32>) {
         let Some(interest) = self.streams.get_mut(&stream_id) else {
             return;
@@ -129,14 +132,14 @@ impl Dispatcher {
         }
     }
 
-    /// The image of a session is there.
+    /// Records that a session's image has been created.
     pub(super) fn add_image(&mut self, stream_id: i32, session_id: i32, image: i64) {
         if let Some(interest) = self.streams.get_mut(&stream_id) {
             interest.states.insert(session_id, State::Active(image));
         }
     }
 
-    /// The image goes, unless another one has taken its place.
+    /// Removes a session's image, unless another image has replaced it.
     pub(super) fn remove_image(
         &mut self,
         (stream_id, session_id): (i32, i32),
@@ -156,22 +159,22 @@ impl Dispatcher {
         }
     }
 
-    /// No image came of a SETUP: the next one may try again.
+    /// Records that a SETUP produced no image, so that the next SETUP tries again.
     pub(super) fn forget_init(&mut self, stream_id: i32, session_id: i32) {
         self.forget(stream_id, session_id, State::InitInProgress);
     }
 
-    /// New data may make a new image.
+    /// Ends a session's cool-down, so that new data can create a new image.
     pub(super) fn forget_cool_down(&mut self, stream_id: i32, session_id: i32) {
         self.forget(stream_id, session_id, State::CoolDown);
     }
 
-    /// The SETUP that was asked for did not come.
+    /// Records that a requested SETUP did not arrive, so that new data requests another.
     pub(super) fn forget_pending(&mut self, stream_id: i32, session_id: i32) {
         self.forget(stream_id, session_id, State::PendingSetup);
     }
 
-    /// Whether anybody wants anything.
+    /// Returns whether any stream is subscribed.
     pub(super) fn has_interest(&self) -> bool {
         !self.streams.is_empty()
     }
@@ -214,7 +217,8 @@ mod tests {
         assert_eq!(dispatcher.on_setup(7, 1, 10), OnSetup::Refresh(42));
     }
 
-    /// 03 §4.2: heartbeats of a finished stream never make it anew, and a lost one cools down.
+    /// Heartbeats of a finished stream never create a new image, and a lost stream cools down
+    /// (03 §4.2).
     #[test]
     fn a_finished_stream_does_not_start_again_and_a_lost_one_cools_down() {
         let mut dispatcher = Dispatcher::default();
@@ -245,7 +249,8 @@ mod tests {
         assert!(!dispatcher.has_interest());
     }
 
-    /// 03 §4.2: the session limit; images that are being made count, others stay.
+    /// Images that are being created count towards the session limit, and existing images are not
+    /// affected by it (03 §4.2).
     #[test]
     fn a_stream_has_no_more_images_than_it_may() {
         let mut dispatcher = Dispatcher::default();
@@ -260,7 +265,7 @@ mod tests {
         assert_eq!(dispatcher.on_setup(7, 3, 2), OnSetup::Create);
     }
 
-    /// Sessions that nobody wants leave nothing behind: strangers name them.
+    /// Remote senders choose session ids, so unsubscribed sessions must not use memory.
     #[test]
     fn unwanted_sessions_are_not_remembered() {
         let mut dispatcher = Dispatcher::default();

@@ -15,7 +15,7 @@ use crate::{
     frame::{GroupTag, StatusMessage, limits::PENDING_SETUP_TIMEOUT_NS},
 };
 
-/// The receiver's half of an endpoint.
+/// The receiver's state for a receive endpoint.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) id: ReceiveEndpointId,
@@ -27,31 +27,32 @@ pub(super) struct Endpoint {
     pending: Vec<PendingSetup>,
 }
 
-/// The sockets of an endpoint.
+/// The destinations of an endpoint, each with its own socket.
 #[derive(Debug, Default)]
 pub(super) struct Destinations {
     list: Vec<Destination>,
 }
 
-/// One of them.
+/// One socket of a receive endpoint, with its control address.
 #[derive(Debug)]
 pub(super) struct Destination {
     pub(super) registration_id: i64,
     pub(super) socket: Socket,
     pub(super) control: Option<ReceiveControl>,
     pub(super) ttl: u8,
-    /// Whether an explicit control address stands behind a name.
+    /// Whether the explicit control address was given as a hostname.
     pub(super) is_named: bool,
-    /// When something last came in.
+    /// The time at which the last datagram arrived.
     heard_ns: i64,
-    /// When this receiver last announced itself to an explicit control address.
+    /// The time at which this receiver last announced itself to the explicit control address.
     announced_ns: i64,
 }
 
-/// SETUPs that one endpoint waits for. Sessions are named by whoever sends: beyond this, strangers have to wait.
+/// The maximum number of SETUPs that one endpoint waits for. Remote senders choose session ids, so
+/// further new sessions are ignored until there is room.
 const PENDING_MAX: usize = 1024;
 
-/// A SETUP that was asked for.
+/// A SETUP that the receiver has requested.
 #[derive(Clone, Copy, Debug)]
 struct PendingSetup {
     stream_id: i32,
@@ -84,7 +85,7 @@ impl Endpoint {
         self.announce(net, at, now_ns);
     }
 
-    /// Asks the source of unknown data to introduce itself.
+    /// Requests a SETUP from the sender of data for an unknown session.
     pub(super) fn elicit_setup(
         &mut self,
         net: &mut NetOut,
@@ -97,7 +98,7 @@ impl Endpoint {
             return;
         }
         let request = self.setup_request(stream_id, session_id);
-        // One that finds the queue full is asked for again when the wait is over.
+        // If the send queue is full, the request is repeated after the pending SETUP times out.
         self.destinations
             .send(net, destination, request.frame(), control);
         self.pending.push(PendingSetup {
@@ -107,18 +108,19 @@ impl Endpoint {
         });
     }
 
-    /// Interest in one session: those with an explicit control address are asked at once.
+    /// Requests a SETUP for one session from every destination's explicit control address.
     pub(super) fn ask_controls(&mut self, net: &mut NetOut, stream_id: i32, session_id: i32) {
         let request = self.setup_request(stream_id, session_id);
         for destination in &self.destinations.list {
             if let Some(ReceiveControl::Explicit(address)) = destination.control {
-                // A lost one is repeated by the periodic announcement.
+                // The periodic announcement makes up for a lost request.
                 let _ = net.send_copy(destination.socket, request.frame(), Some(address));
             }
         }
     }
 
-    /// Each turn: forgets SETUPs that did not come, and repeats announcements.
+    /// Expires the SETUP requests that were not answered, and repeats announcements. Called in each
+    /// duty cycle.
     pub(super) fn check_pending(&mut self, net: &mut NetOut, now_ns: i64) {
         let dispatcher = &mut self.dispatcher;
         self.pending.retain(|pending| {
@@ -137,8 +139,8 @@ impl Endpoint {
         }
     }
 
-    /// The name of a destination's control address leads elsewhere: whoever is there hears of this receiver at once, and has time to
-    /// answer before the name is looked up again.
+    /// Changes a destination's control address after re-resolution, and announces this receiver
+    /// there. The silence timer restarts, so that the new peer can answer before the next lookup.
     pub(super) fn redirect(
         &mut self,
         net: &mut NetOut,
@@ -156,12 +158,13 @@ impl Endpoint {
         self.announce(net, at, now_ns);
     }
 
-    /// Tells an explicit control address that this receiver is there, so that a dynamic sender adds it.
+    /// Announces this receiver to an explicit control address, so that a sender with dynamic
+    /// control mode adds it as a destination.
     fn announce(&mut self, net: &mut NetOut, at: usize, now_ns: i64) {
         let request = self.setup_request(0, 0);
         let destination = &mut self.destinations.list[at];
         if let Some(ReceiveControl::Explicit(address)) = destination.control {
-            // A lost one is repeated.
+            // A failed send is harmless, because announcements are periodic.
             let _ = net.send_copy(destination.socket, request.frame(), Some(address));
             destination.announced_ns = now_ns;
         }
@@ -186,7 +189,7 @@ impl Endpoint {
     }
 }
 
-/// A status message that asks for a SETUP.
+/// An encoded status message that requests a SETUP.
 struct SetupRequest {
     bytes: [u8; StatusMessage::LENGTH_WITH_GROUP_TAG],
     length: usize,
@@ -216,7 +219,8 @@ impl Destination {
         }
     }
 
-    /// Where to send what is not of an image: back to `source`, or to the group it came from.
+    /// Returns the address for replies that belong to no image: the multicast group's control
+    /// address, or else `source`.
     pub(super) fn reply_to(&self, source: SocketAddr) -> SocketAddr {
         match self.control {
             Some(ReceiveControl::Group(group)) => group,
@@ -224,7 +228,7 @@ impl Destination {
         }
     }
 
-    /// Where to answer what came from `source`, for an image.
+    /// Returns the address for the control frames of an image whose data comes from `source`.
     pub(super) fn control_for(&self, source: SocketAddr) -> SocketAddr {
         self.fixed_control().unwrap_or(source)
     }
@@ -233,7 +237,7 @@ impl Destination {
         matches!(self.control, Some(ReceiveControl::Group(_)))
     }
 
-    /// Where to answer whatever comes in on it, if the channel says so.
+    /// Returns the control address that the channel determines, if any, regardless of the source.
     pub(super) fn fixed_control(&self) -> Option<SocketAddr> {
         match self.control {
             Some(ReceiveControl::Group(address) | ReceiveControl::Explicit(address)) => {
@@ -251,7 +255,7 @@ impl Destinations {
             .find(|destination| destination.socket == socket)
     }
 
-    /// The one that something came in on.
+    /// Returns the destination that owns `socket`, and records that a datagram has arrived on it.
     pub(super) fn heard(&mut self, socket: Socket, now_ns: i64) -> Option<&Destination> {
         let mut all = self.list.iter_mut();
         let destination = all.find(|destination| destination.socket == socket)?;
@@ -259,7 +263,7 @@ impl Destinations {
         Some(destination)
     }
 
-    /// Those whose control address stands behind a name, and on which nothing comes in.
+    /// Returns the ids of the silent destinations whose control address is a hostname.
     pub(super) fn silent(&self, now_ns: i64) -> impl Iterator<Item = i64> {
         let named = self.list.iter().filter(|one| one.is_named);
         named
@@ -267,7 +271,7 @@ impl Destinations {
             .map(|one| one.registration_id)
     }
 
-    /// Sends a small frame from a destination's socket; whether it was staged.
+    /// Queues a small frame on a destination's socket, and returns whether it was queued.
     pub(super) fn send(
         &self,
         net: &mut NetOut,

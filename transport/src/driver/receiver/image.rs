@@ -22,10 +22,10 @@ use crate::{
     log::{GapScanner, Inserted, Inserter, LogBuffer, LogError, StatusWriter},
 };
 
-/// Code of an error that says: rejected by a subscriber.
+/// The error code that means that a subscriber has rejected the image.
 const IMAGE_REJECTED: i32 = 13;
 
-/// One image as the receiver sees it.
+/// The receiver's state for one image.
 #[derive(Debug)]
 pub(super) struct Image {
     pub(super) endpoint: ReceiveEndpointId,
@@ -35,9 +35,10 @@ pub(super) struct Image {
     gaps: GapScanner,
     status: StatusWriter,
     state: ReceiverImageState,
-    /// `rcv-hwm`; kept here, because anybody may write to the counter that shows it.
+    /// The high-water mark. The `rcv-hwm` counter is only a copy, because any client can write to
+    /// it.
     highest: i64,
-    /// Nothing is missing before it.
+    /// The position up to which the received data is contiguous.
     complete: i64,
     high_water_mark: Word64,
     naks_sent: Word64,
@@ -46,35 +47,37 @@ pub(super) struct Image {
     last_sm_position: i64,
     over_run_position: i64,
     sm_due_ns: i64,
-    /// When the round trip is measured next.
+    /// The time of the last round-trip measurement or reply, from which the next one is scheduled.
     measured_ns: i64,
     is_end_of_stream: bool,
-    /// Another image of the session has taken its place: it says nothing any more.
+    /// Whether a newer image of the session has replaced this one, which then sends nothing.
     is_silent: bool,
     rejected: Option<Box<[u8]>>,
-    /// The session of responses that its sources are told of, and when they are told next.
+    /// The response session id to send to the sources, and the time at which it is next due.
     response_setup: Option<(i32, i64)>,
 }
 
-/// One source of the stream: a destination that delivered something, or may.
+/// One source of the stream, that is, a receive destination that has delivered frames or may do so.
 #[derive(Debug)]
 struct Connection {
     destination: i64,
-    /// Where it is answered; unknown until it delivers something, unless the channel says it.
+    /// The address for control frames. Unless the channel specifies it, it is unknown until a frame
+    /// arrives.
     control: Option<SocketAddr>,
-    /// When it was last heard of, [`NEVER`] if it was not.
+    /// The time of the last activity, or [`NEVER`]. Adding the destination counts as activity.
     heard_ns: i64,
-    /// When it last delivered a frame.
+    /// The time at which the source last delivered a frame.
     frame_ns: i64,
     end: Option<i64>,
 }
 
 const NEVER: i64 = i64::MIN;
-/// Longer ones are none.
+/// The upper bound on plausible round-trip times. Longer measurements are discarded.
 const ROUND_TRIP_MAX_NS: i64 = 60_000_000_000;
 
 impl Connection {
-    /// Stages a frame for the source; whether it is known where that is, and there was room.
+    /// Queues a frame for the source. Returns `false` if its address is unknown or the queue is
+    /// full.
     fn send(&self, voice: &mut Voice<'_>, frame: &[u8]) -> bool {
         self.control.is_some_and(|control| {
             let destinations = voice.destinations;
@@ -83,17 +86,18 @@ impl Connection {
     }
 }
 
-/// What a packet was worth.
+/// The result of processing a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Received {
     Taken,
-    /// It was taken with those behind it, which have so many bytes together.
+    /// The datagram was consumed together with any contiguous ones after it, this many bytes in
+    /// total.
     Joined(usize),
-    /// It breaks a rule.
+    /// The datagram violates the protocol.
     Invalid,
 }
 
-/// Who sends what an image answers.
+/// The sockets, ids and counters that an image needs to send control frames.
 pub(super) struct Voice<'a> {
     pub(super) net: &'a mut NetOut,
     pub(super) destinations: &'a Destinations,
@@ -145,13 +149,14 @@ impl Image {
         self.is_end_of_stream
     }
 
-    /// A SETUP of a stream that is known: its source lives.
+    /// Records activity from a source that has repeated its SETUP.
     pub(super) fn refresh(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
         self.heard(destination, control, now_ns);
     }
 
-    /// The endpoint has one more destination: the stream does not end before that one says so, too (03 §4.5, §4.12).
-    /// Where it is known how to reach it, it is told at once how the stream stands.
+    /// Adds a connection for a new destination of the endpoint. The stream now ends only after this
+    /// destination also signals the end (03 §4.5, §4.12). If its control address is known, it gets
+    /// status messages even before it delivers data.
     pub(super) fn add_destination(
         &mut self,
         destination: i64,
@@ -161,7 +166,7 @@ impl Image {
         self.connection(destination, control).heard_ns = now_ns;
     }
 
-    /// The sources of a destination are answered elsewhere from now on.
+    /// Changes the control address of a destination's connection.
     pub(super) fn redirect(&mut self, destination: i64, control: SocketAddr) {
         let mut of_destination = self.connections.iter_mut();
         let found = of_destination.find(|one| one.destination == destination);
@@ -170,31 +175,34 @@ impl Image {
         }
     }
 
-    /// From now on it sends nothing: another image of its session does (03 §4.4.7).
+    /// Stops the image from sending, because a newer image of its session has taken over
+    /// (03 §4.4.7).
     pub(super) fn silence(&mut self) {
         self.is_silent = true;
     }
 
-    /// From now on packets are dropped and the sources told.
+    /// Rejects the image. From now on its packets are dropped and its sources get ERR frames.
     pub(super) fn reject(&mut self, reason: Box<[u8]>, now_ns: i64) {
         self.rejected = Some(reason);
         self.sm_due_ns = now_ns - 1;
     }
 
-    /// The sources are told at once in which session they are answered, and again until that is taken back.
+    /// Starts to send the response session id to the sources, immediately and then periodically.
+    /// `None` stops it.
     pub(super) fn offer_responses(&mut self, session_id: Option<i32>, now_ns: i64) {
         self.response_setup = session_id.map(|session_id| (session_id, now_ns));
     }
 
-    /// A destination is gone.
+    /// Removes the connection of a destination that was closed.
     pub(super) fn remove_destination(&mut self, destination: i64, now_ns: i64) {
         self.connections
             .retain(|connection| connection.destination != destination);
         self.show_transports(now_ns);
     }
 
-    /// A datagram of data, padding, or a heartbeat (03 §4.6): the first of its run, of which as much is taken as goes on where it
-    /// ends.
+    /// Processes a data, padding or heartbeat datagram (03 §4.6). `datagram` is the first of the
+    /// coalesced `run`, and the datagrams that continue it in the term are inserted together with
+    /// it.
     pub(super) fn receive(
         &mut self,
         datagram: &DataDatagram<'_>,
@@ -237,7 +245,8 @@ impl Image {
                 self.raise_high_water_mark();
                 return Received::Joined(walked.copied);
             } else {
-                // What came before must stay as it is, so each datagram finds its own place.
+                // Data that arrived earlier must not be overwritten, so insert one datagram at a
+                // time.
                 walked
             };
             let bytes = &run.bytes[..whole.copied];
@@ -252,8 +261,9 @@ impl Image {
         Received::Taken
     }
 
-    /// Raises the high-water mark to the inserter's frontier. The mark has no other source, because
-    /// a gap scan takes every frame below the mark for one of this round.
+    /// Raises the high-water mark to the inserter's frontier. Nothing else may move the mark,
+    /// because a gap scan assumes that every frame below it belongs to the current rotation of the
+    /// log.
     fn raise_high_water_mark(&mut self) {
         if let Some(position) = self.inserter.frontier()
             && position > self.highest
@@ -264,13 +274,14 @@ impl Image {
         }
     }
 
-    /// What lies between two positions is in the log now. Where nothing was missing before, nobody has to look for gaps.
+    /// Records that the data from `begin` to `end` is in the log, and advances the contiguous
+    /// position. Data that arrives in order needs no gap scan.
     fn is_there(&mut self, begin: i64, end: i64) {
         if begin != self.complete {
             return;
         }
         self.complete = end;
-        // A gap is closed: what had arrived behind it counts, too, up to the next one.
+        // If this closed a gap, advance over the data that arrived beyond it, up to the next gap.
         while self.complete < self.highest {
             let rebuilt = self.gaps.scan(self.complete, self.highest);
             self.complete = rebuilt.position;
@@ -311,7 +322,7 @@ impl Image {
         system.heartbeats_received.increment();
     }
 
-    /// The stream ends when all its sources said so, at the furthest of their positions.
+    /// Ends the stream once all sources have signalled the end, at the furthest of their positions.
     fn check_end(&mut self, is_revoked: bool, system: &ReceiverSystem) {
         let mut ends = self.connections.iter().map(|connection| connection.end);
         let furthest = ends.try_fold(NEVER, |furthest, end| end.map(|end| furthest.max(end)));
@@ -327,7 +338,8 @@ impl Image {
         self.is_end_of_stream = true;
     }
 
-    /// One turn: status message, NAK or filling, error (03 §4.7, §4.8).
+    /// Runs the image's duty cycle. It sends any due status message or error, and NAKs or fills a
+    /// reported gap (03 §4.7, §4.8).
     pub(super) fn turn(&mut self, voice: &mut Voice<'_>, now_ns: i64) -> usize {
         if self.is_silent || !self.has_room(voice) {
             return 0;
@@ -361,7 +373,8 @@ impl Image {
         work + self.send_response_setup(voice, now_ns)
     }
 
-    /// By a clock of its own: status messages of a busy stream never time out.
+    /// Sends RSP_SETUP if it is due. It has its own timer, because the status message timeout never
+    /// expires on a busy stream.
     fn send_response_setup(&mut self, voice: &mut Voice<'_>, now_ns: i64) -> usize {
         let response_session_id = match self.response_setup {
             Some((session_id, due_ns)) if now_ns >= due_ns && self.has_room(voice) => session_id,
@@ -381,7 +394,7 @@ impl Image {
         1
     }
 
-    /// Asks all sources for an answer, where the window goes by how long that takes.
+    /// Sends a round-trip measurement (RTTM) to all sources, if measuring is enabled and due.
     fn measure(&mut self, voice: &mut Voice<'_>, now_ns: i64) {
         let every_ns = self.settings.measures_every_ns;
         if every_ns.is_none_or(|every_ns| now_ns <= self.measured_ns + every_ns) {
@@ -402,7 +415,8 @@ impl Image {
         }
     }
 
-    /// A source has answered. What it echoes is its own affair: a time that can't be is none.
+    /// Handles a source's RTTM reply. The echoed values are untrusted, so an implausible time is
+    /// ignored.
     pub(super) fn on_round_trip(&mut self, answer: &Rttm, now_ns: i64) {
         let took_ns = now_ns
             .checked_sub(answer.echo_timestamp_ns)
@@ -413,7 +427,8 @@ impl Image {
         }
     }
 
-    /// Whether every source can be told something. What a full queue does not take is said in the next turn, not forgotten.
+    /// Returns whether the send queue has room for one frame per source. If not, the frames are
+    /// deferred to the next duty cycle rather than dropped.
     fn has_room(&self, voice: &Voice<'_>) -> bool {
         voice.net.remaining() >= self.connections.len()
     }
@@ -496,7 +511,7 @@ impl Image {
         }
     }
 
-    /// Sends a frame to every live source; how many.
+    /// Sends a frame to every live source, and returns the number of sends.
     fn answer(&self, voice: &mut Voice<'_>, frame: &[u8], now_ns: i64) -> i64 {
         let live = self.connections.iter().filter(|one| {
             let is_heard = now_ns < one.heard_ns.saturating_add(DESTINATION_TIMEOUT_NS);
@@ -513,7 +528,7 @@ impl Image {
         sent
     }
 
-    /// A frame came from there.
+    /// Records that a frame has arrived on `destination`, and returns its connection.
     fn heard(&mut self, destination: i64, control: SocketAddr, now_ns: i64) -> &mut Connection {
         let connection = self.connection(destination, Some(control));
         connection.heard_ns = now_ns;
@@ -521,7 +536,8 @@ impl Image {
         connection
     }
 
-    /// The connection of a destination, made if there is none; the first address it is known by stays.
+    /// Returns a destination's connection, creating it if needed. A control address that is already
+    /// set is kept.
     fn connection(&mut self, destination: i64, control: Option<SocketAddr>) -> &mut Connection {
         let known = self
             .connections

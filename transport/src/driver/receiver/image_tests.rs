@@ -1,4 +1,4 @@
-//! One image's packets and turns, with what it sends held by the test.
+//! Tests of one image's packet handling and duty cycle, with its sends captured by the test.
 
 use std::net::SocketAddr;
 
@@ -32,7 +32,7 @@ const INITIAL_TERM: i32 = -3;
 const WINDOW: i32 = 32 * 1024;
 const MS: i64 = 1_000_000;
 const SM_TIMEOUT: i64 = 200 * MS;
-/// The destination that the image was made for, and another one.
+/// The ids of the destination on which the image was created, and of a second destination.
 pub(super) const FIRST: i64 = 1;
 const SECOND: i64 = 2;
 
@@ -53,7 +53,7 @@ pub(super) fn source(destination: i64) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 1_000 + destination as u16))
 }
 
-/// What an image is made from, over that log; `words`: its two counters.
+/// Returns the shared state and the seed for an image on `log`. `words` holds its two counters.
 pub(super) fn seed(
     log: Region,
     words: &Region,
@@ -119,7 +119,7 @@ impl Fixture {
         }
     }
 
-    /// An image whose sender may fill the first window.
+    /// Returns an image that has advertised its first window.
     pub(super) fn promised() -> Self {
         let mut fixture = Self::new();
         fixture.promise(0);
@@ -132,7 +132,7 @@ impl Fixture {
         self.conductor.promise(Promise { position, window });
     }
 
-    /// What it says in one turn, and to whom.
+    /// Runs one duty cycle, and returns the frames sent with their addresses.
     pub(super) fn turn(&mut self, now_ns: i64) -> Vec<(Vec<u8>, SocketAddr)> {
         let mut voice = Voice {
             net: &mut self.desk.net,
@@ -149,7 +149,7 @@ impl Fixture {
             .collect()
     }
 
-    /// Others have staged all but so many frames of this turn.
+    /// Fills the send queue until only `frames` slots remain.
     fn leave_room(&mut self, frames: usize) {
         let socket = self.desk.socket();
         let net = &mut self.desk.net;
@@ -158,7 +158,7 @@ impl Fixture {
         }
     }
 
-    /// One datagram.
+    /// Delivers one datagram to the image.
     pub(super) fn receive(&mut self, bytes: &[u8], destination: i64, now_ns: i64) -> Received {
         let datagram = DataDatagram::decode(bytes).unwrap();
         let run = Run {
@@ -175,7 +175,8 @@ impl Fixture {
         }
     }
 
-    /// The first datagram of a run, and what is taken with it; how many bytes. Counts what is invalid.
+    /// Delivers a run to the image, and returns the number of bytes consumed. Invalid datagrams are
+    /// counted.
     pub(super) fn receive_run(&mut self, first: &DataDatagram<'_>, run: &Run<'_>) -> usize {
         let source = (FIRST, run.from);
         let system = &self.system;
@@ -189,12 +190,12 @@ impl Fixture {
         first.bytes().len()
     }
 
-    /// A socket it receives on.
+    /// Returns a socket on which the image receives.
     pub(super) fn socket(&self) -> Socket {
         self.socket
     }
 
-    /// High-water mark, where it is complete to, and the counters.
+    /// Returns the high-water mark and the contiguous position, and the values of four counters.
     pub(super) fn seen(&self) -> ([i64; 2], [i64; 4]) {
         let system = &self.system;
         let counters = [
@@ -203,13 +204,13 @@ impl Fixture {
             &system.invalid_packets,
             &system.heartbeats_received,
         ];
-        // What the receiver says of itself is what a scan finds.
+        // The contiguous position that the receiver publishes must match a gap scan.
         assert_eq!(self.conductor.complete(), self.rebuilt());
         let positions = [self.highest(), self.rebuilt()];
         (positions, counters.map(|counter| counter.get()))
     }
 
-    /// Everything in its log.
+    /// Returns the contents of the image's log buffer.
     pub(super) fn log_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![0; self.log.len()];
         self.log.read(0, &mut bytes).unwrap();
@@ -242,7 +243,7 @@ impl Fixture {
     }
 }
 
-/// A datagram of data frames with these payload lengths.
+/// Returns a datagram of data frames with these payload lengths.
 pub(super) fn datagram(position: i64, lengths: &[usize]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for length in lengths {
@@ -277,7 +278,8 @@ fn status_messages(said: &[(Vec<u8>, SocketAddr)]) -> Vec<(i32, i32, bool)> {
         .collect()
 }
 
-/// 03 §4.7: at once when something is promised, and again when nothing was said for the timeout.
+/// A status message is sent as soon as the window is published, and again after the status message
+/// timeout (03 §4.7).
 #[test]
 fn a_promise_is_told_at_once_and_repeated_after_the_timeout() {
     let mut fixture = Fixture::new();
@@ -295,7 +297,7 @@ fn a_promise_is_told_at_once_and_repeated_after_the_timeout() {
     assert_eq!(fixture.system.status_messages_sent.get(), 3);
 }
 
-/// 03 §4.6: over-runs are dropped without a trace, under-runs keep their source alive.
+/// Over-runs and under-runs are counted, and do not move the high-water mark (03 §4.6).
 #[test]
 fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
     let mut fixture = Fixture::promised();
@@ -320,7 +322,7 @@ fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
     assert_eq!(fixture.system.over_runs.get(), 2);
 }
 
-/// 03 §1.11.2 rule 2: the whole datagram is judged, and nothing of a bad one is used.
+/// The whole datagram is validated, and no part of an invalid one is used (03 §1.11.2, rule 2).
 #[test]
 fn a_datagram_with_a_bad_second_frame_is_dropped_whole() {
     let mut fixture = Fixture::promised();
@@ -368,7 +370,8 @@ fn a_heartbeat_shows_what_is_missing() {
     assert!(!fixture.conductor.is_end_of_stream());
 }
 
-/// 03 §4.6.4, §4.12: the stream ends when each source that there is, or was added, says so, at the furthest of the ends.
+/// The stream ends once every source, including added destinations, has signalled the end. It ends
+/// at the furthest of their positions (03 §4.6.4, §4.12).
 #[test]
 fn the_stream_ends_when_every_source_says_so() {
     let mut fixture = Fixture::promised();
@@ -401,7 +404,8 @@ fn a_revoked_publication_ends_its_image_and_is_counted_once() {
     assert_eq!(fixture.system.images_revoked.get(), 1);
 }
 
-/// 03 §4.5: sources that were silent for 5 s are not answered; those that never spoke are not known.
+/// Status messages go neither to sources that have been silent for 5 s, nor to those whose address
+/// is still unknown (03 §4.5).
 #[test]
 fn only_live_sources_are_answered() {
     let mut fixture = Fixture::promised();
@@ -422,7 +426,8 @@ fn only_live_sources_are_answered() {
     assert_eq!(to(fixture.turn(5_000 * MS)), [source(SECOND)]);
 }
 
-/// 03 §4.5: one that was added with its control address is told at once, and forgotten when it says nothing.
+/// A destination with a control address gets status messages as soon as it is added, until it has
+/// been silent for the timeout (03 §4.5).
 #[test]
 fn an_added_source_is_told_where_the_stream_stands() {
     let mut fixture = Fixture::promised();
@@ -438,7 +443,7 @@ fn an_added_source_is_told_where_the_stream_stands() {
     assert_eq!(fixture.system.short_sends.get(), 0);
 }
 
-/// 03 §4.5: a SETUP counts as a sign of life, and as a frame.
+/// A SETUP keeps its source alive and counts it as an active transport (03 §4.5).
 #[test]
 fn a_setup_keeps_a_source_alive() {
     let mut fixture = Fixture::promised();
@@ -470,7 +475,8 @@ fn a_gap_is_asked_for_once() {
     assert_eq!(fixture.system.naks_sent.get(), 1);
 }
 
-/// 03 §4.8: an unreliable stream fills the gap instead, unless something has arrived there.
+/// An unreliable stream fills a gap instead of sending a NAK, unless data has arrived in the gap
+/// (03 §4.8).
 #[test]
 fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
     let mut fixture = Fixture::with(false);
@@ -498,11 +504,12 @@ fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
     assert_eq!(fixture.conductor.complete(), 256);
 }
 
-/// 03 §4.10: nothing is taken any more; every source hears why, each status message timeout.
+/// A rejected image accepts no data, and sends the reason to every source once per status message
+/// timeout (03 §4.10).
 #[test]
 fn a_rejected_image_says_why_and_takes_nothing() {
     let mut fixture = Fixture::promised();
-    // The longest there is, in whatever encoding.
+    // Use the longest possible reason, which need not be UTF-8.
     let reason = [0xE9; MAX_ERROR_TEXT_LENGTH];
     fixture.image.reject(reason.into(), MS);
     assert_eq!(fixture.data(0, &[32]), Received::Taken);
@@ -520,7 +527,7 @@ fn a_rejected_image_says_why_and_takes_nothing() {
     assert_eq!(fixture.system.errors_sent.get(), 2);
 }
 
-/// 03 §4.4.7: of two images of a session only the newer one speaks.
+/// If a session has two images, only the newer one sends frames (03 §4.4.7).
 #[test]
 fn an_image_that_was_replaced_is_silent() {
     let mut fixture = Fixture::promised();
@@ -529,7 +536,8 @@ fn an_image_that_was_replaced_is_silent() {
     assert!(fixture.turn(10 * SM_TIMEOUT).is_empty());
 }
 
-/// What finds the queue full is said in the next turn. With very many sources there is never room for two frames to each.
+/// A frame that does not fit in the send queue is sent in a later duty cycle. With very many
+/// sources, there is never room for two frames per source.
 #[test]
 fn a_promise_and_a_gap_that_find_no_room_are_kept() {
     let mut fixture = Fixture::promised();

@@ -5,9 +5,11 @@ use taranis_runtime::io::Run;
 
 use crate::frame::{DataDatagram, TermSpan};
 
-/// Adds to the span of a run's first datagram those of the next ones, as long as each goes on in the same stream where the one
-/// before it ended, in no more than `room` bytes altogether. Each is judged as if it had come alone; the first that is not such a
-/// one is left to whoever judges datagrams one by one.
+/// Extends the span of a run's first datagram over the following datagrams, as long as each
+/// continues the same stream contiguously and the total stays within `room` bytes.
+///
+/// Each datagram is validated as if it had arrived alone. The first one that does not qualify is
+/// left for the caller to process separately.
 pub(super) fn extend(
     first: &DataDatagram<'_>,
     span: TermSpan,
@@ -16,7 +18,7 @@ pub(super) fn extend(
 ) -> TermSpan {
     let begin = first.header();
     let mut whole = span;
-    // Behind padding, whose bytes do not travel, nothing can be copied in one piece.
+    // The body of a padding frame is not transmitted, so a single copy cannot extend past padding.
     while whole.length as usize == whole.copied {
         let Some(next) = run.behind(whole.copied).map(|rest| rest.first()) else {
             break;

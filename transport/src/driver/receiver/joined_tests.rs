@@ -1,4 +1,4 @@
-//! Datagrams that come joined make the image they would make one by one, whatever is among them.
+//! Tests that coalesced datagrams produce the same image as individual ones, whatever they contain.
 
 use proptest::prelude::*;
 use taranis_runtime::io::Run;
@@ -6,18 +6,18 @@ use taranis_runtime::io::Run;
 use super::image_tests::{FIRST, Fixture, datagram, source};
 use crate::frame::{DataDatagram, Heartbeat, StreamState};
 
-/// What comes next on the wire.
+/// The next event on the simulated wire.
 #[derive(Clone, Debug)]
 enum Next {
-    /// Datagrams of the stream, with a message of this length each.
+    /// `count` datagrams of the stream, each with one message of `length` bytes.
     Data { length: usize, count: usize },
-    /// One that is lost.
+    /// A datagram that is lost.
     Lost { length: usize },
-    /// One that was there before.
+    /// A duplicate of an earlier datagram.
     Again { back: usize },
-    /// One of the stream with a byte changed, and the stream goes on as if it had not been.
+    /// A datagram with one byte changed. The stream continues as if it were intact.
     Forged { length: usize, at: usize, byte: u8 },
-    /// A heartbeat, some frames ahead.
+    /// A heartbeat whose position is some frames ahead.
     Heartbeat { ahead: i64 },
 }
 
@@ -33,7 +33,7 @@ fn next() -> impl Strategy<Value = Next> {
     ]
 }
 
-/// The datagrams, in order of arrival.
+/// Returns the datagrams for a plan, in order of arrival.
 fn wire(plan: &[Next]) -> Vec<Vec<u8>> {
     let (mut position, mut wire) = (0, Vec::<Vec<u8>>::new());
     let mut frame = |length: usize| {
@@ -75,7 +75,8 @@ fn wire(plan: &[Next]) -> Vec<Vec<u8>> {
     wire
 }
 
-/// Neighbours joined as the kernel does it: equal lengths, the last may be shorter.
+/// Coalesces adjacent datagrams as the kernel does: all have the same length, except that the last
+/// may be shorter.
 fn joined(wire: &[Vec<u8>]) -> Vec<(Vec<u8>, usize)> {
     let mut runs: Vec<(Vec<u8>, usize)> = Vec::new();
     for datagram in wire {
@@ -94,7 +95,8 @@ fn joined(wire: &[Vec<u8>]) -> Vec<(Vec<u8>, usize)> {
 }
 
 impl Fixture {
-    /// As the receiver does it; how often a copy was made into the log at the most.
+    /// Processes a run as the receiver does, and returns the number of pieces that it was split
+    /// into.
     fn take(&mut self, bytes: &[u8], segment: usize) -> usize {
         let socket = self.socket();
         let from = source(FIRST);
@@ -134,7 +136,7 @@ proptest! {
             }
             prop_assert_eq!(together.seen(), alone.seen());
         }
-        // The window moves on, and everything comes once more.
+        // Advance the window, and deliver all datagrams again.
         for promise in promises {
             for fixture in [&mut together, &mut alone] {
                 fixture.promise(promise * 32);
@@ -152,7 +154,7 @@ proptest! {
     }
 }
 
-/// What belongs together is copied at once.
+/// Contiguous datagrams are inserted with a single copy.
 #[test]
 fn a_whole_run_of_a_stream_is_one_piece() {
     let plan = [
@@ -169,6 +171,6 @@ fn a_whole_run_of_a_stream_is_one_piece() {
     let runs = joined(&wire(&plan));
     assert_eq!(runs.len(), 1);
     assert_eq!(fixture.take(&runs[0].0, runs[0].1), 1);
-    // Another time they are duplicates, each by itself.
+    // The second time, the datagrams are duplicates and are handled individually.
     assert_eq!(fixture.take(&runs[0].0, runs[0].1), 21);
 }

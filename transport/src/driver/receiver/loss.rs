@@ -6,27 +6,28 @@ use taranis_runtime::cycle::Rng;
 
 use crate::{driver::image_state::Gap, log};
 
-/// A sender that does not hear is asked ever more seldom: after a sixteenth of the gap's age, so that no repair is later by more than that.
+/// The NAK retry interval grows to the gap's age divided by this value. An unresponsive sender thus
+/// gets ever fewer NAKs, and a repair is delayed by at most a sixteenth of the gap's age.
 const PAUSE_OF_AGE: i64 = 16;
 const PAUSE_MAX_NS: i64 = 100_000_000;
 
-/// How long a gap may be open before it is reported, and then reported again.
+/// The delay before a gap is first reported, and between repeated reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NakDelay {
-    /// At once: the gap is filled, not asked for.
+    /// No delay. The stream is unreliable, so gaps are filled instead of NAKed.
     None,
     Unicast {
         delay_ns: i64,
         retry_ns: i64,
     },
-    /// Spread over the group, so that one NAK serves all.
+    /// A random delay, so that one receiver's NAK usually serves the whole group.
     Multicast {
         max_backoff_ns: i64,
         group_size: u32,
     },
 }
 
-/// Follows the first gap of an image.
+/// A timer for the first gap of an image.
 #[derive(Debug)]
 pub(crate) struct LossDetector {
     delay: NakDelay,
@@ -50,12 +51,12 @@ impl LossDetector {
         }
     }
 
-    /// Whether the last scan found a gap that the one before had not.
+    /// Returns whether the last scan found a gap that the previous scan had not.
     pub(crate) fn has_found_loss(&self) -> bool {
         self.is_new
     }
 
-    /// Takes what a scan found; gives the gap to report now.
+    /// Records the result of a gap scan, and returns the gap if it is due to be reported.
     pub(crate) fn on_scan(
         &mut self,
         found: Option<log::Gap>,
@@ -93,7 +94,7 @@ impl LossDetector {
         is_due.then_some(gap)
     }
 
-    /// When a gap is to be reported, if there is one.
+    /// Returns the time at which the current gap, if any, is next reported.
     pub(crate) fn due_ns(&self) -> Option<i64> {
         self.active.map(|active| active.due_ns)
     }
@@ -119,7 +120,8 @@ impl NakDelay {
     }
 }
 
-/// The optimal multicast back-off: `uniform` in [0, 1) spread so that about one of the group answers early.
+/// Returns the optimal multicast back-off. It maps `uniform`, which is in `0.0..1.0`, to a delay
+/// such that about one receiver of the group sends its NAK early.
 fn backoff_ns(max_backoff_ns: i64, group_size: u32, uniform: f64) -> i64 {
     let longest = max_backoff_ns as f64;
     let lambda = f64::from(group_size).ln() + 1.0;
@@ -140,7 +142,8 @@ mod tests {
         })
     }
 
-    /// 03 §4.8: reported when the delay is over, again after the retry delay; another gap starts over.
+    /// A gap is reported after the delay and again after the retry delay. A different gap restarts
+    /// the timer (03 §4.8).
     #[test]
     fn a_gap_is_reported_after_its_delay_and_again_after_the_longer_one() {
         let mut rng = Rng::with_seed(1);

@@ -4,7 +4,7 @@
 //! ```text
 //!   datagrams ─► endpoint ─► dispatcher ─┬─ known session ──► image ─► term buffer, rcv-hwm
 //!                                        ├─ unknown ────────► asks for a SETUP
-//!                                        └─ SETUP ──────────► FromReceiver::CreateImage ─► conductor
+//!                                        └─ SETUP ─► FromReceiver::CreateImage ─► conductor
 //!   conductor ─window, gap (seqlocks)─► image ─► SM, NAK
 //! ```
 //!
@@ -54,21 +54,22 @@ use super::{
 };
 use crate::frame::{DataDatagram, Frame, Rttm, Setup};
 
-/// A round-trip measurement of any receiver.
+/// The receiver id that addresses an RTTM frame to all receivers.
 const ANY_RECEIVER: i64 = 0;
 
-/// The receiver agent.
+/// The driver's receiver agent, which inserts incoming data into images and sends status messages
+/// and NAKs.
 pub struct Receiver {
     queues: Queues<ToReceiver, FromReceiver>,
     endpoints: IdMap<Endpoint>,
     by_socket: BTreeMap<Socket, ReceiveEndpointId>,
     images: IdMap<Image>,
     closing: Vec<Closing>,
-    /// Room for datagrams with their time stamps, once an endpoint has asked for those.
+    /// The scratch buffer for timestamping datagrams, allocated once an endpoint needs it.
     stamped: Option<Vec<u8>>,
-    /// Images that one stream of an endpoint may have.
+    /// The maximum number of images per stream and endpoint.
     session_limit: usize,
-    /// Which image has its turn first.
+    /// The index of the image that is served first in the next duty cycle.
     first: usize,
     failures: SendFailures,
     system: ReceiverSystem,
@@ -77,12 +78,12 @@ pub struct Receiver {
     pub(super) tap: Tap,
 }
 
-/// Sockets that are being closed, and what to say when they are.
+/// Sockets that are being closed, and the endpoint or destination to report once they are.
 #[derive(Debug)]
 struct Closing {
     tickets: Vec<Ticket>,
     endpoint: ReceiveEndpointId,
-    /// `None`: the whole endpoint.
+    /// The destination's id, or `None` if the whole endpoint is closing.
     destination: Option<i64>,
 }
 
@@ -170,7 +171,8 @@ impl Receiver {
         self.endpoints.get(self.by_socket.get(&socket)?.0)?.stamps
     }
 
-    /// Takes the first datagram of a run, and with it those that go on where it ends; how many bytes they have.
+    /// Processes the first datagram of a coalesced run, together with any that continue it in the
+    /// term. Returns the number of bytes consumed.
     fn receive_first(&mut self, run: &Run<'_>, net: &mut NetOut, now_ns: i64) -> usize {
         let datagram = run.first();
         let taken = match Frame::decode(datagram.bytes) {
@@ -180,7 +182,7 @@ impl Receiver {
                 self.on_rttm(&rttm, &datagram, net, now_ns);
                 Received::Taken
             }
-            // Not for a receiver, or not supported: ignored, as Aeron does.
+            // As in Aeron, frames that are unsupported or not meant for a receiver are ignored.
             Ok(_) => Received::Taken,
             Err(_) => Received::Invalid,
         };
@@ -244,7 +246,8 @@ impl Receiver {
                 }
             }
             OnSetup::OverLimit => {
-                // They come with each SETUP: while the conductor has enough to read, they are left out.
+                // This error repeats with each SETUP, so drop it while the conductor's queue is
+                // full.
                 if self.queues.outbox.has_room_for_more() {
                     let stream_id = setup.stream_id;
                     let text = format!("exceeded session limit, stream-id={stream_id}");
@@ -252,7 +255,8 @@ impl Receiver {
                 }
             }
             OnSetup::Create if !self.queues.outbox.has_room_for_more() => {
-                // The conductor has as many to read as the queue holds: strangers name sessions. The next SETUP tries again.
+                // The conductor's queue is full. Do not buffer the request, because remote senders
+                // can invent any number of sessions. The next SETUP tries again.
                 endpoint
                     .dispatcher
                     .forget_init(setup.stream_id, setup.session_id);
@@ -285,7 +289,8 @@ impl Receiver {
         Received::Taken
     }
 
-    /// A sender measures the round trip, or answers a measurement of ours (03 §5.3).
+    /// Handles an RTTM frame, which is a sender's measurement request or the reply to this
+    /// receiver's request (03 §5.3).
     fn on_rttm(&mut self, rttm: &Rttm, datagram: &Datagram<'_>, net: &mut NetOut, now_ns: i64) {
         let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
         let Some((endpoint, source)) = found else {
@@ -308,15 +313,15 @@ impl Receiver {
         };
         let mut frame = [0; Rttm::LENGTH];
         if answer.encode(&mut frame).is_ok() {
-            // A measurement that finds the queue full is lost, like one on the wire.
+            // If the send queue is full, the reply is lost, as it could be on the network.
             endpoint
                 .destinations
                 .send(net, source.destination, &frame, source.reply);
         }
     }
 
-    /// Has the names looked up again that receivers announce themselves to in vain. What the conductor has no room for is told in the
-    /// next round.
+    /// Asks the conductor to re-resolve the control hostnames of silent destinations. If its queue
+    /// is full, they are reported in the next round.
     fn report_silence(&mut self, now_ns: i64) {
         if !self.rounds.is_due(now_ns) {
             return;
@@ -334,7 +339,7 @@ impl Receiver {
         }
     }
 
-    /// Status messages and NAKs of all images, beginning with another one each time.
+    /// Sends the status messages and NAKs of all images, rotating which image goes first.
     fn answer(&mut self, net: &mut NetOut, now_ns: i64) -> usize {
         let Self {
             endpoints,
@@ -344,7 +349,7 @@ impl Receiver {
             ..
         } = self;
         let mut work = 0;
-        // If the turn's queue fills up, the next turn starts behind the image that filled it.
+        // If the send queue fills up, the next duty cycle starts after the image that filled it.
         let mut next = None;
         let mut visit = |at: usize, image: &mut Image| {
             let had_room = net.remaining() > 0;
@@ -406,18 +411,18 @@ impl Agent for Receiver {
     }
 }
 
-/// Where a datagram came from, as the receiver answers it.
+/// The origin of a datagram, and the addresses for replies to it.
 #[derive(Clone, Copy, Debug)]
 struct Source {
-    /// The destination it came in on.
+    /// The registration id of the destination on which the datagram arrived.
     destination: i64,
-    /// Where an image's answers go.
+    /// The address for an image's control frames.
     control: SocketAddr,
-    /// Where everything else goes: back, or to the group.
+    /// The address for other replies: the datagram's source, or the multicast control address.
     reply: SocketAddr,
 }
 
-/// The endpoint a datagram came in on just now, and its source.
+/// Returns the endpoint on which a datagram arrived and its origin, and records the activity.
 fn endpoint_of<'e>(
     endpoints: &'e mut IdMap<Endpoint>,
     by_socket: &BTreeMap<Socket, ReceiveEndpointId>,
@@ -457,7 +462,8 @@ mod tests {
         }
     }
 
-    /// A receiver with one endpoint that wants a stream, the conductor's end of its queues, and the endpoint's socket.
+    /// Returns a receiver with one endpoint that subscribes to a stream, the conductor's end of its
+    /// queues, and the endpoint's socket.
     fn receiver() -> (Receiver, Queues<FromReceiver, ToReceiver>, Socket) {
         let (near, far) = queues();
         let words = Region::heap(16);
@@ -488,7 +494,7 @@ mod tests {
         }
     }
 
-    /// Clients can write to a log before the receiver has seen it.
+    /// A client can corrupt a log buffer before the receiver attaches to it.
     #[test]
     fn a_session_whose_log_was_spoilt_may_be_set_up_again() {
         let (mut receiver, near, socket) = receiver();
@@ -507,12 +513,14 @@ mod tests {
         assert!(is_asked());
     }
 
-    /// Strangers name sessions: what the conductor has no room for is not kept, and may come again.
+    /// Remote senders can invent sessions, so a SETUP that does not fit in the conductor's queue is
+    /// dropped. A repeated SETUP is accepted later.
     #[test]
     fn setups_are_forgotten_while_the_conductor_has_enough_to_read() {
         let (mut receiver, near, socket) = receiver();
         let datagram = datagram(socket);
-        // What else is to be said in the same turn is no reason.
+        // Another event that is buffered in the same duty cycle does not cause the SETUP to be
+        // dropped.
         receiver
             .queues
             .outbox

@@ -15,19 +15,19 @@ use crate::{
     log::{Cleaner, GapScanner, Rebuilt},
 };
 
-/// What an image starts with.
+/// The initial state and settings of an image's rebuild tracking.
 #[derive(Debug)]
 pub(crate) struct RebuildSettings {
     pub(crate) join_position: i64,
     pub(crate) congestion: Congestion,
-    /// How often a window is promised anew while it is used up. Datagrams that leave together fill a whole window at once, and a sender
-    /// that hears of room earlier stands still for less time.
+    /// The number of window updates per window of consumed data. A batch of datagrams can fill a
+    /// whole window at once, and earlier updates shorten the sender's stall.
     pub(crate) promises_per_window: i32,
-    /// Where old terms are to be zero all the same, as Aeron's are.
+    /// The cleaner, if old terms are to be zeroed as in Aeron.
     pub(crate) cleaner: Option<Cleaner>,
 }
 
-/// The conductor's side of an image's flow.
+/// The conductor's gap scanner and receiver window for one image.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     scanner: GapScanner,
@@ -35,7 +35,7 @@ pub(crate) struct Rebuild {
     promises_per_window: i32,
     congestion: Congestion,
     cleaner: Option<Cleaner>,
-    /// The sender is to hear of the next promise, however little is new.
+    /// Whether the next window update must be published, however small the change.
     is_urgent: bool,
 }
 
@@ -55,21 +55,23 @@ impl Rebuild {
         }
     }
 
-    /// How far the stream is complete, and the first gap behind.
+    /// Returns the end of the contiguous data after `from`, and the first gap beyond it.
     pub(crate) fn scan(&self, from: i64, high_water_mark: i64) -> Rebuilt {
         self.scanner.scan(from, high_water_mark)
     }
 
-    /// Follows the network with the window, where it is not static.
+    /// Lets congestion control adapt the window. A static window does not change.
     pub(crate) fn adapt(&mut self, slowest: i64, seen: Seen) {
         let has_moved = slowest > self.promised.position;
         self.is_urgent |= self.congestion.adapt(Seen { has_moved, ..seen });
     }
 
-    /// What to promise now that the slowest reader is at `slowest`.
+    /// Returns the position and window to advertise when the slowest subscriber is at `slowest`, or
+    /// `None` if the change is too small.
     pub(crate) fn promise(&mut self, slowest: i64) -> Option<Promise> {
         let window = self.congestion.window();
-        // A window that has grown is news, too: what was left of the old one may be too short for the next datagram.
+        // Window growth also counts as progress, because the rest of the old window may be too
+        // short for the next datagram.
         let before = self.promised.position + i64::from(self.promised.window);
         let step = i64::from(self.promised.window / self.promises_per_window);
         if !self.is_urgent && slowest + i64::from(window) <= before + step {
@@ -87,7 +89,7 @@ impl Rebuild {
         Some(self.promised)
     }
 
-    /// The window in force, in bytes.
+    /// Returns the current receiver window, in bytes.
     pub(crate) fn window(&self) -> i32 {
         self.congestion.window()
     }

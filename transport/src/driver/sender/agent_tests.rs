@@ -1,4 +1,5 @@
-//! The sender as an agent, in a simulated world: the test is the conductor, and a peer on another host.
+//! Tests of the sender agent in a simulation. The test plays the conductor and a peer on another
+//! host.
 
 use std::net::SocketAddr;
 
@@ -36,10 +37,10 @@ use crate::{
 const MS: u64 = 1_000_000;
 const ENDPOINT: SendEndpointId = SendEndpointId(3);
 const PUBLICATION: i64 = 42;
-/// Until the system tells that it has sent something: longer than the way to the peer.
+/// The delay until a send completes, which is longer than the latency to the peer.
 const COMPLETION: u64 = 5 * MS;
 
-/// Binds a socket, and gives it away.
+/// An agent that binds a socket and passes it to the test.
 struct Binder {
     local: SocketAddr,
     token: Channel<SocketToken>,
@@ -67,7 +68,7 @@ impl Agent for Binder {
     }
 }
 
-/// Sends what it is given to the sender, and gives away what it gets.
+/// An agent that sends the test's frames to the sender, and passes received frames to the test.
 struct Peer {
     binder: Binder,
     tokens: Receiver<SocketToken>,
@@ -241,7 +242,8 @@ impl Bench {
         self.queues.outbox.send(command);
     }
 
-    /// The next frame the peer gets that `wanted` makes something of.
+    /// Runs until the peer receives a frame for which `wanted` returns a value, and returns that
+    /// value.
     fn get<T>(&mut self, wanted: impl Fn(&Frame<'_>) -> Option<T>) -> T {
         let (at_peer, mut found) = (&self.at_peer, None);
         self.simulation
@@ -256,14 +258,14 @@ impl Bench {
         found.expect("it was found")
     }
 
-    /// What the sender tells within that time.
+    /// Runs for `ns`, and returns the events that the sender has sent to the conductor.
     fn told_within(&mut self, ns: u64) -> Vec<FromSender> {
         self.simulation.run_for(ns);
         assert!(self.simulation.take_faults().is_empty());
         self.queues.inbox.try_iter().collect()
     }
 
-    /// A receiver joins.
+    /// Connects a receiver by answering a SETUP with a status message.
     fn join(&mut self) {
         self.get(|frame| matches!(frame, Frame::Setup(_)).then_some(()));
         self.say(|out| status_message(77).encode(out));
@@ -320,7 +322,8 @@ fn publication(words: &Region) -> (Appender, SenderSeed) {
     (buffer.take_appender().unwrap(), seed)
 }
 
-/// A log is given back when the system has let go of its last byte, and a port when its socket is closed.
+/// A log buffer is released only after its last send has completed, and a port only after its
+/// socket is closed.
 #[test]
 fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
     let mut bench = Bench::new();
@@ -349,7 +352,8 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
     assert_eq!(bench.position.load_acquire(), 160);
 }
 
-/// Clients can write to a log before the sender has seen it: what the conductor made for it is given back all the same.
+/// A client can corrupt a log buffer before the sender attaches to it. The sender must still
+/// acknowledge the removal, so that the conductor frees the resources.
 #[test]
 fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
     let mut bench = Bench::new();
@@ -378,7 +382,7 @@ fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
     );
 }
 
-/// 03 §2.7: the answer to a round-trip measurement, on a socket that is not connected, too.
+/// Round-trip measurements are answered, even on an unconnected socket (03 §2.7).
 #[test]
 fn a_round_trip_is_answered_for_streams_that_are_known() {
     let mut bench = Bench::new();
@@ -400,7 +404,7 @@ fn a_round_trip_is_answered_for_streams_that_are_known() {
     assert_eq!(answer, Rttm { flags: 0, ..ask(2) });
 }
 
-/// 03 §2.7, §4.10: only the first error of a receiver that was live is reported.
+/// Only the first error from a live receiver is reported (03 §2.7, §4.10).
 #[test]
 fn an_error_of_a_live_receiver_is_reported_once() {
     let mut bench = Bench::new();
@@ -420,7 +424,8 @@ fn an_error_of_a_live_receiver_is_reported_once() {
     assert_eq!(report.destination_registration_id, -1);
 }
 
-/// A stranger who joins and complains in turns is heard no faster than the conductor reads.
+/// A remote host that repeatedly connects and sends errors cannot queue them faster than the
+/// conductor reads them.
 #[test]
 fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
     let mut bench = Bench::new();
@@ -438,7 +443,8 @@ fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
     assert_eq!(told, QUEUE_CAPACITY + 1);
 }
 
-/// Whose turn fills the queue has worked: its thread must not rest under load.
+/// A duty cycle that fills the send queue must report work, so that its thread does not idle under
+/// load.
 #[test]
 fn a_turn_that_fills_the_queue_counts_as_work() {
     let (_near, far) = queues();
@@ -498,7 +504,7 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
         while desk.net.remaining() > ROOM {
             desk.net.send_copy(socket, &[0], None).unwrap();
         }
-        // Each stream has a SETUP due in each turn.
+        // Each stream has a SETUP due in each duty cycle.
         let now = taranis_runtime::clock::Now {
             mono_ns: second * 1_000_000_000,
             epoch_ns: 0,
@@ -517,7 +523,7 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
     );
 }
 
-/// Any stranger can write port 0 into a datagram, and every send to it fails.
+/// Any remote host can use source port 0, and every send to that port fails.
 #[test]
 fn nobody_is_learned_who_listens_at_no_port() {
     let mut desk = HeldNet::new();

@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Sender {
-    /// Control frames that receivers sent.
+    /// Processes the control frames from receivers, and returns the number of datagrams.
     pub(super) fn receive(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let now_ns = cycle.now.mono_ns;
         let mut received = 0;
@@ -41,7 +41,7 @@ impl Sender {
                     self.on_response_setup(id, &setup);
                     true
                 }
-                // Not for a sender, or not supported: ignored, as Aeron does.
+                // As in Aeron, frames that are unsupported or not meant for a sender are ignored.
                 Ok(_) => true,
                 Err(_) => false,
             };
@@ -52,7 +52,7 @@ impl Sender {
         received
     }
 
-    /// Whether the message is valid.
+    /// Handles a status message, and returns whether it is valid.
     fn on_status_message(
         &mut self,
         endpoint_id: i64,
@@ -87,7 +87,7 @@ impl Sender {
             return true;
         };
         let responds = stream.settings.role == Role::Responses;
-        // Nobody listens at port 0, and every send to it fails.
+        // Port 0 is never a valid reply address, and every send to it fails.
         if responds && message.asks_for_setup() && from.port() != 0 {
             stream.audience = Audience::Only(from);
         }
@@ -105,7 +105,8 @@ impl Sender {
         true
     }
 
-    /// One that the conductor has no room for comes again.
+    /// Forwards an RSP_SETUP frame to the conductor. If the conductor's queue is full, the frame is
+    /// dropped, and the peer repeats it.
     fn on_response_setup(&mut self, endpoint_id: i64, setup: &ResponseSetup) {
         let key = (
             SendEndpointId(endpoint_id),
@@ -123,7 +124,7 @@ impl Sender {
         }
     }
 
-    /// Whether the NAK is valid; one of an unknown stream is not judged.
+    /// Handles a NAK, and returns whether it is valid. A NAK for an unknown stream counts as valid.
     fn on_nak(&mut self, endpoint_id: i64, nak: &Nak, now_ns: i64) -> bool {
         let key = (SendEndpointId(endpoint_id), nak.stream_id, nak.session_id);
         let id = self.index.get(&key);
@@ -151,7 +152,8 @@ impl Sender {
         else {
             return;
         };
-        // While the conductor has as many to read as the queue holds, the receiver stays one that counts: it says it again.
+        // If the conductor's queue is full, ignore the error and keep the receiver, which will
+        // repeat it.
         if !self.queues.outbox.has_room_for_more() || !stream.on_error(error.receiver_id) {
             return;
         }
@@ -171,7 +173,8 @@ impl Sender {
             .send(FromSender::PublicationError(Box::new(report)));
     }
 
-    /// A receiver measures the round trip; the answer goes where the stream goes, as in Aeron.
+    /// Answers a receiver's round-trip measurement. As in Aeron, the reply goes to the same
+    /// addresses as the stream's data.
     fn on_rttm(&mut self, endpoint_id: i64, rttm: &Rttm, net: &mut NetOut, now_ns: i64) {
         let Some(endpoint) = self.endpoints.get_mut(endpoint_id) else {
             return;
@@ -183,7 +186,7 @@ impl Sender {
         };
         let mut frame = [0; Rttm::LENGTH];
         if rttm.answer().encode(&mut frame).is_ok() {
-            // A measurement that finds the queue full is lost, like one on the wire.
+            // If the send queue is full, the reply is lost, as it could be on the network.
             let _ = endpoint.send_copy(net, &frame, stream.audience, now_ns, |_| {});
         }
     }

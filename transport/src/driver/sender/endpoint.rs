@@ -16,26 +16,26 @@ use crate::{
     frame::{StatusMessage, limits::DESTINATION_TIMEOUT_NS},
 };
 
-/// The sender's half of an endpoint.
+/// The sender's state for a send endpoint.
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) id: SendEndpointId,
     pub(super) socket: Socket,
     pub(super) group: bool,
     targets: Targets,
-    /// Publications on it.
+    /// The number of publications that use the endpoint.
     pub(super) streams: usize,
     pub(super) is_closing: bool,
 }
 
-/// Whom a publication's datagrams are for.
+/// The recipients of a publication's datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Audience {
-    /// Wherever its endpoint leads.
+    /// All destinations of the endpoint.
     Everybody,
-    /// Responses that were not asked for yet.
+    /// No recipient, for a response publication that no receiver has requested yet.
     Nobody,
-    /// Responses, each publication of which has a receiver of its own on the socket that they share.
+    /// One address. Response publications share a socket, but each has its own receiver.
     Only(SocketAddr),
 }
 
@@ -52,7 +52,8 @@ enum Targets {
 #[derive(Debug)]
 struct Destinations {
     list: Vec<Destination>,
-    /// Which one is served first next time: when the socket is full, it is not always the same that go short.
+    /// The index of the destination that is served first next time. It rotates, so that a full
+    /// socket buffer does not always affect the same destinations.
     first: usize,
     is_dynamic: bool,
     count: Option<Word64>,
@@ -60,17 +61,17 @@ struct Destinations {
 
 #[derive(Debug)]
 struct Destination {
-    /// −1 for one learned from a status message.
+    /// The registration id, or −1 for a destination learned from a status message.
     registration_id: i64,
     receiver_id: Option<i64>,
-    /// `None` until its name is known.
+    /// The address, or `None` if the hostname has not been resolved yet.
     address: Option<SocketAddr>,
-    /// Whether the address stands behind a name.
+    /// Whether the destination was given as a hostname.
     is_named: bool,
     heard_ns: i64,
 }
 
-/// A destination that was learned, not added.
+/// The registration id of destinations that were learned from status messages.
 const LEARNED: i64 = -1;
 
 impl Endpoint {
@@ -109,18 +110,19 @@ impl Endpoint {
         }
     }
 
-    /// Whether exactly one receiver listens, so that its end of stream is the stream's.
+    /// Returns whether the endpoint has exactly one receiver, whose end of stream then ends the
+    /// stream.
     pub(super) fn is_unicast(&self) -> bool {
         matches!(self.targets, Targets::One { .. }) && !self.group
     }
 
-    /// Whether one send reaches everybody.
+    /// Returns whether a single send reaches all receivers.
     pub(super) fn has_one_target(&self) -> bool {
         matches!(self.targets, Targets::One { .. })
     }
 
-    /// Stages a datagram, or several of `segment` bytes each, to an audience; gives each ticket to `flies`, and says how many there
-    /// are.
+    /// Queues a datagram, or several of `segment` bytes each, for every recipient. Passes each
+    /// send's ticket to `flies`, and returns the number of sends.
     pub(super) fn send(
         &mut self,
         net: &mut NetOut,
@@ -139,7 +141,7 @@ impl Endpoint {
         })
     }
 
-    /// Stages a small frame to an audience.
+    /// Queues a copy of a small frame for every recipient.
     pub(super) fn send_copy(
         &mut self,
         net: &mut NetOut,
@@ -154,7 +156,7 @@ impl Endpoint {
         })
     }
 
-    /// All or none: room for every destination is there before the first is staged.
+    /// Calls `send` for every recipient, or for none if the send queue lacks room for all of them.
     fn each(
         &mut self,
         audience: Audience,
@@ -192,7 +194,8 @@ impl Endpoint {
         }
     }
 
-    /// A status message keeps its destination alive, or makes one.
+    /// Refreshes the destination that sent a status message. In dynamic control mode, an unknown
+    /// source is added as a destination.
     pub(super) fn on_status_message(
         &mut self,
         message: &StatusMessage,
@@ -205,7 +208,8 @@ impl Endpoint {
         }
     }
 
-    /// Tells of names that lead to somebody who says nothing, or nowhere: that of its one target, or those of destinations.
+    /// Calls `tell` for each silent or unresolved peer whose hostname may need re-resolution. The
+    /// argument is the destination's id, or `None` for the endpoint's single target.
     pub(super) fn each_silent(&self, now_ns: i64, mut tell: impl FnMut(Option<i64>)) {
         match &self.targets {
             Targets::One {
@@ -228,7 +232,8 @@ impl Endpoint {
         }
     }
 
-    /// A name leads elsewhere. Whoever is there has time to speak before it is looked up again.
+    /// Changes a peer's address after re-resolution. The silence timer restarts, so that the new
+    /// peer can answer before the next lookup.
     pub(super) fn redirect(&mut self, destination: Option<i64>, to: SocketAddr, now_ns: i64) {
         match &mut self.targets {
             Targets::One {
@@ -244,7 +249,7 @@ impl Endpoint {
         }
     }
 
-    /// The registration id of the destination an error came from; −1 for none.
+    /// Returns the registration id of the destination that sent an error, or −1 if none matches.
     pub(super) fn destination_of(&self, receiver_id: i64, from: SocketAddr) -> i64 {
         match &self.targets {
             Targets::One { .. } => LEARNED,
@@ -258,7 +263,7 @@ impl Endpoint {
         }
     }
 
-    /// Adds a destination, for which the conductor has seen that there is room.
+    /// Adds a manual destination. The conductor has already checked the destination limit.
     pub(super) fn add_destination(
         &mut self,
         registration_id: i64,
@@ -294,15 +299,16 @@ impl Destinations {
             .iter()
             .position(|one| one.is_source(receiver_id, from));
         if known.is_none() && !self.is_dynamic {
-            // A receiver that was started again has another id.
+            // A restarted receiver has a new id, so match it by address.
             known = self.list.iter().position(|one| one.address == Some(from));
         }
         if let Some(known) = known.and_then(|at| self.list.get_mut(at)) {
             known.receiver_id = Some(receiver_id);
             known.heard_ns = now_ns;
         } else if self.is_dynamic && from.port() != 0 && self.list.len() < DESTINATIONS_MAX {
-            // Strangers that make themselves known can't fill the memory; one that finds no room speaks again. Nobody listens at
-            // port 0, and every send to it fails.
+            // The list is bounded so that remote hosts cannot exhaust memory. A receiver that finds
+            // it full retries with its next status message. Port 0 is excluded because every send
+            // to it fails.
             self.add(Destination {
                 registration_id: LEARNED,
                 receiver_id: Some(receiver_id),
@@ -318,7 +324,7 @@ impl Destinations {
         self.show_count();
     }
 
-    /// Everybody's address, as far as it is known, beginning with another one each time.
+    /// Returns the addresses of all resolved destinations, starting with a different one each time.
     fn in_rotation(&mut self) -> impl Iterator<Item = SocketAddr> {
         if self.first >= self.list.len() {
             self.first = 0;
@@ -328,7 +334,7 @@ impl Destinations {
         from.iter().chain(before).filter_map(|one| one.address)
     }
 
-    /// Learned destinations that were not heard of go; added ones stay.
+    /// Removes the learned destinations that have timed out. Manually added ones never expire.
     fn expire(&mut self, now_ns: i64) {
         let before = self.list.len();
         self.list.retain(|one| {
@@ -348,7 +354,8 @@ impl Destinations {
 }
 
 impl Destination {
-    /// A receiver is known by its id and port; before that, by its address.
+    /// Returns whether a frame came from this destination. It is matched by receiver id and port
+    /// once the id is known, and by address before that.
     fn is_source(&self, receiver_id: i64, from: SocketAddr) -> bool {
         match self.receiver_id {
             Some(known) => {

@@ -3,14 +3,14 @@
 
 use std::collections::VecDeque;
 
-/// Batches of one stream that may be in flight.
+/// The maximum number of in-flight batches per stream.
 pub(super) const IN_FLIGHT_MAX: usize = 64;
 
-/// The data batches of a stream that were staged, in order of position.
+/// The submitted data batches of a stream, in order of position.
 ///
-/// A batch is complete when all its sends are (one per destination). `snd-pos` is the end of the contiguous completed
-/// prefix. When one is refused, or only some of its datagrams are taken, it and all behind it are void: what follows is sent again
-/// from the position.
+/// A batch is complete when all of its sends are, one per destination. `snd-pos` is the end of the
+/// contiguous completed prefix. If a send fails or is partial, its batch and all later ones are
+/// discarded, and sending resumes from `snd-pos`.
 #[derive(Debug)]
 pub(super) struct Flights {
     batches: VecDeque<Batch>,
@@ -25,33 +25,35 @@ struct Batch {
     sends_left: usize,
 }
 
-/// Why a send flies: what its end means.
+/// The kind of an in-flight send, which determines how its completion is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flight {
-    /// A data batch of that many bytes.
+    /// A send of a data batch of `length` bytes.
     Data { batch: u64, length: usize },
-    /// Comes again.
+    /// A heartbeat. Heartbeats are periodic, so a failed one needs no handling.
     Heartbeat,
-    /// A set-up or a retransmission: a lost one is asked for again.
+    /// A SETUP or a retransmission. If it is lost, the receiver requests it again.
     Other,
 }
 
-/// What a completion came to.
+/// The effect of a completion on the sender position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Landed {
-    /// Nothing moves yet; or it belonged to a batch that is void.
+    /// The position does not change, because other sends are outstanding or the batch was
+    /// discarded.
     Waiting,
-    /// Everything before is sent.
+    /// Everything before this position has been sent.
     Upto(i64),
-    /// A send was refused: go on from the position, which moves to this one first, if there is one.
+    /// A send failed. Sending resumes from the sender position, which first advances to the given
+    /// position, if any.
     Refused(Option<i64>),
 }
 
-/// How much of a batch one of its sends took with it.
+/// The part of a batch that one send transmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sent {
     All,
-    /// The first datagrams, of that many bytes together.
+    /// Only the first datagrams, with this many bytes in total.
     Some(usize),
     None,
 }
@@ -72,12 +74,13 @@ impl Flights {
         self.batches.is_empty()
     }
 
-    /// The id under which the next batch's sends fly.
+    /// Returns the id that the next batch will have.
     pub(super) fn next_id(&self) -> u64 {
         self.next_id
     }
 
-    /// A batch of `sends` sends was staged; with none (nobody to send to) it counts as sent.
+    /// Records a batch that was submitted as `sends` sends. A batch without destinations counts as
+    /// sent.
     pub(super) fn staged(&mut self, (begin, end): (i64, i64), sends: usize) -> Landed {
         self.batches.push_back(Batch {
             id: self.next_id,
@@ -89,7 +92,7 @@ impl Flights {
         self.land()
     }
 
-    /// One send of a batch has ended.
+    /// Records the completion of one send of batch `id`.
     pub(super) fn ended(&mut self, id: u64, sent: Sent) -> Landed {
         let Some(at) = self.batches.iter().position(|batch| batch.id == id) else {
             return Landed::Waiting;
@@ -103,7 +106,8 @@ impl Flights {
             Sent::Some(bytes) => bytes as i64,
             Sent::None => 0,
         };
-        // A part counts only where all before it has landed, and nobody else waits for it.
+        // A partial send advances the position only if all earlier batches are complete and this
+        // batch has no other outstanding send.
         let counts = bytes > 0 && at == 0 && batch.sends_left == 1;
         let sent_to = counts.then(|| batch.begin + bytes);
         self.batches.clear();
@@ -148,7 +152,7 @@ mod tests {
         assert_eq!(flights.ended(2, Sent::All), Landed::Upto(100));
     }
 
-    /// The socket was full in the midst of a batch that had to be sent datagram by datagram.
+    /// The socket buffer fills up in the middle of a batch that is sent one datagram at a time.
     #[test]
     fn what_was_sent_of_a_refused_batch_counts_if_it_is_the_next_to_land() {
         let mut flights = Flights::new();

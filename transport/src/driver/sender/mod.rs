@@ -47,27 +47,28 @@ use super::{
     tap::Tap,
 };
 
-/// Commands taken in one turn.
+/// The maximum number of conductor commands executed per duty cycle.
 const COMMANDS_PER_TURN: usize = 4;
-/// Sends in flight of which room is kept for without allocating.
+/// The number of in-flight sends for which memory is preallocated.
 const FLIGHTS_RESERVED: usize = 4096;
-/// How long a sender that is to end goes on with what is left to be sent.
+/// The maximum time that a closing sender spends on sending the remaining data.
 const CLOSE_NS: i64 = 500_000_000;
 
-/// The sender agent.
+/// The driver's sender agent, which transmits network publications and handles status messages and
+/// NAKs.
 pub struct Sender {
     queues: Queues<ToSender, FromSender>,
     endpoints: IdMap<Endpoint>,
     by_socket: BTreeMap<Socket, SendEndpointId>,
     streams: IdMap<Stream>,
-    /// The streams' ids, for giving them turns in rotation.
+    /// The registration ids of the streams, in round-robin order.
     order: Vec<i64>,
-    /// Endpoint, stream and session of each stream.
+    /// The registration id of each stream, by endpoint, stream id and session id.
     index: BTreeMap<(SendEndpointId, i32, i32), i64>,
     flying: IdMap<InFlight>,
     closing: Vec<(Ticket, SendEndpointId)>,
     first: usize,
-    /// When it ends at the latest, once it is to end.
+    /// The deadline for shutdown, once closing has begun.
     ends_ns: Option<i64>,
     failures: SendFailures,
     system: SenderSystem,
@@ -80,8 +81,8 @@ pub struct Sender {
 struct InFlight {
     registration_id: i64,
     flight: Flight,
-    /// Whether a refused send is repeated. With several destinations a full socket hits one of them, which asks for what it
-    /// lost.
+    /// Whether a failed send is repeated. With several destinations it is not, because the failure
+    /// affects only one of them, which NAKs the lost data.
     is_repeated: bool,
 }
 
@@ -140,7 +141,8 @@ impl Sender {
         }
     }
 
-    /// How much of a send took place. Set-ups and retransmissions don't count as bytes sent (03 §2.1, §2.8).
+    /// Updates the counters for a completed send, and returns how much of it was transmitted.
+    /// SETUPs and retransmissions do not count as bytes sent (03 §2.1, §2.8).
     fn count_sent(&self, flight: Flight, outcome: &Outcome) -> Sent {
         let Outcome::Moved(bytes) = *outcome else {
             return Sent::None;
@@ -184,7 +186,8 @@ impl Sender {
             } => {
                 match self.streams.get_mut(registration_id) {
                     Some(stream) => stream.is_removed = true,
-                    // Its log could not be taken: the conductor waits for the answer all the same.
+                    // The sender could not attach to the log buffer, but the conductor still waits
+                    // for the acknowledgement.
                     None => self
                         .queues
                         .outbox
@@ -261,8 +264,8 @@ impl Sender {
         }
     }
 
-    /// Has the names looked up again that lead to somebody who says nothing. What the conductor has no room for is told in the next
-    /// round.
+    /// Asks the conductor to re-resolve the hostnames of silent peers. If its queue is full, they
+    /// are reported in the next round.
     fn report_silence(&mut self, now_ns: i64) {
         if !self.rounds.is_due(now_ns) {
             return;
@@ -280,9 +283,9 @@ impl Sender {
         }
     }
 
-    /// Gives each stream a turn, starting with another one each time. If the turn's queue fills up,
-    /// the next turn starts behind the stream that filled it, so that no stream starves.
-    /// Gives the sends staged.
+    /// Runs each stream's duty cycle, rotating which stream goes first, and returns the number of
+    /// queued sends. If the send queue fills up, the next duty cycle starts after the stream that
+    /// filled it, so that no stream starves.
     fn send(&mut self, net: &mut NetOut, wake: &mut Wake, now: Now) -> usize {
         let count = self.order.len();
         if self.first >= count {
@@ -304,7 +307,7 @@ impl Sender {
         room - net.remaining()
     }
 
-    /// Says when the stream's next turn must not be late, if so.
+    /// Runs one stream's duty cycle, and returns the deadline for its next one, if any.
     fn turn_of(&mut self, id: i64, net: &mut NetOut, now: Now) -> Option<i64> {
         let stream = self.streams.get_mut(id).filter(|one| !one.is_removed)?;
         let endpoint = self.endpoints.get_mut(stream.endpoint.0)?;
@@ -323,12 +326,13 @@ impl Sender {
             system: &self.system,
             epoch_ns: now.epoch_ns,
         };
-        // Full: it goes on in its next turn.
+        // If the send queue is full, the stream continues in the next duty cycle.
         let _ = stream.turn(endpoint, &mut out, now.mono_ns);
         stream.next_due_ns()
     }
 
-    /// Lets go of streams and endpoints that the conductor gave up and of which nothing is in flight any more.
+    /// Releases the streams and endpoints that the conductor has removed, once they have no sends
+    /// in flight.
     fn release(&mut self, cycle: &mut Cycle<'_>) {
         let Self {
             endpoints,
@@ -394,7 +398,8 @@ impl Agent for Sender {
         Ok(WorkStatus::Worked(work))
     }
 
-    /// A driver often ends right after its clients: what they left goes out first, and that it was the last.
+    /// Sends the remaining data and end-of-stream signals before shutdown, because a driver often
+    /// stops right after its clients.
     fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         let ends_ns = *self.ends_ns.get_or_insert_with(|| now_ns + CLOSE_NS);
@@ -409,7 +414,7 @@ impl Agent for Sender {
     }
 }
 
-/// A ticket as a key: unique among all that are in flight.
+/// Converts a ticket to a map key, which is unique among the in-flight sends.
 fn key(ticket: Ticket) -> i64 {
     ticket.to_bits().cast_signed()
 }

@@ -1,12 +1,13 @@
 //! Liveness tracking for the receivers of a publication (spec 03 §2.3.4, §2.7). It does no I/O, and
 //! the caller passes in the time.
 
-/// Receivers of which room is kept for without allocating.
+/// The number of receivers for which memory is preallocated.
 const RESERVED: usize = 64;
-/// Receivers that are told apart. Ids come from outside: beyond this they count as one of the crowd.
+/// The maximum number of tracked receivers. Receiver ids come from the network, so further
+/// receivers are not tracked individually.
 const LIMIT: usize = 1024;
 
-/// The receivers heard of lately, by id.
+/// The receivers that have recently sent a status message.
 #[derive(Debug)]
 pub(super) struct Receivers {
     list: Vec<Live>,
@@ -29,7 +30,7 @@ impl Receivers {
         self.list.is_empty()
     }
 
-    /// A receiver spoke.
+    /// Records a status message from receiver `id`.
     pub(super) fn heard(&mut self, id: i64, now_ns: i64) {
         if let Some(known) = self.list.iter_mut().find(|one| one.id == id) {
             known.heard_ns = now_ns;
@@ -41,14 +42,14 @@ impl Receivers {
         }
     }
 
-    /// A receiver left; whether it was known.
+    /// Removes a receiver, and returns whether it was tracked.
     pub(super) fn left(&mut self, id: i64) -> bool {
         let before = self.list.len();
         self.list.retain(|one| one.id != id);
         self.list.len() != before
     }
 
-    /// Forgets those not heard of for `timeout_ns`.
+    /// Removes the receivers that have been silent for `timeout_ns`.
     pub(super) fn expire(&mut self, timeout_ns: i64, now_ns: i64) {
         self.list
             .retain(|one| one.heard_ns.saturating_add(timeout_ns) > now_ns);

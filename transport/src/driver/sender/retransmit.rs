@@ -5,8 +5,9 @@ use std::ops::Range;
 
 /// The retransmissions of one publication.
 ///
-/// One that is due is sent piece by piece: the caller asks for what is [`due`](Self::due), sends some of it, and says how far
-/// it [`came`](Self::sent). So one long retransmission needs as many turns as it needs, and never holds up the other streams.
+/// A due retransmission is sent in pieces. The caller gets the remaining range from
+/// [`due`](Self::due), sends part of it, and reports its progress with [`sent`](Self::sent). A long
+/// retransmission thus spans several duty cycles and never stalls other streams.
 #[derive(Debug)]
 pub(super) struct Retransmits {
     actions: Vec<Action>,
@@ -15,37 +16,39 @@ pub(super) struct Retransmits {
     linger_ns: i64,
 }
 
-/// How many retransmissions may be under way.
+/// The number of retransmissions that may be in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Slots {
-    /// The one receiver asks for one thing at a time: the newest counts.
+    /// One, for unicast. The receiver NAKs one gap at a time, so a new NAK replaces the previous
+    /// one.
     One,
-    /// Receivers of a group ask for different things: what finds no slot is not answered.
+    /// This many, for a group whose receivers NAK different gaps. A NAK that finds no free slot is
+    /// dropped.
     Group(usize),
 }
 
 #[derive(Clone, Debug)]
 struct Action {
-    /// Positions that were asked for.
+    /// The range of positions that was NAKed.
     range: Range<i64>,
     state: State,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Until then.
+    /// Waiting until `due_ns`.
     Delayed { due_ns: i64 },
-    /// Everything before the position was sent.
+    /// In progress. Everything before `next` has been sent.
     Sending { next: i64 },
-    /// Sent; until then further NAKs for it are ignored.
+    /// Finished. Further NAKs for the range are ignored until `until_ns`.
     Lingering { until_ns: i64 },
 }
 
-/// What becomes of a NAK.
+/// The result of handling a NAK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnNak {
     Taken,
-    /// It is under way, or was just sent.
+    /// The range is empty, is already being retransmitted, or has just been retransmitted.
     Ignored,
     /// No slot was free.
     Overflow,
@@ -65,7 +68,7 @@ impl Retransmits {
         }
     }
 
-    /// Somebody misses the bytes at these positions.
+    /// Handles a NAK for a range of positions.
     pub(super) fn on_nak(&mut self, range: Range<i64>, now_ns: i64) -> OnNak {
         self.advance(now_ns);
         let is_under_way = |action: &Action| action.range.contains(&range.start);
@@ -88,7 +91,7 @@ impl Retransmits {
         OnNak::Taken
     }
 
-    /// When the next of those is due that are sent with a delay.
+    /// Returns the time at which the next delayed retransmission is due.
     pub(super) fn next_due_ns(&self) -> Option<i64> {
         let due = |action: &Action| match action.state {
             State::Delayed { due_ns } => Some(due_ns + 1),
@@ -97,7 +100,7 @@ impl Retransmits {
         self.actions.iter().filter_map(due).min()
     }
 
-    /// What is to be sent now, if anything.
+    /// Returns the retransmission to send now, if any.
     pub(super) fn due(&mut self, now_ns: i64) -> Option<Due> {
         self.advance(now_ns);
         self.actions.iter().find_map(|action| match action.state {
@@ -109,7 +112,8 @@ impl Retransmits {
         })
     }
 
-    /// Begins what was delayed long enough, and forgets what lingered long enough.
+    /// Starts the retransmissions whose delay has passed, and removes those that have finished
+    /// lingering.
     fn advance(&mut self, now_ns: i64) {
         self.actions.retain_mut(|action| match action.state {
             State::Delayed { due_ns } if now_ns > due_ns => {
@@ -122,7 +126,8 @@ impl Retransmits {
         });
     }
 
-    /// What was due is sent up to `position`; at its end it lingers.
+    /// Records that the due retransmission has been sent up to `position`. Once complete, it
+    /// lingers.
     pub(super) fn sent(&mut self, position: i64, now_ns: i64) {
         let until_ns = now_ns + self.linger_ns;
         let due = self
@@ -142,9 +147,9 @@ impl Retransmits {
 /// A retransmission that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Due {
-    /// What is still to be sent of it.
+    /// The range of positions that remains to be sent.
     pub(super) range: Range<i64>,
-    /// Whether nothing of it was sent yet.
+    /// Whether nothing of the retransmission has been sent yet.
     pub(super) is_begin: bool,
 }
 
@@ -156,7 +161,8 @@ mod tests {
         retransmits.due(now_ns).map(|due| due.range)
     }
 
-    /// 03 §2.8: sent at once; repeated NAKs are ignored while it lingers; another one takes the unicast slot.
+    /// A NAK is answered immediately, repeats are ignored during the linger time, and a different
+    /// NAK takes over the unicast slot (03 §2.8).
     #[test]
     fn a_unicast_nak_is_answered_at_once_and_not_again_while_it_lingers() {
         let mut retransmits = Retransmits::new(Slots::One, 0, 100);
@@ -185,7 +191,7 @@ mod tests {
         };
         assert_eq!(retransmits.due(5), Some(left));
         assert_eq!(retransmits.on_nak(0..32, 5), OnNak::Ignored);
-        // Padding may lead past what was asked for.
+        // Padding can take the position beyond the NAKed range.
         retransmits.sent(1_300, 5);
         assert_eq!(due(&mut retransmits, 6), None);
     }
@@ -207,7 +213,7 @@ mod tests {
         assert_eq!(retransmits.on_nak(64..96, 112), OnNak::Taken);
     }
 
-    /// A group of one slot is no unicast stream: another receiver's retransmission is not thrown away.
+    /// Unlike unicast, a group with one slot does not discard another receiver's retransmission.
     #[test]
     fn a_group_with_one_slot_does_not_drop_what_is_under_way() {
         let mut retransmits = Retransmits::new(Slots::Group(1), 10, 100);

@@ -8,35 +8,35 @@
 
 use crate::log::{Available, Scanner};
 
-/// Datagrams that one send takes.
+/// The maximum number of datagrams in one send.
 const SEGMENTS_MAX: i32 = 64;
-/// Bytes that one send takes: what an IPv4 datagram may hold, and a little less.
+/// The maximum number of bytes in one send, slightly below the limit of an IPv4 datagram.
 const BYTES_MAX: i32 = 65_000;
-/// Datagrams that are cut while the first line of a later one is fetched.
+/// The number of datagrams by which the prefetch runs ahead of the scan.
 const DATAGRAMS_AHEAD: i32 = 4;
 
-/// The datagrams of one send.
+/// A sequence of datagrams that is transmitted in one send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Run {
-    /// Bytes of them all.
+    /// The total length of the datagrams, in bytes.
     pub(super) length: i32,
-    /// Bytes of padding behind them, which the stream moves on by but which are not sent.
+    /// The bytes of padding after the datagrams, which advance the position but are not sent.
     pub(super) padding: i32,
-    /// Length of each but the last; `None` for a single one.
+    /// The length of every datagram but the last, or `None` if there is only one datagram.
     pub(super) segment: Option<u16>,
 }
 
-/// What there is to be sent from a position on.
+/// The result of scanning the log for data to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     Nothing,
-    /// The first frame needs more than the window leaves.
+    /// The first frame does not fit in the remaining window.
     TooLong,
     Run(Run),
 }
 
 impl Run {
-    /// Bytes that the stream moves on by.
+    /// Returns the number of bytes by which the run advances the position.
     pub(super) fn room(&self) -> i64 {
         i64::from(self.length) + i64::from(self.padding)
     }
@@ -47,8 +47,8 @@ impl Run {
     }
 }
 
-/// Cuts the next run from `position` on: datagrams of at most `mtu` bytes, at most `datagrams_max` of them, together no more than
-/// `window`. They are of one term.
+/// Returns the next run from `position`. It has at most `datagrams_max` datagrams of at most `mtu`
+/// bytes each, totals at most `window` bytes, and stays within one term.
 pub(super) fn cut(
     scanner: &Scanner,
     position: i64,
@@ -66,8 +66,8 @@ pub(super) fn cut(
         padding,
         segment: None,
     };
-    // A frame that fits into less than half an MTU, and came after the first datagram was cut, would have had room in it: it is not
-    // worth a datagram as short as that one.
+    // The first datagram sets the segment length. If it is half an MTU or less, the run ends with
+    // it, because later frames are better sent in full-length datagrams.
     let is_worth_it = length > mtu / 2;
     let bytes_max = window.min(BYTES_MAX);
     let datagrams_max = datagrams_max.min(SEGMENTS_MAX);
@@ -91,7 +91,7 @@ pub(super) fn cut(
         };
         run.length += next;
         run.padding = padding;
-        // At most 65,000.
+        // `length` is at most 65,000, so the cast is lossless.
         run.segment = Some(length as u16);
         last = next;
     }
@@ -123,7 +123,8 @@ mod tests {
         (log.scanner(), log.take_appender().unwrap())
     }
 
-    /// Positions and lengths of the datagrams of all runs up to `end`, and the number of runs. Checks what a send demands.
+    /// Returns the position and length of every datagram up to `end`, and the number of runs.
+    /// Asserts that each run is valid for a single send.
     fn cut_all(scanner: &Scanner, end: i64, window: i64) -> (Vec<(i64, i32)>, usize) {
         let (mut position, mut runs, mut datagrams) = (0, 0, Vec::new());
         while position < end {
@@ -145,7 +146,7 @@ mod tests {
         (datagrams, runs)
     }
 
-    /// The obvious way: one datagram after the other, each with as many frames as fit.
+    /// The reference algorithm, which fills one datagram after another with as many frames as fit.
     fn one_by_one(scanner: &Scanner, end: i64) -> Vec<(i64, i32)> {
         let (mut position, mut datagrams) = (0, Vec::new());
         while position < end {
@@ -165,8 +166,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
-        /// Equal messages leave in the datagrams they would leave in alone, in far fewer sends. But for a term's end: padding may
-        /// need a datagram of its own.
+        /// Messages of equal length produce the same datagrams as without batching, in far fewer
+        /// sends. The exception is the end of a term, where padding may need its own datagram.
         #[test]
         fn equal_messages_leave_in_the_same_datagrams(length in 0_usize..2_000, count in 1_usize..60) {
             let (scanner, mut appender) = log();
@@ -180,12 +181,12 @@ mod tests {
             if length <= 1_376 {
                 let inside = |all: Vec<_>| all.into_iter().filter(is_inside).collect::<Vec<_>>();
                 prop_assert_eq!(inside(datagrams), inside(expected));
-                // One for each term, and for what the 65,000 bytes cut off there.
+                // Allow one run per term, and one for the remainder beyond the 65,000-byte limit.
                 prop_assert!(runs <= 1 + 2 * (end as usize / TERM as usize + 1));
             }
         }
 
-        /// Whatever the messages and the window: whole frames, none left out, none twice.
+        /// For any messages and window, datagrams hold whole frames, with none omitted or repeated.
         #[test]
         fn datagrams_hold_whole_frames_without_a_gap(
             lengths in prop::collection::vec(0_usize..1_377, 1..80),
@@ -199,7 +200,7 @@ mod tests {
             let (datagrams, _) = cut_all(&scanner, end, window);
             for (at, (position, length)) in datagrams.iter().enumerate() {
                 prop_assert!(*length <= MTU);
-                // A scan of just that length finds frames that fill it.
+                // A scan of exactly that length finds frames that fill the datagram.
                 let found = scanner.scan(*position, *length);
                 let Available::Bytes { length: filled, padding } = found else {
                     panic!("{found:?}");
@@ -211,7 +212,7 @@ mod tests {
         }
     }
 
-    /// Of messages of any length at least every second datagram saves its send.
+    /// With messages of random length, most sends still carry two datagrams.
     #[test]
     fn messages_of_any_length_leave_in_pairs() {
         let (scanner, mut appender) = log();

@@ -1,4 +1,4 @@
-//! One publication's turns, with the sends held by the test.
+//! Tests of one publication's duty cycle in the sender, with its sends captured by the test.
 
 use std::net::SocketAddr;
 
@@ -38,7 +38,7 @@ const MS: i64 = 1_000_000;
 const WINDOW: i32 = 16 * 1024;
 const RECEIVER: i64 = 77;
 
-/// A publication, its half at the sender, and the sends that it staged.
+/// A publication, the sender's state for it, and the sends that it has queued.
 struct Fixture {
     desk: HeldNet,
     endpoint: Endpoint,
@@ -84,7 +84,7 @@ impl Fixture {
         Self::with(one(), settings(), 0)
     }
 
-    /// A stream that a receiver has joined.
+    /// Returns a stream with one connected receiver.
     fn connected() -> Self {
         let mut fixture = Self::new();
         fixture.turn(0);
@@ -153,7 +153,7 @@ impl Fixture {
         self.desk.take_sends()
     }
 
-    /// A turn whose sends all take place.
+    /// Runs one duty cycle, and completes all of its sends successfully.
     fn sent_turn(&mut self, now_ns: i64) -> Vec<HeldSend> {
         let sends = self.turn(now_ns);
         self.land(&sends, true);
@@ -168,7 +168,7 @@ impl Fixture {
         }
     }
 
-    /// A status message of the one receiver.
+    /// Delivers a status message from the receiver.
     fn hear(&mut self, flags: u8, position: i64, now_ns: i64) {
         let message = message(flags, position);
         self.stream.on_status_message(&message, true, now_ns);
@@ -230,7 +230,7 @@ fn heartbeats(sends: &[HeldSend]) -> Vec<StreamState> {
     data.filter_map(|data| data.stream_state()).collect()
 }
 
-/// Term offsets of the data datagrams, with their lengths.
+/// Returns the term offset and length of each data datagram.
 fn data(sends: &[HeldSend]) -> Vec<(i32, usize)> {
     let datagrams = sends.iter().flat_map(HeldSend::datagrams);
     let data = datagrams.filter_map(|datagram| DataDatagram::decode(datagram).ok());
@@ -239,7 +239,8 @@ fn data(sends: &[HeldSend]) -> Vec<(i32, usize)> {
         .collect()
 }
 
-/// 03 §2.4: set-ups until the first status message, the later the farther apart, up to 100 ms; then only when asked for.
+/// SETUPs repeat until the first status message, at intervals that grow to 100 ms. After that they
+/// are sent only on request (03 §2.4).
 #[test]
 fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
     let mut fixture = Fixture::new();
@@ -266,7 +267,7 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
     );
 }
 
-/// Who subscribes a moment behind the first receiver has its image before data flow.
+/// A receiver that subscribes just after the first one gets its image before data flows.
 #[test]
 fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
     let mut fixture = Fixture::with((one().0, true), settings(), 0);
@@ -286,7 +287,8 @@ fn an_ended_stream_gives_no_setups_away() {
     assert!(setups(&fixture.sent_turn(200 * MS)).is_empty());
 }
 
-/// 03 §2.5: as many whole frames as fit the MTU and the window; the position moves when the system has taken them.
+/// Datagrams hold as many whole frames as fit the MTU and the window. The position advances only
+/// when the sends complete (03 §2.5).
 #[test]
 fn the_position_moves_with_completions_and_never_before() {
     let mut fixture = Fixture::connected();
@@ -321,7 +323,7 @@ fn what_was_refused_is_sent_again_from_the_first_not_sent() {
     assert_eq!(fixture.position(), 3_840);
 }
 
-/// A socket that takes no joined datagrams may be full in the midst of them.
+/// A socket without segmentation offload can fill up in the middle of a batch.
 #[test]
 fn what_was_left_of_a_send_is_sent_again() {
     let mut fixture = Fixture::connected();
@@ -336,7 +338,8 @@ fn what_was_left_of_a_send_is_sent_again() {
     assert_eq!(fixture.position(), 3_840);
 }
 
-/// 03 §2.5.1: a frame that does not fit the window waits, counted once; heartbeats keep flowing.
+/// A frame that does not fit the window waits and is counted once, while heartbeats continue
+/// (03 §2.5.1).
 #[test]
 fn the_window_holds_the_stream_and_is_counted_once() {
     let mut fixture = Fixture::connected();
@@ -361,7 +364,7 @@ fn a_frame_longer_than_what_is_left_of_the_window_waits() {
     fixture.publish(1, 1_300);
     let mut narrow = message(0, 0);
     narrow.receiver_window = 1_024;
-    // The limit never goes back, so this one is a stream of its own.
+    // The limit never decreases, so the narrow window needs a separate stream.
     let mut fresh = Fixture::new();
     fresh.publish(1, 1_300);
     fresh.stream.on_status_message(&narrow, true, 0);
@@ -376,7 +379,7 @@ fn padding_travels_as_its_header_and_the_position_moves_past_it() {
     fixture.sent_turn(0);
     fixture.hear(0, start, 0);
     fixture.publish(1, 400);
-    // The second finds no room in the term.
+    // The second message does not fit in the term.
     assert!(fixture.appender.offer(&[1; 800], i64::MAX).is_err());
     fixture.publish(1, 800);
     let sends = fixture.sent_turn(0);
@@ -384,7 +387,7 @@ fn padding_travels_as_its_header_and_the_position_moves_past_it() {
     assert_eq!(fixture.position(), i64::from(TERM) + 832);
 }
 
-/// 03 §2.6: what heartbeats say, and that they wait for what is in flight.
+/// Heartbeats carry the state of the stream, and wait for in-flight data (03 §2.6).
 #[test]
 fn heartbeats_say_how_the_stream_stands() {
     let mut fixture = Fixture::connected();
@@ -412,7 +415,7 @@ fn heartbeats_say_how_the_stream_stands() {
     assert_eq!(fixture.system.heartbeats_sent.get(), 3);
 }
 
-/// 03 §2.7.1, as widened in 1.52.3; both bounds belong to it.
+/// The accepted range is that of Aeron 1.52.3, and includes both bounds (03 §2.7.1).
 #[test]
 fn a_status_message_counts_from_half_a_term_behind_to_one_and_a_half_ahead() {
     let half = i64::from(TERM / 2);
@@ -490,7 +493,7 @@ fn a_nak_for_nothing_for_a_part_of_a_frame_or_beyond_what_was_sent_is_not_answer
     assert_eq!(fixture.system.retransmits_sent.get(), 0);
 }
 
-/// 03 §2.8: the log may be cleaned there at any moment.
+/// Data that has left the retransmission window can be cleaned at any moment (03 §2.8).
 #[test]
 fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
     let delayed = SenderSettings {
@@ -514,7 +517,7 @@ fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
     }
 }
 
-/// A long retransmission takes several turns, and new data goes out beside it.
+/// A long retransmission spans several duty cycles, and new data is sent alongside it.
 #[test]
 fn a_long_retransmission_does_not_hold_the_stream_up() {
     let mut fixture = Fixture::connected();
@@ -547,7 +550,7 @@ fn a_refused_multicast_send_is_repeated() {
     assert!(!endpoint(SendTarget::Dynamic, true).has_one_target());
 }
 
-/// 03 §2.11: without anybody to send to, the stream goes on as far as it may.
+/// Without destinations, the position still advances up to the sender limit (03 §2.11).
 #[test]
 fn a_stream_without_destinations_goes_on() {
     let mut fixture = Fixture::with((SendTarget::Manual, true), settings(), 0);
@@ -565,7 +568,7 @@ fn a_stream_without_destinations_goes_on() {
     assert_eq!(sends[0].to, Some(destination));
 }
 
-/// 03 §2.3.4: spies stand in for receivers; a position that no spy can have is not followed.
+/// Spies simulate a connection, but an impossible spy position is ignored (03 §2.3.4).
 #[test]
 fn spies_alone_move_the_stream_but_not_anywhere() {
     let settings = SenderSettings {
@@ -586,7 +589,7 @@ fn spies_alone_move_the_stream_but_not_anywhere() {
     }
 }
 
-/// Clients can write to every counter: what they write there leads nowhere.
+/// Clients can write to every counter, so the sender must not rely on counter values.
 #[test]
 fn a_scribbled_position_counter_does_not_lead_the_sender_astray() {
     let mut fixture = Fixture::connected();

@@ -27,12 +27,13 @@ use crate::{
     log::{Available, LogBuffer, LogError, Scanner, Shape, Status},
 };
 
-/// Sends of one publication in one turn, so that no publication starves the others.
+/// The maximum number of data sends per publication and duty cycle, so that no publication starves
+/// the others.
 const SENDS_PER_TURN: usize = 16;
-/// Bytes after which its turn ends.
+/// The number of bytes after which a publication stops sending for the current duty cycle.
 const BYTES_PER_TURN: i64 = 128 * 1024;
 
-/// One network publication as the sender sees it.
+/// The sender's state for one network publication.
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -56,38 +57,42 @@ pub(super) struct Stream {
     flights: Flights,
     stamps: Option<SendStamps>,
     events: StreamLog,
-    /// `snd-pos` and `snd-lmt`: kept here, because anybody may write to the counters that show them.
+    /// The sender position and limit. The `snd-pos` and `snd-lmt` counters are only copies, because
+    /// any client can write to them.
     position: i64,
     limit: i64,
-    /// Where the next datagram begins; everything from `snd-pos` to here is in flight.
+    /// The position of the next datagram. Everything from `snd-pos` up to it is in flight.
     next: i64,
-    /// Sends of any kind whose end is not known yet: while there are some, the log is in use.
+    /// The number of sends of any kind that have not completed. The log buffer is in use until it
+    /// is 0.
     pub(super) outstanding: usize,
     receivers: Receivers,
     pub(super) was_connected: bool,
     setup_is_asked: bool,
     last_setup_ns: i64,
     begun_ns: i64,
-    /// Set-ups go out until then, whoever has answered.
+    /// The time until which a group's SETUPs continue, even if a receiver has already answered.
     gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,
     is_end_told: bool,
     counts_limits: bool,
-    /// The driver ends: nothing comes behind what is in the log.
+    /// Whether the driver is shutting down, so that no more data follows what is in the log.
     pub(super) is_last: bool,
-    /// The conductor asked to let go of it.
+    /// Whether the conductor has asked the sender to release the publication.
     pub(super) is_removed: bool,
 }
 
-/// Between the first set-ups of a stream: later ones have longer pauses, up to Aeron's.
+/// The pause between a stream's first SETUPs. Later pauses grow to Aeron's interval.
 const FIRST_SETUP_PAUSE_NS: i64 = 2_000_000;
-/// For how long a group's receivers are taken to be on their way, as followers are after an election; and the pause between set-ups meanwhile.
+/// How long a new group publication expects more receivers to arrive, as followers do after an
+/// election, and the pause between SETUPs during that time.
 const GATHERING_NS: i64 = 8_000_000;
 const GATHERING_PAUSE_NS: i64 = 400_000;
 
 impl Stream {
-    /// Takes a publication over; `group`: it has, or may have, several receivers.
+    /// Creates the sender's state for a publication. `group` is whether it may have several
+    /// receivers.
     pub(super) fn new(seed: SenderSeed, group: bool, now_ns: i64) -> Result<Self, LogError> {
         let log = LogBuffer::attach(seed.log)?;
         let constants = log.constants();
@@ -130,7 +135,7 @@ impl Stream {
             receivers: Receivers::new(),
             was_connected: false,
             setup_is_asked: false,
-            // The first turn sends a SETUP.
+            // The first duty cycle sends a SETUP.
             last_setup_ns: now_ns - SETUP_INTERVAL_NS - 1,
             begun_ns: now_ns,
             gathers_until_ns: if group {
@@ -152,9 +157,11 @@ impl Stream {
         self.flow.log_to(&self.events);
     }
 
-    /// One turn: set-up, retransmissions, data, or else heartbeat and idle flow control.
+    /// Runs the publication's duty cycle: SETUP, retransmissions and data or, if there is no data,
+    /// a heartbeat and idle flow control.
     ///
-    /// Retransmissions come first: somebody's stream stands still until they are there, and they are bounded.
+    /// Retransmissions precede new data, because a receiver is stalled until they arrive and their
+    /// amount is bounded.
     pub(super) fn turn(
         &mut self,
         endpoint: &mut Endpoint,
@@ -172,7 +179,8 @@ impl Stream {
         Ok(())
     }
 
-    /// When its next turn must not be late, if so: a receiver waits for its first SETUP, or for what it missed.
+    /// Returns the deadline for the next duty cycle, if an early SETUP or a delayed retransmission
+    /// is pending.
     pub(super) fn next_due_ns(&self) -> Option<i64> {
         let pause_ns = self.wants_setup().then(|| self.setup_pause_ns());
         let setup_ns = pause_ns
@@ -189,12 +197,15 @@ impl Stream {
             && self.audience != Audience::Nobody
     }
 
-    /// Who comes behind the first receiver would otherwise learn of the stream by its first data, and miss those.
+    /// Returns whether a new group publication is still in its initial burst of SETUPs. Without it,
+    /// a receiver that arrives just after the first one would discover the stream only from its
+    /// first data, and would miss that data.
     fn gathers(&self) -> bool {
         self.last_setup_ns < self.gathers_until_ns
     }
 
-    /// A receiver that comes a little after the stream is not kept waiting for long.
+    /// Returns the pause before the next SETUP. It starts short, so that a receiver that appears
+    /// just after the stream connects quickly.
     fn setup_pause_ns(&self) -> i64 {
         if self.gathers() {
             return GATHERING_PAUSE_NS;
@@ -203,8 +214,9 @@ impl Stream {
         pause_ns.clamp(FIRST_SETUP_PAUSE_NS, SETUP_INTERVAL_NS)
     }
 
-    /// Whether a stream whose driver ends has nothing more to say, or nobody to say it to. Who is told of the end may miss something
-    /// before it, and leaves when that is there.
+    /// Returns whether the stream has nothing left to send during shutdown, or no receiver to send
+    /// it to. After signalling the end it waits for the receivers to leave, because they may still
+    /// NAK.
     pub(super) fn is_over(&self) -> bool {
         let has_told = if self.settings.signal_eos {
             self.is_end_told && self.receivers.is_empty()
@@ -234,7 +246,7 @@ impl Stream {
         *self.scanner.shape()
     }
 
-    /// The end of a send; what was not sent has to be repeated.
+    /// Handles the completion of a send. Data that was not transmitted is sent again.
     pub(super) fn landed(&mut self, flight: Flight, sent: Sent) {
         self.outstanding -= 1;
         let Flight::Data { batch, .. } = flight else {
@@ -292,7 +304,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Datagrams straight out of the term buffer, as far as the window and the turn allow (03 §2.5); whether there were any.
+    /// Sends datagrams directly from the term buffer, as far as the window and the limits per duty
+    /// cycle allow (03 §2.5). Returns whether anything was sent.
     fn send_data(
         &mut self,
         endpoint: &mut Endpoint,
@@ -336,7 +349,8 @@ impl Stream {
         Ok(self.next > begin)
     }
 
-    /// Stages a run that begins at `position`, once for each destination; how often that is.
+    /// Queues the run that begins at `position` once per destination, and returns the number of
+    /// sends.
     fn send_run(
         &mut self,
         run: Run,
@@ -363,7 +377,8 @@ impl Stream {
         Ok(sends)
     }
 
-    /// The sender is at its limit: counted once until it moves again.
+    /// Counts a back pressure event if the sender is at its limit, but only once until it sends
+    /// again.
     fn note_limit(&mut self, is_at_limit: bool, system: &SenderSystem) {
         if self.counts_limits && is_at_limit {
             self.counters.back_pressure.add_release(1);
@@ -378,7 +393,8 @@ impl Stream {
         out: &mut Out<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
-        // The end waits for no heartbeat: a driver whose clients have ended may end next, and followers of a log need not miss it.
+        // End of stream does not wait for the next regular heartbeat. A driver may stop right after
+        // its clients, and the followers of a log should not miss the end.
         let has_ended = self.settings.signal_eos
             && (self.state.is_end_of_stream() || (self.is_last && self.is_all_sent()));
         let is_news = has_ended
@@ -432,7 +448,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Nothing was sent in this turn (03 §2.3.4).
+    /// Updates flow control and receiver liveness in a duty cycle that sent no data (03 §2.3.4).
     fn idle(&mut self, now_ns: i64) {
         if let Some(position) = self.spied_to() {
             self.move_to(position);
@@ -446,8 +462,8 @@ impl Stream {
         self.show_receivers();
     }
 
-    /// How far spies have read, where they stand in for receivers. Their positions are counters that clients write: one that
-    /// can't be is not followed.
+    /// Returns the position of the furthest spy, if spies simulate the connection. Clients write
+    /// spy positions, so an impossible value is ignored.
     fn spied_to(&self) -> Option<i64> {
         let stands_in = self.settings.spies_simulate_connection
             && self.receivers.is_empty()
@@ -468,7 +484,8 @@ impl Stream {
         }
     }
 
-    /// Whether a status message speaks of a position near the sender's (03 §2.7.1, as widened in 1.52.3).
+    /// Returns whether a status message reports a position near the sender position (03 §2.7.1,
+    /// with the wider range of Aeron 1.52.3).
     pub(super) fn is_plausible(&self, message: &StatusMessage) -> bool {
         let Some(consumed) = self.consumed(message) else {
             return false;
@@ -524,7 +541,7 @@ impl Stream {
         }
     }
 
-    /// A receiver rejected the stream; whether it was one that counted.
+    /// Handles a receiver's rejection of the stream, and returns whether that receiver was live.
     pub(super) fn on_error(&mut self, receiver_id: i64) -> bool {
         self.flow.on_error(receiver_id);
         let was_live = self.receivers.left(receiver_id);
@@ -533,11 +550,12 @@ impl Stream {
     }
 }
 
-/// Where a stream's turn leaves what it sends: the network, the book of flights, and the counters.
+/// The outputs of a stream's duty cycle: the send queue, a callback that records in-flight sends,
+/// and the system counters.
 pub(super) struct Out<'a> {
     pub(super) net: &'a mut NetOut,
     pub(super) flights: &'a mut dyn FnMut(Ticket, i64, Flight),
     pub(super) system: &'a SenderSystem,
-    /// For time stamps.
+    /// The wall-clock time, for send timestamps.
     pub(super) epoch_ns: i64,
 }

@@ -17,11 +17,12 @@ use crate::{
     frame::{Nak, limits::max_message_length},
 };
 
-/// Datagrams of one publication that are sent again in one turn.
+/// The maximum number of datagrams retransmitted per publication and duty cycle.
 const RETRANSMITS_PER_TURN: i32 = 32;
 
 impl Stream {
-    /// A NAK that fits the stream. Only what was sent, and what the log still holds, is sent again: in the turns that follow.
+    /// Schedules the retransmission for a valid NAK. Only data that has been sent and is still in
+    /// the log is retransmitted.
     pub(in crate::driver::sender) fn on_nak(
         &mut self,
         nak: &Nak,
@@ -50,7 +51,8 @@ impl Stream {
         }
     }
 
-    /// From where on something may be sent again: what lies before may be cleaned at any moment.
+    /// Returns the oldest position that may be retransmitted. Earlier data can be cleaned at any
+    /// moment.
     fn oldest(&self) -> i64 {
         let term_length = self.shape().term_length();
         self.position - i64::from(term_length / 2) - i64::from(max_message_length(term_length))
@@ -72,8 +74,9 @@ impl Stream {
         Ok(())
     }
 
-    /// Sends datagrams again, straight out of the term buffer; how many of the `left` ones. What does not begin with a whole frame
-    /// is not sent, nor what has grown too old while it waited.
+    /// Retransmits up to `left` datagrams directly from the term buffer, and returns how many of
+    /// them were used up. A range is dropped if it does not begin with a whole frame or has become
+    /// too old while it waited.
     fn send_again(
         &mut self,
         due: &Due,
