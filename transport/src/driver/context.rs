@@ -168,7 +168,7 @@ settings! {
             allowed "1 to 1000000" if |v: &i64| (1..=1_000_000).contains(v);
         /// The assumed number of receivers in a multicast group, used to randomise NAK delays.
         pub nak_multicast_group_size: u32 = "10", env "AERON_NAK_MULTICAST_GROUP_SIZE",
-            allowed "a number from 1" if |v: &u32| *v >= 1;
+            allowed "a number of at least 1" if |v: &u32| *v >= 1;
         /// The maximum delay of a multicast NAK.
         pub nak_multicast_max_backoff: Nanos = "10ms", env "AERON_NAK_MULTICAST_MAX_BACKOFF",
             allowed "a duration";
@@ -178,7 +178,7 @@ settings! {
         /// The number of receivers that a publication with `min` or `tagged` flow control needs in
         /// order to be connected.
         pub flow_control_group_min_size: i32 = "0", env "AERON_FLOW_CONTROL_GROUP_MIN_SIZE",
-            allowed "a number from 0" if |v: &i32| *v >= 0;
+            allowed "a number of at least 0" if |v: &i32| *v >= 0;
         /// The group tag of the receivers that `tagged` flow control waits for, if the channel
         /// specifies no tag.
         pub flow_control_group_tag: i64 = "-1", env "AERON_FLOW_CONTROL_GROUP_TAG", allowed "a 64-bit number";
@@ -217,7 +217,7 @@ settings! {
         pub name_resolver_supplier: NameResolver = "default", env "AERON_NAME_RESOLVER_SUPPLIER", allowed "default, driver or csv_table";
         /// The table for the `csv_table` resolver, as rows of `name,host,other host` separated by
         /// `|`. Each name resolves to its first host until its counter is changed.
-        pub name_resolver_init_args: Option<String> = "", env "AERON_NAME_RESOLVER_INIT_ARGS", allowed "a text";
+        pub name_resolver_init_args: Option<String> = "", env "AERON_NAME_RESOLVER_INIT_ARGS", allowed "a string";
         /// Name lookups that take longer than this are counted in a system counter.
         pub name_resolver_threshold: Threshold = "5s", env "AERON_DRIVER_NAME_RESOLVER_THRESHOLD", allowed "a duration";
         /// The name under which other drivers can resolve this driver. If empty, the driver has no
@@ -225,35 +225,35 @@ settings! {
         pub resolver_name: Option<String> = "", env "AERON_DRIVER_RESOLVER_NAME", allowed "a name";
         /// The local address and port for name gossip with other drivers. If empty, gossip is
         /// disabled.
-        pub resolver_interface: Option<String> = "", env "AERON_DRIVER_RESOLVER_INTERFACE", allowed "an address and a port, as 0.0.0.0:8050";
+        pub resolver_interface: Option<String> = "", env "AERON_DRIVER_RESOLVER_INTERFACE", allowed "an address and a port, such as 0.0.0.0:8050";
         /// The drivers that this driver contacts first, to announce its name and learn those of
         /// others.
         pub resolver_bootstrap_neighbor: Option<String> = "", env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR",
-            allowed "up to 20 hosts with ports, as a:8050,b:8050";
+            allowed "up to 20 hosts with ports, such as a:8050,b:8050";
         /// The time without a gossip update after which another driver and its name are forgotten.
         pub resolver_neighbor_timeout: Nanos = "10s", env "AERON_DRIVER_RESOLVER_NEIGHBOR_TIMEOUT",
-            allowed "a duration from 1ms" if is_millis;
+            allowed "a duration of at least 1ms" if is_millis;
         /// The interval at which this driver announces its own name to its neighbours.
         pub resolver_self_resolution_interval: Nanos = "1s", env "AERON_DRIVER_RESOLVER_SELF_RESOLUTION_INTERVAL",
-            allowed "a duration from 1ms" if is_millis;
+            allowed "a duration of at least 1ms" if is_millis;
         /// The interval at which this driver forwards the names of other drivers to its neighbours.
         pub resolver_neighbor_resolution_interval: Nanos = "2s", env "AERON_DRIVER_RESOLVER_NEIGHBOR_RESOLUTION_INTERVAL",
-            allowed "a duration from 1ms" if is_millis;
+            allowed "a duration of at least 1ms" if is_millis;
         /// The interval at which the hostnames of unresponsive bootstrap neighbours are
         /// re-resolved.
         pub resolver_bootstrap_neighbor_resolution_interval: Nanos = "10s",
-            env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR_RESOLUTION_INTERVAL", allowed "a duration from 1ms" if is_millis;
+            env "AERON_DRIVER_RESOLVER_BOOTSTRAP_NEIGHBOR_RESOLUTION_INTERVAL", allowed "a duration of at least 1ms" if is_millis;
         /// Whether receivers randomise their NAK delays as multicast receivers do, for channels
         /// without `group`.
         pub receiver_group_consideration: Inferable = "infer", env "AERON_RECEIVER_GROUP_CONSIDERATION", allowed "true, false or infer";
         /// The port range for publications whose `control` address has port 0. With `0 0`, the OS
         /// chooses.
         pub sender_wildcard_port_range: PortRange = "0 0", env "AERON_SENDER_WILDCARD_PORT_RANGE",
-            allowed "the lowest and the highest port, as 20700 20799, or 0 0";
+            allowed "the lowest and the highest port, such as 20700 20799, or 0 0";
         /// The port range for subscriptions and receive destinations with port 0. With `0 0`, the
         /// OS chooses.
         pub receiver_wildcard_port_range: PortRange = "0 0", env "AERON_RECEIVER_WILDCARD_PORT_RANGE",
-            allowed "the lowest and the highest port, as 20700 20799, or 0 0";
+            allowed "the lowest and the highest port, such as 20700 20799, or 0 0";
         /// Conductor duty cycles that take longer than this are counted in a system counter.
         pub conductor_cycle_threshold: Threshold = "100ms", env "AERON_DRIVER_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
         /// Sender duty cycles that take longer than this are counted in a system counter.
@@ -266,22 +266,22 @@ settings! {
         /// The interceptors that drop incoming datagrams, for testing. If empty, nothing is
         /// dropped.
         pub incoming_interceptors: Option<String> = "", env "AERON_UDP_CHANNEL_INCOMING_INTERCEPTORS",
-            allowed "loss, fixed-loss or multi-gap-loss, joined by commas";
+            allowed "loss, fixed-loss or multi-gap-loss, separated by commas";
         /// The arguments of the `loss` interceptor, which randomly drops frames whose type bit is
         /// set in the mask.
         pub loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_LOSS_ARGS",
-            allowed "a text as rate=0.2|seed=1|recv-msg-mask=0xF";
+            allowed "a string such as rate=0.2|seed=1|recv-msg-mask=0xF";
         /// The arguments of the `fixed-loss` interceptor, which drops the data of one term up to
         /// offset plus length, once.
         pub fixed_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_FIXED_LOSS_ARGS",
-            allowed "a text as term-id=0|term-offset=0|length=4096";
+            allowed "a string such as term-id=0|term-offset=0|length=4096";
         /// The arguments of the `multi-gap-loss` interceptor, which drops the data of one term at
         /// each multiple of the radix, once.
         pub multi_gap_loss_args: Option<String> = "", env "AERON_UDP_CHANNEL_TRANSPORT_BINDINGS_MULTI_GAP_LOSS_ARGS",
-            allowed "a text as term-id=0|gap-radix=4096|gap-length=128|total-gaps=10";
+            allowed "a string such as term-id=0|gap-radix=4096|gap-length=128|total-gaps=10";
         /// The events to write to the event log. If empty, the event log is disabled.
         pub event_log: Option<String> = "", env "AERON_EVENT_LOG",
-            allowed "all, admin, names as FRAME_IN, their numbers or a mask as 0x6, joined by commas";
+            allowed "all, admin, event names such as FRAME_IN, event numbers or a mask such as 0x6, separated by commas";
         /// The events to exclude from those that `event_log` enables.
         pub event_log_disable: Option<String> = "", env "AERON_EVENT_LOG_DISABLE", allowed "a list as for event_log";
         /// Whether clients may terminate the driver.

@@ -44,7 +44,7 @@ const FILES: [&str; 5] = [
 pub enum DirectoryError {
     /// Another driver is running in the directory.
     #[error(
-        "{}: active media driver detected (pid {pid}): its last heartbeat is {age_ms} ms old; allowed is a directory whose driver has closed or has been silent for more than {timeout_ms} ms",
+        "{}: active media driver detected (pid {pid}): its last heartbeat is {age_ms} ms old; the directory can be used only after that driver has closed or has been silent for more than {timeout_ms} ms",
         directory.display()
     )]
     Active {
@@ -58,7 +58,7 @@ pub enum DirectoryError {
         timeout_ms: i64,
     },
     /// The CnC file cannot be interpreted, so its driver may still be running.
-    #[error("{0}; it is only removed with dir_delete_on_start")]
+    #[error("{0}; it is removed only with dir_delete_on_start")]
     Foreign(#[from] AttachError),
     /// A file operation failed.
     #[error("{}: {cause}", path.display())]

@@ -163,7 +163,7 @@ impl Args<'_> {
 
 fn refused(setting: &str, value: &str, allowed: &str) -> ConfigError {
     ConfigError::Contradiction(format!(
-        "{setting}: `{value}` is refused; allowed is {allowed}"
+        "{setting}: `{value}` is invalid; expected {allowed}"
     ))
 }
 

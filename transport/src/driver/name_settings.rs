@@ -115,7 +115,7 @@ impl DriverSettings {
         };
         let Ok(interface) = interface.parse() else {
             return refuse(format!(
-                "resolver_interface: `{interface}` is refused; allowed is an address and a port, as 0.0.0.0:8050"
+                "resolver_interface: `{interface}` is invalid; expected an address and a port, such as 0.0.0.0:8050"
             ));
         };
         let bootstrap = self.resolver_bootstrap_neighbor.as_deref();
@@ -127,7 +127,7 @@ impl DriverSettings {
         if bootstrap.len() > BOOTSTRAP_MAX {
             let count = bootstrap.len();
             return refuse(format!(
-                "resolver_bootstrap_neighbor: {count} hosts are refused; allowed are up to {BOOTSTRAP_MAX}"
+                "resolver_bootstrap_neighbor: {count} hosts are too many; the maximum is {BOOTSTRAP_MAX}"
             ));
         }
         Ok(Some(GossipSettings {
@@ -167,7 +167,7 @@ mod tests {
         settings.set("name_resolver_supplier", "csv_table").unwrap();
         for (args, lacks) in [
             ("", "please specify: AERON_NAME_RESOLVER_INIT_ARGS"),
-            ("a,b", "name_resolver_init_args: row `a,b` is refused"),
+            ("a,b", "name_resolver_init_args: row `a,b` is invalid"),
         ] {
             settings.set("name_resolver_init_args", args).unwrap();
             let errors = settings.contradictions();
@@ -192,17 +192,17 @@ mod tests {
                 "0.0.0.0",
                 "`resolverName` is required",
             ),
-            ("resolver_name", "a", "`0.0.0.0` is refused"),
+            ("resolver_name", "a", "`0.0.0.0` is invalid"),
             (
                 "resolver_interface",
                 "nowhere:8050",
-                "`nowhere:8050` is refused",
+                "`nowhere:8050` is invalid",
             ),
             ("resolver_interface", "0.0.0.0:8050", ""),
             (
                 "resolver_bootstrap_neighbor",
                 &hosts,
-                "21 hosts are refused",
+                "21 hosts are too many",
             ),
             ("resolver_bootstrap_neighbor", "a:8050, b:8050,", ""),
         ] {

@@ -225,7 +225,7 @@ fn check_page_size(
         return Ok(());
     };
     let text = format!(
-        "driver.file_page_size=`{page}` is refused; allowed is at least {}, because {} is on \
+        "driver.file_page_size=`{page}` is too small; expected at least {}, because {} is on \
          hugetlbfs with pages of that size",
         Bytes(huge),
         directory.display()
@@ -452,7 +452,7 @@ mod tests {
             )
         };
         let refusal = start(4_096).err().unwrap().to_string();
-        let expected = "driver.file_page_size=`4k` is refused; allowed is at least 2m";
+        let expected = "driver.file_page_size=`4k` is too small; expected at least 2m";
         assert!(refusal.starts_with(expected), "{refusal}");
         assert!(start(HUGE_PAGE).is_ok());
     }

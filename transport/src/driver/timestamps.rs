@@ -74,7 +74,7 @@ impl SendStamps {
             self.used = 0;
         }
         let full = Full {
-            what: "a publication's stamped bytes",
+            what: "a publication's timestamp buffer",
             limit: IN_FLIGHT_BYTES,
         };
         let copy = self.copies.span(self.used, frames.len()).or(Err(full))?;

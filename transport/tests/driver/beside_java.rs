@@ -261,6 +261,6 @@ fn java_sends(
 
 fn end(relay: Option<Relay>) {
     if let Some(relay) = relay {
-        assert!(relay.end() > 0, "the way lost nothing");
+        assert!(relay.end() > 0, "the relay dropped nothing");
     }
 }

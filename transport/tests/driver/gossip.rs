@@ -123,7 +123,7 @@ fn neighbours_that_can_not_be_told_are_reported() {
     let [(1, slip), (1, unknown)] = &lines[..] else {
         panic!("{lines:?}");
     };
-    assert!(slip.contains("`just:wrong` is passed over"), "{slip}");
+    assert!(slip.contains("`just:wrong` is ignored"), "{slip}");
     assert!(unknown.contains("host=(nowhere.test)"), "{unknown}");
 }
 

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "a driver that is killed is a process of its own, told its directory by the environment"
+    reason = "the driver runs in a child process, which reads its directory from the environment"
 )]
 
 use std::{

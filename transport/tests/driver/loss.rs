@@ -1,7 +1,7 @@
 //! Streams between two of our drivers over links that lose datagrams (03 §2.8, §4.7, §4.8).
 #![expect(
     clippy::disallowed_methods,
-    reason = "the environment says how long the long run shall be"
+    reason = "an environment variable sets the length of the long run"
 )]
 
 use std::{cell::RefCell, rc::Rc};

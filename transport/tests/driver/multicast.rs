@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "whether this machine's loopback interface carries groups is tried before there is a driver"
+    reason = "plain sockets probe loopback multicast before a driver is started"
 )]
 
 use std::{

@@ -148,5 +148,8 @@ fn a_socket_stays_for_a_publication_whose_log_is_being_made() {
     publish(&mut world, 0, &channel).close();
     let asked_ns = world.simulation.now_ns();
     publish(&mut world, 0, &channel);
-    assert!(world.simulation.now_ns() - asked_ns < 300 * MS, "one chore");
+    assert!(
+        world.simulation.now_ns() - asked_ns < 300 * MS,
+        "one blocking operation"
+    );
 }

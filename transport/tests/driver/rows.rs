@@ -5,7 +5,7 @@
     clippy::print_stdout,
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "a row is printed, lives in real time, and takes turns with the others"
+    reason = "a run prints its result, uses real time, and holds a lock against other runs"
 )]
 
 use std::{

@@ -1,7 +1,7 @@
 //! A driver whose file system has little space, as is common in containers (01 §12.3, 04 §2.3).
 #![expect(
     clippy::disallowed_types,
-    reason = "another process fills the file system, and a program makes it"
+    reason = "the test mounts a file system with an external program and fills it"
 )]
 
 use std::{

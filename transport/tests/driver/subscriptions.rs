@@ -1,9 +1,6 @@
 //! Subscriptions that are closed and reopened, or whose clients write invalid data, while other
 //! subscriptions continue (04 §2.9, 03 §4.7).
-#![expect(
-    clippy::disallowed_types,
-    reason = "somebody else's socket holds a port"
-)]
+#![expect(clippy::disallowed_types, reason = "a plain socket occupies a port")]
 
 use std::{fs, net::UdpSocket, path::Path};
 

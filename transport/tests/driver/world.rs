@@ -100,7 +100,7 @@ impl World {
         let faults = simulation.take_faults();
         assert!(faults.is_empty(), "{faults:?}");
         if let Err(error) = reached {
-            panic!("waited in vain: {what}: {error}");
+            panic!("timed out waiting for: {what}: {error}");
         }
         found.expect("it was reached")
     }
@@ -229,7 +229,7 @@ impl Node {
     /// Returns the value of a system counter of the node's driver.
     pub(crate) fn system(&self, counter: SystemCounter) -> i64 {
         let counter = self.aeron.counters().get(counter.id());
-        counter.expect("the driver's own counters exist").value()
+        counter.expect("the system counters exist").value()
     }
 }
 

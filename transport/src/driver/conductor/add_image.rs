@@ -114,7 +114,7 @@ impl Core {
         let join = shape
             .checked_position(request.active_term_id, request.term_offset)
             .ok_or_else(|| {
-                Refusal::invalid("SETUP of a position before the stream's start or past its end")
+                Refusal::invalid("SETUP position is before the start or past the end of the stream")
             })?;
         let constants = self.image_constants(request, correlation_id, first, is_group);
         let mut log = LogBuffer::create(region.clone(), constants, join)?;

@@ -81,7 +81,7 @@ impl Core {
     ) -> Result<Progress, Refusal> {
         let uri = self.read_channel(channel)?;
         if uri.is_spy() {
-            let text = format!("a publication can't be a spy: channel={channel}");
+            let text = format!("a publication cannot use a spy channel: channel={channel}");
             return Err(Refusal::new(ErrorCode::InvalidChannel, text));
         }
         let defaults = self.settings.publication_defaults();
@@ -109,7 +109,7 @@ impl Core {
         {
             return Ok(());
         }
-        let text = format!("there is a publication of that correlation_id={correlation_id}");
+        let text = format!("a publication already exists with correlation_id={correlation_id}");
         Err(Refusal::new(ErrorCode::GenericError, text))
     }
 

@@ -82,7 +82,7 @@ impl Core {
             channel: channel.to_owned(),
         };
         if uri.is_ipc() && uri.is_spy() {
-            let text = format!("a spy reads what goes out over UDP: channel={channel}");
+            let text = format!("a spy requires a UDP channel, not IPC: channel={channel}");
             return Err(Refusal::new(ErrorCode::InvalidChannel, text));
         }
         if uri.is_ipc() {

@@ -81,7 +81,7 @@ impl DriverCounters {
             let handle = counters
                 .manager
                 .atomic(id)
-                .expect("a fresh counters buffer has room for the driver's own");
+                .expect("a new counters buffer has room for the system counters");
             counters.system.push(handle);
         }
         Ok(counters)
@@ -101,7 +101,7 @@ impl DriverCounters {
     pub(crate) fn system_word(&self, counter: SystemCounter) -> Word64 {
         self.cnc
             .counter_value(counter.id())
-            .expect("the driver's own counters exist")
+            .expect("the system counters exist")
     }
 
     /// Appends `text` to the label of a system counter.

@@ -290,7 +290,7 @@ pub(super) fn check_destinations(count: usize, channel: &UdpChannel) -> Result<(
     }
     let uri = &channel.uri;
     let text = format!(
-        "the channel has {count} destinations, and {DESTINATIONS_MAX} is the most: channel={uri}"
+        "the channel has {count} destinations, and the maximum is {DESTINATIONS_MAX}: channel={uri}"
     );
     Err(Refusal::new(ErrorCode::GenericError, text))
 }

@@ -144,7 +144,7 @@ impl Gossip {
         let malformed = self.bootstrap.iter().filter(|one| one.place.is_none());
         malformed.map(|one| {
             Refusal::invalid(format!(
-                "resolver_bootstrap_neighbor: `{}` is passed over; allowed is a host with a port",
+                "resolver_bootstrap_neighbor: `{}` is ignored; expected a host and a port",
                 one.text
             ))
         })

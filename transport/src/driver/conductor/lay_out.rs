@@ -425,7 +425,7 @@ fn check_sockets(agent: &str, count: usize, channel: &UdpChannel) -> Result<(), 
         return Ok(());
     }
     let text = format!(
-        "the {agent} has {count} sockets, and {limit} is the most: channel={}",
+        "the {agent} has {count} sockets, and the maximum is {limit}: channel={}",
         channel.uri
     );
     Err(Refusal::new(ErrorCode::GenericError, text))

@@ -382,7 +382,7 @@ impl Agent for DriverConductor {
             cycle.wake.at(gap_ns);
         }
         if self.core.wants_end {
-            return Err(Fault::stop("a client asked for the driver's end"));
+            return Err(Fault::stop("a client requested termination of the driver"));
         }
         Ok(WorkStatus::Worked(work))
     }

@@ -58,13 +58,13 @@ impl Row {
         let rows: Result<Vec<_>, _> = rows.collect();
         let rows = rows.map_err(|row| {
             format!(
-                "row `{row}` is refused; allowed is `name,host,other host`, with `|` between rows"
+                "row `{row}` is invalid; expected `name,host,other host`, with `|` between rows"
             )
         })?;
         match rows.len() {
             1..=ROWS_MAX => Ok(rows),
             count => Err(format!(
-                "{count} rows are refused; allowed are 1 to {ROWS_MAX}"
+                "the table has {count} rows; expected 1 to {ROWS_MAX}"
             )),
         }
     }

@@ -192,7 +192,7 @@ impl Core {
             }
         });
         if !moved.is_empty() {
-            tracing::info!("{host} leads to {ip} now, and so does what is sent there");
+            tracing::info!("{host} now resolves to {ip}; redirecting its traffic");
         }
         for (whose, address) in moved {
             self.redirect(whose, address);

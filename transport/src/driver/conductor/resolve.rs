@@ -54,7 +54,7 @@ impl Key {
 /// hostname's last known address.
 const LATE_NS: i64 = 200_000_000;
 /// The reason that is reported when a lookup fails.
-pub(super) const UNANSWERED: &str = "the name is not known, or its server does not answer";
+pub(super) const UNANSWERED: &str = "the name is unknown, or the name server does not respond";
 
 /// The command for which a channel is being resolved.
 #[derive(Debug)]
@@ -242,7 +242,8 @@ impl Core {
                 if step.key == Key::Endpoint && self.settings.reresolution_check_interval.0 > 0 =>
             {
                 let (now_ms, text) = (self.now_ms(), refusal.text());
-                let warning = format!("{text}\nIt gets what is sent once its name is known.");
+                let warning =
+                    format!("{text}\nThe destination will receive data once its name resolves.");
                 self.reply.warn(now_ms, &warning);
                 // Use a placeholder address. Only its port is used.
                 step.found(Ipv4Addr::UNSPECIFIED.into());

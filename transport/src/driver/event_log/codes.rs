@@ -110,7 +110,7 @@ pub(super) fn mask(setting: &str, list: Option<&str>) -> u64 {
     for word in list.unwrap_or_default().split(',').map(str::trim) {
         mask |= bits(word).unwrap_or_else(|| {
             let name = nearest(word, Code::ALL.iter().map(|code| code.name())).unwrap_or("FRAME_IN");
-            tracing::warn!("{setting}: unknown event code: '{word}'; allowed are all, admin, and names as {name}");
+            tracing::warn!("{setting}: unknown event code: '{word}'; expected all, admin, or an event name such as {name}");
             0
         });
     }

@@ -184,7 +184,7 @@ impl Endpoint {
         let mut bytes = [0; StatusMessage::LENGTH_WITH_GROUP_TAG];
         let length = message
             .encode(&mut bytes)
-            .expect("a status message of zeros breaks no rule");
+            .expect("a status message with zeroed fields is valid");
         SetupRequest { bytes, length }
     }
 }

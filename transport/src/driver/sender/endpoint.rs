@@ -180,7 +180,7 @@ impl Endpoint {
                 destinations.expire(now_ns);
                 if room < destinations.list.len() {
                     return Err(Full {
-                        what: "a turn's send queue",
+                        what: "a duty cycle's send queue",
                         limit: SENDS_PER_TURN,
                     });
                 }

@@ -37,7 +37,7 @@ const BYTES_PER_TURN: i64 = 128 * 1024;
 #[derive(Debug)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "four facts of 03 §2.2 that have nothing to do with each other"
+    reason = "the flags are independent of each other (03 §2.2)"
 )]
 pub(super) struct Stream {
     pub(super) registration_id: i64,
