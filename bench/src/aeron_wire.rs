@@ -5,16 +5,16 @@ use taranis_transport::client::{Action, ExclusivePublication, Refused, Subscript
 
 use crate::{error::BenchError, wire::Wire};
 
-/// Fragments per poll.
+/// The maximum number of fragments per poll.
 pub(crate) const FRAGMENTS: usize = 64;
 
-/// One end of two streams.
+/// One end of a pair of Aeron streams, one in each direction.
 pub(crate) struct AeronWire {
     pub(crate) publication: ExclusivePublication,
     pub(crate) subscription: Subscription,
 }
 
-/// Whether it was taken; what never will be is an error.
+/// Returns whether an offer was accepted. A permanent failure becomes an error.
 pub(crate) fn taken(offered: Result<i64, Refused>) -> Result<bool, BenchError> {
     match offered {
         Ok(_) => Ok(true),

@@ -7,105 +7,105 @@ use taranis_cluster::{client::ClusterError, command_line::OutputError, node::Nod
 use taranis_runtime::{pin::CoreRefused, testing::peer::PeerError};
 use taranis_transport::client::{ClientError, Refused};
 
-/// A measurement that did not come to its end.
+/// The error for a measurement that could not be completed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BenchError {
-    /// Flags that contradict each other.
+    /// The flags or arguments are invalid or conflict with each other.
     #[error("{0}")]
     Settings(String),
-    /// A core that this process may not use.
+    /// A requested core is not available to this process.
     #[error("--cores: {0}")]
     Core(#[from] CoreRefused),
-    /// The driver of this process.
+    /// The embedded driver or node failed.
     #[error(transparent)]
     Driver(#[from] NodeError),
-    /// The way to the driver.
+    /// The Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The way to an archive.
+    /// The archive client failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// The way to a cluster.
+    /// The cluster client failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// A message that will never be taken.
+    /// An offer failed permanently.
     #[error("offer: {0}")]
     Offer(#[from] Refused),
-    /// A message that is not the next one.
+    /// A message arrived with an unexpected sequence number or length.
     #[error(
         "message {got} of {length} bytes arrived; message {expected} of {size} bytes was expected"
     )]
     Mismatch {
-        /// Which should have come.
+        /// The expected sequence number.
         expected: u64,
-        /// Its length.
+        /// The expected length in bytes.
         size: usize,
-        /// Which came.
+        /// The received sequence number.
         got: u64,
-        /// How long it was.
+        /// The received length in bytes.
         length: usize,
     },
-    /// Nothing moved.
+    /// The measurement made no progress before a timeout.
     #[error("{side}: nothing moved for {seconds} s")]
     Stalled {
-        /// Which of the two threads.
+        /// The thread or operation that stalled.
         side: &'static str,
-        /// How long.
+        /// The timeout in seconds.
         seconds: u64,
     },
-    /// The bytes of a message are not those that were sent.
+    /// The message with this sequence number arrived with corrupted content.
     #[error("message {0} arrived with other bytes than were sent")]
     Changed(u64),
-    /// A message is not the next one.
+    /// Another message arrived in place of the one with this sequence number.
     #[error("something else came before message {0}")]
     Disordered(u64),
-    /// A program that this one started.
+    /// A child process failed.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// What a program that this one started says can't be understood.
+    /// The output of a child process could not be parsed.
     #[error("{who}: {line:?} is no answer")]
     Answer {
-        /// The program.
+        /// The name of the child process.
         who: String,
-        /// What it said.
+        /// The unexpected output.
         line: String,
     },
-    /// Somebody asked for the end.
+    /// The named signal interrupted the measurement.
     #[error("interrupted by {0}")]
     Interrupted(&'static str),
-    /// One of the two threads was told to end, by whoever knows the cause.
+    /// A measuring thread was stopped because of a failure that is reported elsewhere.
     #[error("the measurement was given up")]
     GivenUp,
-    /// The driver of this process ended.
+    /// The embedded driver stopped.
     #[error("the media driver ended: {by}: {why}")]
     DriverEnded {
-        /// The agent or thread.
+        /// The agent or thread that stopped the driver.
         by: String,
-        /// In words.
+        /// The reason why the driver stopped.
         why: String,
     },
-    /// Nobody can be told.
+    /// The output could not be written.
     #[error(transparent)]
     Output(#[from] OutputError),
-    /// The system refuses.
+    /// An operating system call failed.
     #[error("{what}: {cause}")]
     System {
-        /// What was asked for.
+        /// The resource or operation that failed.
         what: String,
-        /// What it says.
+        /// The underlying I/O error.
         cause: io::Error,
     },
 }
 
 impl BenchError {
-    /// For `map_err`: what was asked for.
+    /// Returns a function for `map_err` that wraps an I/O error with the context `what`.
     pub fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         |cause| Self::System { what, cause }
     }
 
-    /// Whether the user's flags are at fault.
+    /// Returns whether the error was caused by invalid flags or settings.
     pub fn is_of_settings(&self) -> bool {
         match self {
             Self::Settings(_) | Self::Core(_) => true,

@@ -4,17 +4,17 @@ use std::fmt::Write as _;
 
 use hdrhistogram::Histogram;
 
-/// Steps per halving of the distance to 100 %, as HdrHistogram's own default.
+/// The number of output lines per halving of the distance to 100 %. This is HdrHistogram's default.
 const TICKS_PER_HALF: u32 = 5;
 const NS_PER_US: f64 = 1_000.0;
 
-/// The percentile distribution in HdrHistogram's text format; values in microseconds.
+/// Formats the percentile distribution in HdrHistogram's text format, with values in microseconds.
 pub(crate) fn text(histogram: &Histogram<u64>) -> String {
     let mut text = format!(
         "{:>12} {:>14} {:>10} {:>14}\n\n",
         "Value", "Percentile", "TotalCount", "1/(1-Percentile)"
     );
-    // Writing into a string can't fail.
+    // Writing to a `String` cannot fail.
     for step in histogram.iter_quantiles(TICKS_PER_HALF) {
         let value = step.value_iterated_to() as f64 / NS_PER_US;
         let quantile = step.quantile_iterated_to();
@@ -41,7 +41,7 @@ pub(crate) fn text(histogram: &Histogram<u64>) -> String {
     text
 }
 
-/// Of three significant digits.
+/// The sub-bucket count of a histogram with three significant digits.
 const SUB_BUCKETS: u32 = 2_048;
 
 #[cfg(test)]

@@ -19,13 +19,13 @@ use taranis_bench::{
 use taranis_cluster::command_line::{CliOutput, ResultFile, number};
 use taranis_runtime::{pin::Core, signals::Signals, testing::CountingAllocator};
 
-/// How the command speaks.
+/// The writer for this command's output and error messages.
 const CLI: CliOutput = CliOutput("taranis-bench");
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// Measure Taranis on this machine, beside what the machine gives without it.
+/// Benchmark Taranis and compare it with this machine's baseline.
 #[derive(Debug, Parser)]
 #[command(
     name = "taranis-bench",
@@ -40,33 +40,34 @@ struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Sub {
-    /// Round trips: a message there, and back.
+    /// Measure round-trip latency.
     #[command(
         after_help = "Example: taranis-bench rtt --channel udp --rate 10000 --floor --hgrm rtt.hgrm"
     )]
     Rtt {
-        /// Messages per second, each timed from when it was due; without it, one is sent when the one before is back.
+        /// Send rate in messages per second. Latency is measured from each scheduled send time. By
+        /// default, each message is sent when the previous reply arrives.
         #[arg(long, value_name = "R", value_parser = number::<u64>(1..=10_000_000))]
         rate: Option<u64>,
-        /// Write the distribution in HdrHistogram's format; those of the floor go beside it.
+        /// Write the latency distribution in HdrHistogram format. Baselines go to adjacent files.
         #[arg(long, value_name = "FILE")]
         hgrm: Option<PathBuf>,
-        /// Draw the distribution, and those of the floor.
+        /// Draw the latency distributions, including the baselines, as an SVG chart.
         #[arg(long, value_name = "FILE")]
         svg: Option<PathBuf>,
         #[command(flatten)]
         flags: Flags,
     },
-    /// Throughput: as many messages as go through, one way.
+    /// Measure the maximum one-way throughput.
     #[command(after_help = "Example: taranis-bench throughput --channel ipc --floor")]
     Throughput {
         #[command(flatten)]
         flags: Flags,
     },
-    /// Taranis beside Aeron's C and Java, where they are installed, and beside the bare machine.
+    /// Compare Taranis with Aeron's C and Java implementations, if installed, and the baseline.
     #[command(after_help = "Example: taranis-bench compare udp-1344 ipc-32 --rounds 7")]
     Compare(Compare),
-    /// What a comparison starts as a process of its own.
+    /// Run a child process of a comparison.
     #[command(hide = true)]
     Part {
         part: String,
@@ -77,12 +78,12 @@ enum Sub {
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags")]
 struct Compare {
-    /// What to compare; everything, unless told. `--list` names all.
+    /// Scenarios to run. The default is all of them. `--list` prints their names.
     rows: Vec<String>,
-    /// Measurements of everybody in each row.
+    /// Number of measurements per system and scenario.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = number::<usize>(1..=1_000))]
     rounds: usize,
-    /// Short measurements.
+    /// Run shorter measurements.
     #[arg(long)]
     quick: bool,
     /// The folder with Aeron's C driver and client, as built from bench/c-driver. The default is
@@ -92,47 +93,49 @@ struct Compare {
     /// Write every measurement as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Draw distributions of times into this folder, as SVG.
+    /// Write SVG charts of the latency distributions into this folder.
     #[arg(long, value_name = "DIR")]
     svg: Option<PathBuf>,
-    /// Say where the processor's time of Taranis goes in each row; needs `perf`.
+    /// Profile the CPU usage of Taranis in each scenario. Requires `perf`.
     #[arg(long)]
     profile: bool,
-    /// Name the rows, and measure nothing.
+    /// List the scenarios and exit.
     #[arg(long)]
     list: bool,
 }
 
 #[derive(Debug, Args)]
 struct Flags {
-    /// Over shared memory, or UDP on the loopback interface.
+    /// Transport: shared memory (ipc) or UDP on the loopback interface (udp).
     #[arg(long, value_name = "CHANNEL", default_value = "ipc", value_parser = ["ipc", "udp"])]
     channel: String,
-    /// Messages that are measured; 100000 round trips or 5000000 one way, 2000 or 20000 with --quick.
+    /// Number of messages to measure. The default is 100000 for rtt and 5000000 for throughput, or
+    /// 2000 and 20000 with --quick.
     #[arg(long, value_name = "N", value_parser = number::<u64>(1..=10_000_000_000))]
     messages: Option<u64>,
-    /// Messages before them; a tenth of them.
+    /// Number of warm-up messages. The default is a tenth of --messages.
     #[arg(long, value_name = "N", value_parser = number::<u64>(1..=1_000_000_000))]
     warmup: Option<u64>,
-    /// Bytes of a message.
+    /// Message length in bytes.
     #[arg(long, value_name = "B", default_value_t = 32, value_parser = number::<usize>(MESSAGE_MIN as u64..=MESSAGE_MAX as u64))]
     size: usize,
-    /// What threads without work do; the driver's, too, over UDP.
+    /// Idle strategy of the measuring threads and, for UDP, of the driver.
     #[arg(long, value_name = "STRATEGY", default_value = IDLE_NAMES[0], value_parser = IDLE_NAMES)]
     idle: String,
-    /// Cores of the sending and of the other thread; the first two that this process may use, unless given.
+    /// Cores for the sending and receiving threads. The default is the first two available cores.
     #[arg(long, value_name = "A,B", value_parser = cores)]
     cores: Option<[Core; 2]>,
-    /// Use the driver that runs in this directory, of whatever make, and start none.
+    /// Use the Taranis or Aeron driver running in this directory instead of starting one.
     #[arg(long, value_name = "DIR")]
     driver: Option<PathBuf>,
-    /// Measure the bare cache line, too (its round trips are means of a hundred), and for UDP the bare socket.
+    /// Also measure the baselines: raw cache lines (latencies are means of 100 round trips) and,
+    /// for UDP, raw sockets.
     #[arg(long)]
     floor: bool,
     /// Write the result as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// The same with fewer messages.
+    /// Measure fewer messages.
     #[arg(long)]
     quick: bool,
 }
@@ -213,7 +216,7 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
         CLI.say(&(row_names().join("\n") + "\n"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    // Before there is anything that a signal could leave behind.
+    // Install the signal handlers before creating anything that needs cleaning up.
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
     let json = flags.json.as_deref().map(prepare).transpose()?;
     let options = CompareOptions {
@@ -248,10 +251,10 @@ fn measure(
     svg: Option<&Path>,
     flags: Flags,
 ) -> Result<ExitCode, BenchError> {
-    // Before there is anything that a signal could leave behind.
+    // Install the signal handlers before creating anything that needs cleaning up.
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
     let (settings, json) = flags.settings(what, signals);
-    // A place that can't be written to is found now, not when all is done.
+    // Check that the output files are writable before measuring, not afterwards.
     let files = [settings.hgrm.as_deref(), json.as_deref(), svg].map(|path| path.map(prepare));
     let [hgrm, json, svg] = files.map(Option::transpose);
     drop(hgrm?);

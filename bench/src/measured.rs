@@ -2,82 +2,82 @@
 
 use hdrhistogram::Histogram;
 
-/// Longest time that is told from a longer one: a minute.
+/// The highest latency that the histogram can distinguish: one minute.
 const LONGEST_NS: u64 = 60_000_000_000;
 
-/// Allocations in the steady phase.
+/// The numbers of heap allocations during the steady phase of a measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Allocated {
-    /// By the thread that sends and measures.
+    /// Allocations by the thread that sends and measures.
     pub near: u64,
-    /// By the thread that answers, or takes.
+    /// Allocations by the thread that echoes or receives.
     pub far: u64,
-    /// By all other threads of the process: an own driver's, and the client's conductor.
+    /// Allocations by all other threads, such as the embedded driver and the client conductor.
     pub others: u64,
 }
 
 impl Allocated {
-    /// Whether the way from a publication to a subscription was free of them.
+    /// Returns whether neither the sending nor the receiving thread allocated.
     pub fn is_none_on_the_path(&self) -> bool {
         self.near == 0 && self.far == 0
     }
 }
 
-/// Round trips.
+/// A histogram of round-trip times.
 #[derive(Clone, Debug)]
 pub struct Trips(Histogram<u64>);
 
 impl Trips {
-    /// None yet. Recording does not allocate.
+    /// Creates an empty histogram. Recording into it does not allocate.
     pub(crate) fn new() -> Self {
         let histogram = Histogram::new_with_bounds(1, LONGEST_NS, 3);
         Self(histogram.expect("three digits from 1 ns to a minute are a valid histogram"))
     }
 
-    /// One of that many nanoseconds.
+    /// Records one round trip of `ns` nanoseconds.
     pub(crate) fn record(&mut self, ns: u64) {
         self.0.saturating_record(ns);
     }
 
-    /// Several of that many nanoseconds.
+    /// Records `count` round trips of `ns` nanoseconds each.
     pub(crate) fn record_many(&mut self, ns: u64, count: u64) {
         self.0.saturating_record_n(ns, count);
     }
 
-    /// All of them, in nanoseconds.
+    /// Returns the underlying histogram, with values in nanoseconds.
     pub fn histogram(&self) -> &Histogram<u64> {
         &self.0
     }
 
-    /// Nanoseconds that this part of them took at most.
+    /// Returns the round-trip time at `quantile` (0 to 1), in nanoseconds.
     pub fn at(&self, quantile: f64) -> u64 {
         self.0.value_at_quantile(quantile)
     }
 
-    /// The longest, in nanoseconds.
+    /// Returns the longest round-trip time in nanoseconds.
     pub fn max(&self) -> u64 {
         self.0.max()
     }
 }
 
-/// What went through in a time.
+/// The result of a throughput measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
-    /// Messages taken at the far end.
+    /// The number of messages received.
     pub messages: u64,
-    /// Bytes of their payload.
+    /// The number of payload bytes received.
     pub bytes: u64,
-    /// From the first to the last.
+    /// The time from the first measured message to the last.
     pub elapsed_ns: u64,
 }
 
 impl Flow {
-    /// Messages per second.
+    /// Returns the throughput in messages per second.
     pub fn messages_per_second(&self) -> f64 {
         per_second(self.messages, self.elapsed_ns)
     }
 
-    /// Payload per second, in bytes.
+    /// Returns the throughput in payload bytes per second.
     pub fn bytes_per_second(&self) -> f64 {
         per_second(self.bytes, self.elapsed_ns)
     }

@@ -16,29 +16,31 @@ use taranis_runtime::{
 
 use crate::{error::BenchError, stopwatch::Stopwatch};
 
-/// How long nothing may move.
+/// The maximum time without progress before the measurement fails.
 const TIMEOUT_NS: u64 = 20_000_000_000;
-/// Turns without work between two looks at the clock, and at who wants the end.
+/// The number of duty cycles between checks for a stall or a stop request.
 const TURNS_PER_LOOK: u32 = 256;
-/// Between two looks at what is watched: seldom enough to disturb nobody.
+/// The interval between calls to `Pair::watch`, long enough not to disturb the measurement.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Never sent: a channel of it ends when both threads have.
+/// The message type of a channel that carries nothing and disconnects when both threads have
+/// exited.
 #[derive(Debug, PartialEq, Eq)]
 enum Alive {}
 
-/// How the two threads of every measurement of a run are placed.
+/// The cores, idle strategy and clock for the two threads of each measurement in a run.
 #[derive(Clone, Copy)]
 pub(crate) struct Pair<'a> {
     pub(crate) cores: Option<[Core; 2]>,
     pub(crate) idle: IdleStrategy,
     pub(crate) clock: Stopwatch,
-    /// Looked at now and then by the thread that waits for the two: whether what they stand on still holds.
+    /// A health check that the parent thread calls periodically. An error stops the measurement.
     pub(crate) watch: &'a dyn Fn() -> Result<(), BenchError>,
 }
 
 impl Pair<'_> {
-    /// Runs both at once, each on a thread of its own, and waits for both. The failure of one, or of what is watched, ends them.
+    /// Runs `near` and `far` on separate threads and waits for both. If either one or the health
+    /// check fails, both threads are stopped.
     pub(crate) fn run<N: Send, F: Send>(
         &self,
         near: impl FnOnce(&mut Waiter) -> Result<N, BenchError> + Send,
@@ -61,7 +63,7 @@ impl Pair<'_> {
             let (near, far) = match (near, far) {
                 (Ok(near), Ok(far)) => (near, far),
                 (Err(cause), _) | (_, Err(cause)) => {
-                    // Whichever did start.
+                    // Stop the thread that did start, if any.
                     together.request("bench", "a thread did not start");
                     return Err(refused(cause));
                 }
@@ -76,14 +78,14 @@ impl Pair<'_> {
             far.unwrap_or_else(|payload| panicked(payload)),
         ) {
             (Ok(near), Ok(far)) => Ok((near, far)),
-            // Whoever ended because of the other is not the cause.
+            // Report the root cause, not the error of a thread that was merely stopped.
             (Err(BenchError::GivenUp), Err(cause)) | (Err(cause), _) | (_, Err(cause)) => {
                 Err(cause)
             }
         }
     }
 
-    /// Watches until both are at their end; ends them where what is watched does not hold.
+    /// Runs the health check until both threads have exited, and stops them if it fails.
     fn watch_until(&self, ends: &Receiver<Alive>, together: &Halt) -> Result<(), BenchError> {
         let mut watched = Ok(());
         while ends.recv_timeout(LOOK_AGAIN) == Err(RecvTimeoutError::Timeout) {
@@ -125,12 +127,12 @@ fn work<T>(
     done
 }
 
-/// What a thread does between two turns.
+/// A measuring thread's idle strategy, which also detects stalls and stop requests.
 pub(crate) struct Waiter {
     side: &'static str,
     idle: IdleStrategy,
     pub(crate) clock: Stopwatch,
-    /// Asked when the measurement is given up.
+    /// The stop signal that both threads share.
     together: Halt,
     _alive: Sender<Alive>,
     turns: u32,
@@ -138,18 +140,18 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Something was done without a turn's end.
+    /// Records progress without ending a duty cycle.
     #[inline]
     pub(crate) fn moved(&mut self) {
         self.still_since_ns = None;
-        // Any work starts the idling over.
+        // Reporting any work resets the idle strategy.
         self.idle.idle(1);
     }
 
-    /// Idles as the strategy says after a turn with that much work.
+    /// Applies the idle strategy after a duty cycle with the given work count.
     ///
     /// # Errors
-    /// When the end was asked for, or nothing moved for too long.
+    /// Fails if a stop was requested or there has been no progress for too long.
     #[inline]
     pub(crate) fn idle(&mut self, work: usize) -> Result<(), BenchError> {
         if work > 0 {

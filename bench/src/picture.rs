@@ -5,25 +5,25 @@ use std::fmt::Write as _;
 use hdrhistogram::Histogram;
 use taranis_cluster::command_line::time;
 
-/// Steps between the shortest and the longest time, each longer than the one before by the same factor.
+/// The number of logarithmic buckets between the lowest and highest latency in a text chart.
 const STEPS: usize = 60;
-/// Fewer make no distribution.
+/// The minimum number of samples for which a distribution is drawn.
 const LEAST: u64 = 50;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const LABEL: usize = 26;
 
-/// Size of the drawing, and the room around its curves.
+/// The width of the SVG chart. The next two constants are its height and margin.
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 420.0;
 const MARGIN: f64 = 60.0;
 const COLOURS: [&str; 7] = [
     "#c0392b", "#2c3e50", "#2980b9", "#16a085", "#8e44ad", "#d35400", "#7f8c8d",
 ];
-/// As far as the curves go: 99.99 %.
+/// The highest percentile that is drawn, as a number of nines (99.99 %).
 const NINES: f64 = 4.0;
 const POINTS: u32 = 120;
 
-/// Whose times, and these.
+/// A labelled latency histogram.
 pub(crate) type Curve<'a> = (&'a str, Histogram<u64>);
 
 fn distributions(mut curves: Vec<Curve<'_>>) -> Vec<Curve<'_>> {
@@ -31,7 +31,7 @@ fn distributions(mut curves: Vec<Curve<'_>>) -> Vec<Curve<'_>> {
     curves
 }
 
-/// The least and the greatest of all.
+/// Returns the lowest minimum and the highest 99.99th percentile of the histograms.
 fn range(times: &[Curve<'_>]) -> Option<(f64, f64)> {
     let least = times.iter().map(|(_, times)| times.min()).min()?.max(1);
     let greatest = times
@@ -41,7 +41,7 @@ fn range(times: &[Curve<'_>]) -> Option<(f64, f64)> {
     Some((least as f64, greatest.max(least + 1) as f64))
 }
 
-/// A line for each contender: how many of its messages took how long.
+/// Draws each latency histogram as one line of block characters.
 pub(crate) fn text(title: &str, curves: Vec<Curve<'_>>) -> String {
     let mut text = String::new();
     let times = distributions(curves);
@@ -49,7 +49,7 @@ pub(crate) fn text(title: &str, curves: Vec<Curve<'_>>) -> String {
         return text;
     };
     let edge = |step: usize| least * (greatest / least).powf(step as f64 / STEPS as f64);
-    // Writing into a string can't fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(
         text,
         "\n{title}, from {} to {}\n",
@@ -75,8 +75,8 @@ pub(crate) fn text(title: &str, curves: Vec<Curve<'_>>) -> String {
     text
 }
 
-/// A curve for each contender: how long which part of its messages took at most. Both axes are logarithmic, that of the percentiles
-/// towards 100 %.
+/// Draws each histogram as a curve of latency by percentile. Both axes are logarithmic, with the
+/// percentile axis stretched towards 100 %.
 pub(crate) fn svg(title: &str, curves: Vec<Curve<'_>>) -> Option<String> {
     let times = distributions(curves);
     let (least, greatest) = range(&times)?;

@@ -18,29 +18,29 @@ use crate::{
 
 const NAME_WIDTH: usize = 36;
 
-/// What came of a run.
+/// The results of a benchmark run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What was asked for.
+    /// The settings of the run.
     pub settings: Settings,
-    /// Where the two threads were pinned.
+    /// The cores to which the two threads were pinned.
     pub cores: Option<[Core; 2]>,
-    /// What the driver went to the kernel through; unknown of another process's.
+    /// The driver's I/O backend, or `None` for an external driver.
     pub backend: Option<&'static str>,
-    /// Through the driver.
+    /// The measurement through the driver.
     pub run: Row,
-    /// Beside it, on the bare machine.
+    /// The baseline measurements, without a driver.
     pub floor: Vec<Row>,
-    /// By the run, not by the floor.
+    /// The allocations during the driver measurement. The baselines are not included.
     pub allocated: Allocated,
 }
 
 /// One line of the report.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// What was measured.
+    /// The name of the measurement.
     pub name: String,
-    /// What it gave.
+    /// The result of the measurement.
     pub measurement: Measurement,
 }
 
@@ -50,7 +50,8 @@ impl Row {
         Self { name, measurement }
     }
 
-    /// The name as part of a file's name, or as a key.
+    /// Returns the name in lower case with `between` as the word separator, for file names and
+    /// keys.
     fn slug(&self, between: char) -> String {
         let mut slug = String::new();
         for part in self
@@ -67,12 +68,12 @@ impl Row {
     }
 }
 
-/// What a measurement gave.
+/// The result of a measurement.
 #[derive(Clone, Debug)]
 pub enum Measurement {
-    /// Of `rtt`.
+    /// The latencies that `rtt` measured.
     Trips(Trips),
-    /// Of `throughput`.
+    /// The throughput that `throughput` measured.
     Flow(Flow),
 }
 
@@ -84,7 +85,7 @@ const QUANTILES: [(&str, &str, f64); 4] = [
 ];
 
 impl Measurement {
-    /// How many times this one the other is: its median, or the payload that it carries per second.
+    /// Returns this result divided by the baseline's, by median latency or payload throughput.
     fn ratio_to(&self, floor: &Self) -> Option<f64> {
         let ratio = |over: f64, under: f64| (under > 0.0).then(|| over / under);
         match (self, floor) {
@@ -98,7 +99,7 @@ impl Measurement {
         }
     }
 
-    /// The same in words.
+    /// Describes the ratio to the baseline in words.
     fn beside(&self, floor: &Self) -> String {
         let Some(ratio) = self.ratio_to(floor) else {
             return String::new();
@@ -132,7 +133,7 @@ impl Measurement {
             Self::Trips(trips) => {
                 let mut text = String::from("{");
                 for (_, key, quantile) in QUANTILES {
-                    // Writing into a string can't fail.
+                    // Writing to a `String` cannot fail.
                     let _ = write!(text, "\"{key}\":{},", trips.at(quantile));
                 }
                 let count = trips.histogram().len();
@@ -151,12 +152,13 @@ impl Measurement {
 }
 
 impl Report {
-    /// Whether the run kept its work budget: nothing allocated from publication to subscription.
+    /// Returns whether the run met its work budget: no allocations by the sending or receiving
+    /// thread.
     pub fn holds(&self) -> bool {
         self.allocated.is_none_on_the_path()
     }
 
-    /// A short table.
+    /// Formats the report as a short text table.
     pub fn to_text(&self) -> String {
         let mut text = format!(
             "\n{}\n\n  {:NAME_WIDTH$}{}\n",
@@ -165,7 +167,7 @@ impl Report {
             self.heads()
         );
         let run = &self.run.measurement;
-        // Writing into a string can't fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "  {:NAME_WIDTH$}{}", self.run.name, run.columns());
         for Row { name, measurement } in &self.floor {
             let name = format!("floor: {name}");
@@ -182,7 +184,8 @@ impl Report {
         text
     }
 
-    /// The round trips over their percentiles, those of the floor too; `None` without enough of them.
+    /// Draws the latency percentiles of the run and its baselines. Returns `None` if there are too
+    /// few round trips.
     pub fn to_svg(&self) -> Option<String> {
         picture::svg(self.headline().lines().next()?, self.curves())
     }
@@ -238,7 +241,7 @@ impl Report {
         }
     }
 
-    /// One line of JSON. Times are in nanoseconds.
+    /// Formats the report as one line of JSON. Times are in nanoseconds.
     pub fn to_json(&self) -> String {
         let Settings {
             program,
@@ -279,10 +282,10 @@ impl Report {
         format!("\"{}\":{measured},\"ratio\":{ratio}}}", row.slug('_'))
     }
 
-    /// Writes the distribution of the run into `file`, and those of the floor beside it.
+    /// Writes the run's latency distribution to `file`, and each baseline's to a file next to it.
     ///
     /// # Errors
-    /// [`BenchError::System`] naming the file that can't be written.
+    /// Returns [`BenchError::System`] with the path of a file that cannot be written.
     pub fn write_hgrm(&self, file: &Path) -> Result<(), BenchError> {
         for (row, is_run) in [(&self.run, true)]
             .into_iter()
@@ -304,7 +307,7 @@ impl Report {
     }
 }
 
-/// `rtt.hgrm` and `floor-x` give `rtt.floor-x.hgrm`.
+/// Inserts `what` before the extension: `rtt.hgrm` and `floor-x` give `rtt.floor-x.hgrm`.
 fn beside(file: &Path, what: &str) -> PathBuf {
     let extension = file.extension().map_or_else(
         || what.to_owned(),

@@ -18,32 +18,35 @@ use crate::{
     stopwatch::Stopwatch,
 };
 
-/// The stream there, unless told.
+/// The default outbound stream id.
 const THERE: i32 = 1001;
-/// Room for the longest message eight times over, and small enough to be warm after a moment.
+/// The term length. It is over eight times the longest message, yet small enough to warm up
+/// quickly.
 pub(crate) const TERM_LENGTH: usize = 4 << 20;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
-/// How long streams may take to be connected.
+/// The timeout for streams to connect.
 const TIMEOUT_NS: u64 = 20_000_000_000;
-/// The client's conductor only keeps the streams alive.
+/// The client conductor's idle sleep. It can be long, because the conductor only keeps streams
+/// alive.
 const CLIENT_SLEEP: Nanos = Nanos(4_000_000);
 const TRIES: u32 = 1_000;
 
-/// What carries messages. Dropping it stops the driver, if it is this process's, and removes its directory.
+/// The client and driver that a benchmark runs on. Dropping it stops an embedded driver and removes
+/// that driver's directory.
 pub(crate) struct Rig {
-    // Dropped in this order: the client says good-bye to a driver that still runs.
+    // Field order matters: the client must close while its driver is still running.
     client: Client,
     own: Option<Running>,
     _place: Option<Place>,
     channel: String,
-    /// The stream there; that back is the next one.
+    /// The outbound stream id. Replies use `stream_id + 1`.
     stream_id: i32,
     clock: Stopwatch,
     signals: Option<Signals>,
 }
 
 impl Rig {
-    /// Starts a driver, unless one is given, and a client of it.
+    /// Connects a client to the configured driver, or starts an embedded driver if there is none.
     pub(crate) fn start(settings: &Settings, clock: Stopwatch) -> Result<Self, BenchError> {
         let (own, place, dir) = match &settings.driver {
             Some(dir) => (None, None, dir.clone()),
@@ -73,7 +76,7 @@ impl Rig {
         })
     }
 
-    /// A client of the driver in that directory, for streams over that channel.
+    /// Connects a client to the driver in `dir`, for streams on the given channel.
     pub(crate) fn attach(
         dir: &Path,
         (channel, stream_id): (String, i32),
@@ -90,12 +93,12 @@ impl Rig {
         })
     }
 
-    /// What the driver goes to the kernel through, if it is this process's.
+    /// Returns the I/O backend of the embedded driver, or `None` for an external driver.
     pub(crate) fn backend(&self) -> Option<&'static str> {
         self.own.as_ref().map(Running::backend)
     }
 
-    /// Whether the driver runs, if it is this process's, and nobody asked for the end.
+    /// Fails if a signal was received or the embedded driver has stopped.
     pub(crate) fn check(&self) -> Result<(), BenchError> {
         check(self.signals.as_ref())?;
         match self.own.as_ref().and_then(Running::reason) {
@@ -104,7 +107,8 @@ impl Rig {
         }
     }
 
-    /// Both ends of two streams, connected.
+    /// Creates a stream in each direction and returns the near and far ends once they are
+    /// connected.
     pub(crate) fn wires(&mut self) -> Result<(AeronWire, AeronWire), BenchError> {
         let (near_publication, far_subscription) = self.stream(self.stream_id)?;
         let (far_publication, near_subscription) = self.stream(self.stream_id + 1)?;
@@ -119,12 +123,13 @@ impl Rig {
         Ok((near, far))
     }
 
-    /// Both ends of one stream, connected.
+    /// Creates the outbound stream and returns both ends once they are connected.
     pub(crate) fn one_way(&mut self) -> Result<(ExclusivePublication, Subscription), BenchError> {
         self.stream(self.stream_id)
     }
 
-    /// Both ends of a stream over that channel, connected.
+    /// Creates a publication and a subscription for `stream_id`, and waits until they are
+    /// connected.
     fn stream(
         &mut self,
         stream_id: i32,
@@ -167,7 +172,7 @@ fn client(dir: PathBuf) -> Result<Client, BenchError> {
     Ok(Client::launch(context, Handlers::default())?)
 }
 
-/// Whether nobody asked for the end.
+/// Fails if a termination signal was received.
 pub(crate) fn check(signals: Option<&Signals>) -> Result<(), BenchError> {
     match signals.and_then(Signals::raised) {
         None => Ok(()),
@@ -175,7 +180,8 @@ pub(crate) fn check(signals: Option<&Signals>) -> Result<(), BenchError> {
     }
 }
 
-/// A driver on one thread of its own. It idles as the measuring threads do where it is on messages' way; over IPC it isn't.
+/// Returns the settings of a single-threaded driver. For UDP, the driver is on the message path and
+/// uses the measuring threads' idle strategy. For IPC it is not, so it backs off.
 fn driver(channel: Channel, idle: IdleStrategy, dir: &Path) -> NodeSettings {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(dir.join("driver"));
@@ -187,7 +193,7 @@ fn driver(channel: Channel, idle: IdleStrategy, dir: &Path) -> NodeSettings {
     settings
 }
 
-/// A directory for the driver, in shared memory where there is any. Removed when dropped.
+/// A temporary directory, by default in shared memory if available. It is removed when dropped.
 pub(crate) struct Place(PathBuf);
 
 impl Place {
@@ -200,13 +206,13 @@ impl Place {
         }
     }
 
-    /// One for what is not shared memory.
+    /// Creates a directory in the system's temporary directory instead of shared memory.
     pub(crate) fn on_disk() -> Result<Self, BenchError> {
         Self::make_in(&env::temp_dir())
     }
 
     fn make_in(parent: &Path) -> Result<Self, BenchError> {
-        // Process ids come back, and a process may run several.
+        // Process ids are reused, and one process may create several directories.
         for number in 0..TRIES {
             let dir = parent.join(format!("taranis-bench-{}-{number}", process::id()));
             match fs::create_dir(&dir) {
@@ -221,7 +227,7 @@ impl Place {
 }
 
 impl Place {
-    /// Something in it.
+    /// Returns the path of `name` in this directory.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
@@ -229,7 +235,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        // What is gone already is what is wanted.
+        // Ignore errors, because the directory may already have been removed.
         let _ = fs::remove_dir_all(&self.0);
     }
 }

@@ -10,13 +10,14 @@ use crate::{
     wire::{Message, Order, Wire},
 };
 
-/// How many messages, how long, and how often.
+/// The number, size and rate of the messages in a measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     pub(crate) warmup: u64,
     pub(crate) messages: u64,
     pub(crate) size: usize,
-    /// Between the due times of two messages; without it, one is due when the one before is back.
+    /// The interval between scheduled send times. If `None`, each message follows the previous
+    /// reply.
     pub(crate) interval_ns: Option<u64>,
 }
 
@@ -31,8 +32,8 @@ impl Plan {
     }
 }
 
-/// Sends them there and back. Each takes from when it was due, not from when it could be sent: what waits behind a slow one is
-/// slow, too (no coordinated omission).
+/// Measures round-trip latency. To avoid coordinated omission, each message is timed from its
+/// scheduled send time, so a delay also counts against the messages queued behind it.
 pub(crate) fn measure(
     pair: &Pair<'_>,
     plan: Plan,
@@ -59,7 +60,8 @@ pub(crate) fn measure(
     Ok((trips, allocated))
 }
 
-/// Allocations here and everywhere while something is done.
+/// Runs `work` and returns the numbers of allocations made meanwhile by this thread and all
+/// threads.
 pub(crate) fn count(
     work: impl FnOnce() -> Result<(), BenchError>,
 ) -> Result<(u64, u64), BenchError> {
@@ -95,7 +97,7 @@ impl Pinger {
         }
     }
 
-    /// `count` more of them.
+    /// Performs `count` more round trips and passes each latency to `record`.
     fn run(
         &mut self,
         near: &mut impl Wire,
@@ -131,7 +133,7 @@ impl Pinger {
         Ok(())
     }
 
-    /// When the next message was due, if it is.
+    /// Returns the scheduled send time of the next message, or `None` if it is not due yet.
     fn due(&self, start_ns: u64, number: u64, now_ns: impl FnOnce() -> u64) -> Option<u64> {
         match self.plan.interval_ns {
             None => (self.sent == self.order.next).then(now_ns),
@@ -149,10 +151,10 @@ mod tests {
     use crate::stopwatch::Stopwatch;
     use taranis_runtime::idle::IdleStrategy;
 
-    /// Answers at once, but is shut for a while after the first messages.
+    /// A transport that echoes immediately, but rejects sends for 50 ms after the first messages.
     struct Shutting {
         clock: Stopwatch,
-        /// Once it is shut.
+        /// The time at which sends are accepted again, once the stall has begun.
         opens_ns: Option<u64>,
         held: Vec<Vec<u8>>,
         shut_after: usize,
@@ -183,7 +185,8 @@ mod tests {
         }
     }
 
-    /// The point of due times: a wire that was shut for 50 ms under 10,000 messages a second made hundreds of them late.
+    /// Checks for coordinated omission: a 50 ms stall at 10,000 messages per second must delay
+    /// hundreds of messages.
     #[test]
     fn messages_behind_a_slow_one_are_slow_too() {
         let clock = Stopwatch::new();

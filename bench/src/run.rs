@@ -13,18 +13,18 @@ use crate::{
     throughput,
 };
 
-/// A datagram as the driver fills it, of its default MTU.
+/// The length of a full datagram, which is the driver's default MTU.
 const MTU: usize = 1_408;
-/// Most round trips of a floor: enough for 99.9 %.
+/// The maximum number of baseline round trips, which is enough for the 99.9th percentile.
 const FLOOR_TRIPS_MAX: u64 = 100_000;
-/// Most datagrams of a floor's throughput: half a second of them.
+/// The maximum number of datagrams in a throughput baseline, which take about half a second.
 const FLOOR_DATAGRAMS_MAX: u64 = 100_000;
 
-/// Measures as the settings say, and tells what it is at. The process's global allocator is a counting one
-/// ([`CountingAllocator`](taranis_runtime::testing::CountingAllocator)).
+/// Runs the benchmark that `settings` describes, and reports progress through `tell`. The process's
+/// global allocator must be a [`CountingAllocator`](taranis_runtime::testing::CountingAllocator).
 ///
 /// # Errors
-/// [`BenchError`].
+/// Returns [`BenchError`] if the settings are invalid or a measurement fails.
 pub fn run(settings: &Settings, tell: &mut dyn FnMut(&str)) -> Result<Report, BenchError> {
     settings.check()?;
     let pair = Pair {
@@ -33,7 +33,7 @@ pub fn run(settings: &Settings, tell: &mut dyn FnMut(&str)) -> Result<Report, Be
         clock: Stopwatch::new(),
         watch: &|| rig::check(settings.signals.as_ref()),
     };
-    // Before there is a driver, which would take its share of the machine.
+    // Measure the baselines before starting the driver, which would compete for the CPU.
     let floor = match (settings.floor, settings.program) {
         (false, _) => Vec::new(),
         (true, Program::RoundTrip) => round_trip_floor(&pair, settings, tell)?,
@@ -93,7 +93,7 @@ fn one_way(
     Ok((Measurement::Flow(flow), allocated))
 }
 
-/// One after another, also where the run has a rate.
+/// Measures the latency baselines. They keep one message in flight, even if the run has a rate.
 fn round_trip_floor(
     pair: &Pair<'_>,
     settings: &Settings,

@@ -10,11 +10,11 @@ use taranis_runtime::{
 
 use crate::error::BenchError;
 
-/// Shortest message: its number and when it was due.
+/// The minimum message length, which holds a sequence number and a scheduled send time.
 pub const MESSAGE_MIN: usize = 16;
-/// Longest message: one datagram of the bare socket, too.
+/// The maximum message length. A message must fit in one datagram of the raw socket baseline.
 pub const MESSAGE_MAX: usize = 60_000;
-/// Idle strategies by name; the first is the default.
+/// The names of the idle strategies. The first is the default.
 pub const IDLE_NAMES: [&str; 7] = [
     "yield",
     "busy-spin",
@@ -25,17 +25,17 @@ pub const IDLE_NAMES: [&str; 7] = [
     "sleep-ms",
 ];
 
-/// The two measurements.
+/// The kind of benchmark to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// There and back.
+    /// Round-trip latency.
     RoundTrip,
-    /// As much as goes through, one way.
+    /// Maximum one-way throughput.
     Throughput,
 }
 
 impl Program {
-    /// As the command calls it.
+    /// Returns the name of the subcommand.
     pub fn name(self) -> &'static str {
         match self {
             Self::RoundTrip => "rtt",
@@ -44,17 +44,17 @@ impl Program {
     }
 }
 
-/// What the driver carries messages over.
+/// The transport over which the driver carries messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
     /// Shared memory.
     Ipc,
-    /// The loopback interface.
+    /// UDP on the loopback interface.
     Udp,
 }
 
 impl Channel {
-    /// As in a channel's URI.
+    /// Returns the transport's name in a channel URI.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ipc => "ipc",
@@ -63,40 +63,41 @@ impl Channel {
     }
 }
 
-/// One run.
+/// The settings of one benchmark run.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// What is measured.
+    /// The benchmark to run.
     pub program: Program,
-    /// Over what.
+    /// The transport to measure.
     pub channel: Channel,
-    /// Messages that are measured.
+    /// The number of messages to measure.
     pub messages: u64,
-    /// Messages before them, which are not.
+    /// The number of warm-up messages, which are not measured.
     pub warmup: u64,
-    /// Messages per second; as soon as the one before is back, if there is none. For round trips.
+    /// The send rate for round trips, in messages per second. If `None`, each message is sent when
+    /// the previous reply arrives.
     pub rate: Option<u64>,
-    /// Bytes of a message, [`MESSAGE_MIN`] to [`MESSAGE_MAX`].
+    /// The message length in bytes, from [`MESSAGE_MIN`] to [`MESSAGE_MAX`].
     pub size: usize,
-    /// Name of what threads without work do.
+    /// The name of the idle strategy.
     pub idle_name: String,
-    /// The cores of the near and the far thread; the first two there are, if there are two.
+    /// The cores for the sending and receiving threads. The default is the first two, if available.
     pub cores: Option<[Core; 2]>,
-    /// Directory of a driver that runs; otherwise one is started.
+    /// The directory of a running driver. If `None`, an embedded driver is started.
     pub driver: Option<PathBuf>,
-    /// Whether to measure the floor, too.
+    /// Whether to also measure the machine's baseline.
     pub floor: bool,
-    /// Where the distribution of round trips goes; those of the floor go beside it.
+    /// The output file for the latency distribution. The baselines' files are written next to it.
     pub hgrm: Option<PathBuf>,
-    /// The process's signals, if it gives them to the run: one of them ends it, and nothing is left behind.
+    /// The process's signal handler, if any. A signal stops the run, which then cleans up.
     pub signals: Option<Signals>,
 }
 
 impl Settings {
-    /// What threads without work do.
+    /// Returns the configured idle strategy.
     ///
     /// # Errors
-    /// [`BenchError::Settings`] when the name is none of [`IDLE_NAMES`].
+    /// Returns [`BenchError::Settings`] if the name is not in [`IDLE_NAMES`].
     pub fn idle(&self) -> Result<IdleStrategy, BenchError> {
         let name = self.idle_name.as_str();
         let alias = if name == "busy-spin" { "spin" } else { name };
@@ -108,10 +109,11 @@ impl Settings {
             })
     }
 
-    /// The cores to use: those asked for, or the first two of this process, or none where it has one.
+    /// Returns the requested cores, or by default the process's first two. Returns `None` if none
+    /// were requested and the process has only one.
     ///
     /// # Errors
-    /// [`BenchError::Core`] for one that can't be had.
+    /// Returns [`BenchError::Core`] if a requested core is not available.
     pub fn pins(&self) -> Result<Option<[Core; 2]>, BenchError> {
         let allowed = pin::allowed_cores();
         let Some(asked) = self.cores else {
@@ -130,10 +132,10 @@ impl Settings {
         }
     }
 
-    /// Checks what one flag alone can't show.
+    /// Checks the message size and the combinations of flags.
     ///
     /// # Errors
-    /// [`BenchError::Settings`] with the rule.
+    /// Returns [`BenchError::Settings`] with the rule that was violated.
     pub(crate) fn check(&self) -> Result<(), BenchError> {
         let refused = |text: &str| Err(BenchError::Settings(text.to_owned()));
         if self.program == Program::Throughput && self.rate.is_some() {

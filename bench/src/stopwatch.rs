@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-/// Nanoseconds since it was made; the same on all threads it is copied to.
+/// A monotonic clock that counts nanoseconds from its creation. Copies share the same origin.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
-    /// Starts now.
+    /// Creates a stopwatch that starts now.
     #[expect(
         clippy::disallowed_methods,
         reason = "what is measured here is the world outside agents; a cycle's clocks would be read twice per message"
@@ -16,7 +16,7 @@ impl Stopwatch {
         Self(Instant::now())
     }
 
-    /// Since the start. Wraps after five hundred years.
+    /// Returns the nanoseconds since the start. The value wraps after more than 500 years.
     pub(crate) fn ns(self) -> u64 {
         self.0.elapsed().as_nanos() as u64
     }

@@ -13,7 +13,7 @@ use crate::{
     wire::{Message, Order},
 };
 
-/// What goes through a driver, and allocations.
+/// Measures the throughput and allocations of a stream through a driver.
 pub(crate) fn through(
     pair: &Pair<'_>,
     plan: Plan,
@@ -33,8 +33,10 @@ pub(crate) fn through(
     measure(pair, plan, put, take)
 }
 
-/// The loops of every such measurement, of the driver and of its floor. `put` offers the message with that number, and says
-/// whether it was taken. `take` takes what has come, brings the number of the next message up to date, and returns the work done.
+/// Runs the send and receive loops that the driver benchmark and its baselines share.
+///
+/// `put` offers the message with the given number and returns whether it was accepted. `take`
+/// receives messages, updates the next expected number and returns the work count.
 pub(crate) fn measure(
     pair: &Pair<'_>,
     plan: Plan,
@@ -50,7 +52,7 @@ pub(crate) fn measure(
         |waiter| {
             let mut next = 0;
             take_until(&mut take, &mut next, warmup, waiter)?;
-            // More than the warm-up may have come already, and is not counted.
+            // Messages that arrived together with the end of the warm-up are not counted.
             let already = next;
             let start_ns = waiter.clock.ns();
             let counted = count(|| take_until(&mut take, &mut next, total, waiter))?;

@@ -3,19 +3,19 @@
 
 use crate::{error::BenchError, settings::MESSAGE_MIN};
 
-/// One end of a way there and back.
+/// One end of a bidirectional message transport.
 pub(crate) trait Wire {
-    /// Sends a message; whether it was taken. What was not is offered again.
+    /// Sends a message and returns whether it was accepted. The caller retries a rejected message.
     fn send(&mut self, message: &[u8]) -> Result<bool, BenchError>;
 
-    /// Takes what has come; returns the work done.
+    /// Passes each received message to `take` and returns the work count.
     fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError>;
 
-    /// Sends back what has come, whole and in order; returns how many messages went back.
+    /// Echoes received messages, whole and in order, and returns how many were sent back.
     fn echo(&mut self) -> Result<usize, BenchError>;
 }
 
-/// A message: its number, when it was due, and filling.
+/// A benchmark message: a sequence number, a scheduled send time and filler bytes.
 pub(crate) struct Message(Vec<u8>);
 
 impl Message {
@@ -31,18 +31,19 @@ impl Message {
     }
 }
 
-/// Number and due time of a message; what is too short has none.
+/// Returns a message's sequence number and scheduled send time, or `None` if it is too short.
 pub(crate) fn read(message: &[u8]) -> Option<(u64, u64)> {
     let (number, rest) = message.split_first_chunk::<8>()?;
     let (due, _) = rest.split_first_chunk::<8>()?;
     Some((u64::from_le_bytes(*number), u64::from_le_bytes(*due)))
 }
 
-/// Checks that each message is the one after the last, and has all its bytes: so they do go all the way.
+/// A checker that messages arrive in sequence and intact. Reading every byte also ensures that the
+/// whole payload reaches the receiving core.
 pub(crate) struct Order {
-    /// A message as it is sent, but for its number and time.
+    /// The expected message content, apart from the sequence number and time.
     expected: Message,
-    /// The next number.
+    /// The next expected sequence number.
     pub(crate) next: u64,
     fault: Option<BenchError>,
 }
@@ -56,7 +57,8 @@ impl Order {
         }
     }
 
-    /// The message's due time, if it is the next one.
+    /// Checks a message and returns its scheduled send time. On a mismatch, stores an error for
+    /// `check` and returns `None`.
     pub(crate) fn take(&mut self, message: &[u8]) -> Option<u64> {
         let expected = &self.expected.0;
         let fault = match read(message) {
@@ -74,7 +76,7 @@ impl Order {
                 length: message.len(),
             },
         };
-        // The first fault is the cause of the others.
+        // Keep only the first error, because later ones follow from it.
         self.fault.get_or_insert(fault);
         None
     }

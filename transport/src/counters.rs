@@ -6,182 +6,184 @@
 
 use std::fmt::Write as _;
 
-/// Bytes of a key.
+/// The length of a counter key in bytes.
 pub const KEY_LENGTH: usize = 112;
-/// Most bytes of a label.
+/// The maximum length of a counter label in bytes.
 pub const LABEL_MAX: usize = 380;
-/// Most bytes of a channel in a [`StreamKey`].
+/// The maximum length in bytes of the channel in a [`StreamKey`].
 pub const STREAM_CHANNEL_MAX: usize = 92;
-/// Most bytes of a channel in a [`ChannelKey`].
+/// The maximum length in bytes of the channel in a [`ChannelKey`].
 pub const STATUS_CHANNEL_MAX: usize = 108;
-/// Most bytes of an address in a [`LocalSocketAddressKey`].
+/// The maximum length in bytes of the address in a [`LocalSocketAddressKey`].
 pub const ADDRESS_MAX: usize = 104 - 1;
-/// First type id that is free for applications.
+/// The first type id that is free for applications.
 pub const USER_TYPE_ID_MIN: i32 = 1000;
 
-/// Status of a channel: its socket is being made.
+/// The status of a channel whose socket is being created.
 pub const CHANNEL_INITIALIZING: i64 = 0;
-/// Status of a channel or local address: bound.
+/// The status of a channel or local address whose socket is bound.
 pub const CHANNEL_ACTIVE: i64 = 1;
-/// Status of a channel or local address: about to go.
+/// The status of a channel or local address that is closing.
 pub const CHANNEL_CLOSING: i64 = 2;
-/// Status of a channel: its socket failed.
+/// The status of a channel whose socket has failed.
 pub const CHANNEL_ERRORED: i64 = -1;
 
 macro_rules! counter_types {
     ($($(#[$doc:meta])* $name:ident = $id:literal, $label:literal;)*) => {
-        /// Type ids (spec 02 §7.2).
+        /// Counter type ids (spec 02 §7.2).
         pub mod type_id {
             $($(#[$doc])* pub const $name: i32 = $id;)*
         }
 
-        /// Every named type: its id and the name its labels begin with, or a description where they have none.
+        /// All known counter types. Each entry is a type id with the prefix of its labels, or with
+        /// a description if the labels have no common prefix.
         pub const COUNTER_TYPES: &[(i32, &str)] = &[$(($id, $label),)*];
     };
 }
 
 counter_types! {
-    /// One of the driver's own; see [`SystemCounter`](super::SystemCounter).
+    /// A system counter of the driver. See [`SystemCounter`](super::SystemCounter).
     SYSTEM = 0, "system counter";
-    /// Up to where a publisher may offer.
+    /// The position up to which a publisher may offer.
     PUBLISHER_LIMIT = 1, "pub-lmt";
-    /// What the sender has sent.
+    /// The position up to which the sender has sent.
     SENDER_POSITION = 2, "snd-pos";
-    /// Highest position received.
+    /// The highest position received.
     RECEIVER_HWM = 3, "rcv-hwm";
-    /// What a subscriber has consumed.
+    /// The position up to which a subscriber has consumed.
     SUBSCRIBER_POSITION = 4, "sub-pos";
-    /// Position received without a gap.
+    /// The position up to which data has been received without gaps.
     RECEIVER_POSITION = 5, "rcv-pos";
-    /// Status of a send channel.
+    /// The status of a send channel.
     SEND_CHANNEL_STATUS = 6, "snd-channel";
-    /// Status of a receive channel.
+    /// The status of a receive channel.
     RECEIVE_CHANNEL_STATUS = 7, "rcv-channel";
-    /// Up to where the sender may send.
+    /// The position up to which flow control allows the sender to send.
     SENDER_LIMIT = 9, "snd-lmt";
-    /// Congestion control of an image.
+    /// A congestion control value of an image.
     PER_IMAGE = 10, "rcv-cc-cubic";
-    /// When a client was last alive, in epoch milliseconds.
+    /// The time of a client's last heartbeat, in epoch milliseconds.
     CLIENT_HEARTBEAT = 11, "client-heartbeat";
-    /// What publishers have offered.
+    /// The position up to which publishers have offered.
     PUBLISHER_POSITION = 12, "pub-pos";
-    /// How often the sender was at its limit.
+    /// The number of back-pressure events, in which the sender reached its limit.
     SENDER_BPE = 13, "snd-bpe";
-    /// Address that a socket is bound to.
+    /// The address that a socket is bound to.
     LOCAL_SOCKET_ADDRESS = 14, "local-sockaddr";
-    /// Neighbours of the name resolver.
+    /// The number of neighbours of the name resolver.
     RESOLVER_NEIGHBORS = 15, "Resolver neighbors";
-    /// Cache of the name resolver.
+    /// The number of entries in the name resolver's cache.
     RESOLVER_CACHE = 16, "Resolver cache entries";
-    /// Receivers that flow control counts.
+    /// The number of receivers that flow control counts.
     FLOW_CONTROL_RECEIVERS = 17, "fc-receivers";
-    /// Destinations of a publication.
+    /// The number of destinations of a publication.
     MDC_DESTINATIONS = 18, "mdc-num-dest";
-    /// NAKs that a publication got.
+    /// The number of NAKs that a publication received.
     SENDER_NAKS_RECEIVED = 19, "snd-naks-received";
-    /// NAKs that an image sent.
+    /// The number of NAKs that an image sent.
     RECEIVER_NAKS_SENT = 20, "rcv-naks-sent";
-    /// Neighbour that a name resolver starts with.
+    /// A bootstrap neighbour of the name resolver.
     RESOLVER_BOOTSTRAP = 21, "Bootstrap neighbor";
-    /// Position up to which a recording is written.
+    /// The position up to which a recording is written.
     RECORDING_POSITION = 100, "rec-pos";
-    /// Errors of an archive.
+    /// The number of errors of an archive.
     ARCHIVE_ERRORS = 101, "Archive Errors";
-    /// Control sessions of an archive.
+    /// The number of control sessions of an archive.
     ARCHIVE_CONTROL_SESSIONS = 102, "Archive Control Sessions";
-    /// Longest duty cycle of an archive.
+    /// The longest duty cycle of an archive.
     ARCHIVE_MAX_CYCLE_TIME = 103, "archive max cycle time in ns";
-    /// Duty cycles of an archive over the threshold.
+    /// The number of duty cycles of an archive over the threshold.
     ARCHIVE_CYCLE_TIME_EXCEEDED = 104, "archive work cycle time exceeded count";
-    /// Longest write of a recorder.
+    /// The longest write of a recorder.
     RECORDER_MAX_WRITE_TIME = 105, "archive-recorder max write time in ns";
-    /// Bytes written by a recorder.
+    /// The number of bytes written by a recorder.
     RECORDER_TOTAL_WRITE_BYTES = 106, "archive-recorder total write bytes";
-    /// Time a recorder wrote.
+    /// The total time that a recorder has spent writing.
     RECORDER_TOTAL_WRITE_TIME = 107, "archive-recorder total write time in ns";
-    /// Longest read of a replayer.
+    /// The longest read of a replayer.
     REPLAYER_MAX_READ_TIME = 108, "archive-replayer max read time in ns";
-    /// Bytes read by a replayer.
+    /// The number of bytes read by a replayer.
     REPLAYER_TOTAL_READ_BYTES = 109, "archive-replayer total read bytes";
-    /// Time a replayer read.
+    /// The total time that a replayer has spent reading.
     REPLAYER_TOTAL_READ_TIME = 110, "archive-replayer total read time in ns";
-    /// Recordings under way.
+    /// The number of active recordings.
     RECORDING_SESSIONS = 111, "Archive Recording Sessions";
-    /// Replays under way.
+    /// The number of active replays.
     REPLAY_SESSIONS = 112, "Archive Replay Sessions";
     /// A control session of an archive.
     ARCHIVE_CONTROL_SESSION = 113, "control-session";
-    /// State of a persistent subscription.
+    /// The state of a persistent subscription.
     PERSISTENT_SUBSCRIPTION_STATE = 114, "persistent subscription state";
-    /// Distance of a persistent subscription from joining.
+    /// The distance of a persistent subscription from the live stream when it joins.
     PERSISTENT_SUBSCRIPTION_JOIN_DIFFERENCE = 115, "persistent subscription join difference";
     /// How often a persistent subscription left the live stream.
     PERSISTENT_SUBSCRIPTION_LIVE_LEFT = 116, "persistent subscription live left count";
     /// How often a persistent subscription joined the live stream.
     PERSISTENT_SUBSCRIPTION_LIVE_JOINED = 117, "persistent subscription live joined count";
-    /// State of a consensus module.
+    /// The state of a consensus module.
     CONSENSUS_MODULE_STATE = 200, "Consensus Module state";
-    /// Role of a member.
+    /// The role of a cluster member.
     CLUSTER_NODE_ROLE = 201, "Cluster node role";
-    /// Toggle by which an operator controls a cluster.
+    /// The toggle by which an operator controls a cluster.
     CLUSTER_CONTROL_TOGGLE = 202, "Cluster control toggle";
-    /// Position of the log that the cluster agreed on.
+    /// The cluster's commit position.
     COMMIT_POSITION = 203, "Cluster commit-pos";
-    /// State of a recovery.
+    /// The state from which clustered services recover at startup.
     RECOVERY_STATE = 204, "Cluster recovery";
-    /// Snapshots taken.
+    /// The number of snapshots taken.
     SNAPSHOT_COUNT = 205, "Cluster snapshot count";
-    /// State of an election.
+    /// The state of an election.
     ELECTION_STATE = 207, "Cluster election state";
-    /// State of a backup.
+    /// The state of a backup.
     BACKUP_STATE = 208, "Cluster backup state";
-    /// Live log position of a backup.
+    /// The live log position of a backup.
     BACKUP_LIVE_LOG_POSITION = 209, "Cluster backup live log position";
-    /// Next query of a backup.
+    /// The deadline of a cluster backup's next query.
     BACKUP_QUERY_DEADLINE = 210, "Cluster backup next query deadline";
-    /// Errors of a backup.
+    /// The number of errors of a backup.
     BACKUP_ERRORS = 211, "Cluster backup errors";
-    /// Errors of a consensus module.
+    /// The number of errors of a consensus module.
     CONSENSUS_MODULE_ERRORS = 212, "Cluster Errors";
-    /// Clients of a cluster that timed out.
+    /// The number of clients of a cluster that timed out.
     CLUSTER_CLIENT_TIMEOUTS = 213, "Cluster timed out client count";
-    /// Invalid requests of a cluster.
+    /// The number of invalid requests of a cluster.
     CLUSTER_INVALID_REQUESTS = 214, "Cluster invalid request count";
-    /// Errors of a clustered service.
+    /// The number of errors of a clustered service.
     CLUSTERED_SERVICE_ERRORS = 215, "Cluster Container Errors";
-    /// Longest duty cycle of a consensus module.
+    /// The longest duty cycle of a consensus module.
     CLUSTER_MAX_CYCLE_TIME = 216, "Cluster max cycle time in ns";
-    /// Duty cycles of a consensus module over the threshold.
+    /// The number of duty cycles of a consensus module over the threshold.
     CLUSTER_CYCLE_TIME_EXCEEDED = 217, "Cluster work cycle time exceeded count";
-    /// Longest duty cycle of a service.
+    /// The longest duty cycle of a service.
     SERVICE_MAX_CYCLE_TIME = 218, "Cluster container max cycle time in ns";
-    /// Duty cycles of a service over the threshold.
+    /// The number of duty cycles of a service over the threshold.
     SERVICE_CYCLE_TIME_EXCEEDED = 219, "Cluster container work cycle time exceeded count";
-    /// Toggle by which an operator controls one node.
+    /// The toggle by which an operator controls one node.
     NODE_CONTROL_TOGGLE = 233, "Cluster node control toggle";
-    /// Longest snapshot.
+    /// The longest duration of a cluster snapshot.
     SNAPSHOT_MAX_DURATION = 234, "Total max snapshot duration";
-    /// Snapshots over the threshold.
+    /// The number of cluster snapshots that took longer than the threshold.
     SNAPSHOT_DURATION_EXCEEDED = 235, "Total max snapshot duration exceeded count";
-    /// Longest snapshot of a service.
+    /// The longest duration of a service's snapshot.
     SERVICE_SNAPSHOT_MAX_DURATION = 236, "Service max snapshot duration";
-    /// Snapshots of a service over the threshold.
+    /// The number of a service's snapshots that took longer than the threshold.
     SERVICE_SNAPSHOT_DURATION_EXCEEDED = 237, "Service max snapshot duration exceeded count";
-    /// Elections held.
+    /// The number of elections held.
     ELECTION_COUNT = 238, "Cluster election count";
-    /// Term of the current leader.
+    /// The current leadership term id.
     LEADERSHIP_TERM_ID = 239, "Cluster leadership term id";
-    /// Snapshots that a backup retrieved.
+    /// The number of snapshots that a backup retrieved.
     BACKUP_SNAPSHOT_RETRIEVE_COUNT = 240, "Cluster backup snapshot retrieve count";
-    /// A session of a cluster's client.
+    /// A client session of a cluster.
     CLUSTER_SESSION = 241, "cluster-session";
-    /// Where a name leads, with a table in place of a name server.
+    /// An entry of a lookup table that resolves hostnames in place of DNS.
     NAME_ENTRY = 2001, "NameEntry";
 }
 
 macro_rules! system_counters {
     ($($variant:ident = $id:literal, $label:literal;)*) => {
-        /// The driver's own counters: counter id, registration id and key are this number (spec 02 §7.3).
+        /// The driver's system counters (spec 02 §7.3). The discriminant serves as the counter id,
+        /// the registration id and the key.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(i32)]
         pub enum SystemCounter {
@@ -189,22 +191,22 @@ macro_rules! system_counters {
         }
 
         impl SystemCounter {
-            /// All of them, in the order of their ids: a driver allocates them first, in this order.
+            /// All system counters, ordered by id. A driver allocates them first, in this order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// Its counter id.
+            /// Returns the counter id.
             pub const fn id(self) -> i32 {
                 self as i32
             }
 
-            /// Its label, without what a driver appends at start-up.
+            /// Returns the label, without the suffix that a driver appends at startup.
             pub const fn label(self) -> &'static str {
                 match self {
                     $(Self::$variant => $label,)*
                 }
             }
 
-            /// Its key.
+            /// Returns the counter key.
             pub fn key(self) -> [u8; KEY_LENGTH] {
                 let mut key = Key::new();
                 key.i32(self.id());
@@ -263,26 +265,26 @@ system_counters! {
     NativeResourceAgentProxyFails = 45, "Failed offers to NativeResourceAgentProxy";
 }
 
-/// Key of a counter about one stream: types 1–5, 9, 10, 12, 13, 17, 19, 20.
+/// The key of a per-stream counter (type ids 1–5, 9, 10, 12, 13, 17, 19 and 20).
 ///
 /// ```text
-///   0                8              12             16                   20
-///   | registration id | session id   | stream id    | channel length     | channel, up to 92 bytes |
+///   0                 8            12          16               20
+///   | registration id | session id | stream id | channel length | channel, up to 92 bytes |
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamKey<'a> {
-    /// Registration id of the publication, subscription or image (see spec 02 §7.4).
+    /// The registration id of the publication, subscription or image (spec 02 §7.4).
     pub registration_id: i64,
-    /// Session.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Channel; clipped in the key.
+    /// The channel URI, which is truncated when the key is encoded.
     pub channel: &'a [u8],
 }
 
 impl<'a> StreamKey<'a> {
-    /// The key's bytes, the rest 0.
+    /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
         let mut key = Key::new();
         key.i64(self.registration_id);
@@ -292,7 +294,7 @@ impl<'a> StreamKey<'a> {
         key.finish()
     }
 
-    /// Reads a key; `None` when its channel length is not one.
+    /// Decodes a key. Returns `None` if its channel length is invalid.
     pub fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
         Some(Self {
             registration_id: long_at(key, 0),
@@ -302,7 +304,8 @@ impl<'a> StreamKey<'a> {
         })
     }
 
-    /// `<name>: <registrationId> <sessionId> <streamId> <channel>`, and ` @<joinPosition>` for a subscriber's position.
+    /// Returns the label `<name>: <registrationId> <sessionId> <streamId> <channel>`. For a
+    /// subscriber position, ` @<joinPosition>` is appended.
     pub fn label(&self, name: &str, join_position: Option<i64>) -> String {
         let mut label = format!(
             "{name}: {} {} {} {}",
@@ -319,7 +322,7 @@ impl<'a> StreamKey<'a> {
     }
 }
 
-/// Key of a counter about one channel: types 6, 7, 18.
+/// The key of a per-channel counter (type ids 6, 7 and 18).
 ///
 /// ```text
 ///   0                4
@@ -327,33 +330,34 @@ impl<'a> StreamKey<'a> {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChannelKey<'a> {
-    /// The channel as it was given; clipped in the key.
+    /// The original channel URI, which is truncated when the key is encoded.
     pub channel: &'a [u8],
 }
 
 impl<'a> ChannelKey<'a> {
-    /// The key's bytes, the rest 0.
+    /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
         let mut key = Key::new();
         key.text(self.channel, STATUS_CHANNEL_MAX);
         key.finish()
     }
 
-    /// Reads a key; `None` when its channel length is not one.
+    /// Decodes a key. Returns `None` if its channel length is invalid.
     pub fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
         Some(Self {
             channel: text_at(key, 0)?,
         })
     }
 
-    /// `<name>: <uri> <bound address>`; the blank stays when the address is empty.
+    /// Returns the label `<name>: <uri> <bound address>`. The last space remains even if the
+    /// address is empty.
     pub fn status_label(&self, name: &str, bound: &str) -> String {
         let channel = String::from_utf8_lossy(self.channel);
         clipped(format!("{name}: {channel} {bound}"), LABEL_MAX)
     }
 }
 
-/// Key of the counter about an address that a socket is bound to: type 14.
+/// The key of a local socket address counter (type id 14).
 ///
 /// ```text
 ///   0                           4                8
@@ -361,14 +365,14 @@ impl<'a> ChannelKey<'a> {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalSocketAddressKey<'a> {
-    /// Counter of the channel's status.
+    /// The id of the channel status counter.
     pub channel_status_id: i32,
-    /// `ip:port` or `[ip6]:port`.
+    /// The bound address, as `ip:port` or `[ip6]:port`.
     pub address: &'a [u8],
 }
 
 impl<'a> LocalSocketAddressKey<'a> {
-    /// The key's bytes, the rest 0.
+    /// Encodes the key, padded with zeros.
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
         let mut key = Key::new();
         key.i32(self.channel_status_id);
@@ -376,7 +380,7 @@ impl<'a> LocalSocketAddressKey<'a> {
         key.finish()
     }
 
-    /// Reads a key; `None` when its address length is not one.
+    /// Decodes a key. Returns `None` if its address length is invalid.
     pub fn decode(key: &'a [u8; KEY_LENGTH]) -> Option<Self> {
         Some(Self {
             channel_status_id: int_at(key, 0),
@@ -384,7 +388,7 @@ impl<'a> LocalSocketAddressKey<'a> {
         })
     }
 
-    /// `<name>: <channel status counter id> <address>`.
+    /// Returns the label `<name>: <channel status counter id> <address>`.
     pub fn label(&self, name: &str) -> String {
         let address = String::from_utf8_lossy(self.address);
         let label = format!("{name}: {} {address}", self.channel_status_id);
@@ -392,37 +396,38 @@ impl<'a> LocalSocketAddressKey<'a> {
     }
 }
 
-/// Key of the counter about a driver that a name resolver starts with: its place in the list.
+/// Returns the counter key for the name resolver's bootstrap neighbour at `index` in its list.
 pub fn bootstrap_key(index: i32) -> [u8; KEY_LENGTH] {
     let mut key = Key::new();
     key.i32(index);
     key.finish()
 }
 
-/// Key of a client's heartbeat counter: its id.
+/// Returns the key of a client's heartbeat counter, which holds the client id.
 pub fn heartbeat_key(client_id: i64) -> [u8; KEY_LENGTH] {
     let mut key = Key::new();
     key.i64(client_id);
     key.finish()
 }
 
-/// The client whose heartbeat counter has that key.
+/// Returns the client id in the key of a heartbeat counter.
 pub fn heartbeat_client_id(key: &[u8; KEY_LENGTH]) -> i64 {
     long_at(key, 0)
 }
 
-/// What our clients and drivers say of themselves in labels.
+/// The version text that Taranis clients and drivers put into counter labels.
 pub(crate) const VERSION_INFO: &str =
     concat!("version=1.52.2 commit=taranis-", env!("CARGO_PKG_VERSION"));
-/// The part of it that every version has.
+/// The part of `VERSION_INFO` that identifies Taranis and is the same in every version.
 pub(crate) const OUR_COMMIT: &str = " commit=taranis-";
 
-/// Label of a client's heartbeat counter, as the driver gives it; the client appends its name and version.
+/// Returns the label that the driver gives to a client's heartbeat counter. The client appends its
+/// name and version.
 pub fn heartbeat_label(client_id: i64) -> String {
     format!("client-heartbeat: id={client_id}")
 }
 
-/// Cuts a text to `max` bytes, at a character's end.
+/// Truncates `text` to at most `max` bytes, at a character boundary.
 pub fn clipped(mut text: String, max: usize) -> String {
     let mut end = text.len().min(max);
     while !text.is_char_boundary(end) {
@@ -432,7 +437,7 @@ pub fn clipped(mut text: String, max: usize) -> String {
     text
 }
 
-/// A key under construction; what does not fit is cut.
+/// A builder for a counter key. Text fields are truncated to fit.
 struct Key {
     bytes: [u8; KEY_LENGTH],
     at: usize,

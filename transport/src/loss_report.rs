@@ -12,7 +12,7 @@ use taranis_runtime::mem::{OutOfRegion, Region, RegionMapper};
 
 use crate::tools::{date, printable};
 
-/// The file's name in a driver's directory.
+/// The name of the loss report file in a driver's directory.
 pub const LOSS_REPORT_FILE: &str = "loss-report.dat";
 
 const COUNT: usize = 0;
@@ -21,37 +21,37 @@ const FIRST_MS: usize = 16;
 const LAST_MS: usize = 24;
 const SESSION_ID: usize = 32;
 const STREAM_ID: usize = 36;
-/// Channel and source, each behind its length.
+/// The offset of the channel and source strings, each of which is prefixed with its length.
 const TEXTS: usize = 40;
 const ENTRY_ALIGNMENT: usize = 64;
 
-/// The gaps of one image, whether or not they were filled later.
+/// A summary of the gaps detected in one image, including gaps that were filled later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LossEntry {
-    /// How many gaps were seen.
+    /// The number of gaps observed.
     pub observation_count: i64,
-    /// Their bytes together.
+    /// The total length of the gaps in bytes.
     pub total_bytes_lost: i64,
-    /// When the first was seen, in milliseconds since the epoch.
+    /// The time of the first observation, in epoch milliseconds.
     pub first_observation_ms: i64,
-    /// When the last was.
+    /// The time of the last observation, in epoch milliseconds.
     pub last_observation_ms: i64,
-    /// The image's session.
+    /// The image's session id.
     pub session_id: i32,
-    /// Its stream.
+    /// The image's stream id.
     pub stream_id: i32,
-    /// The channel it came in on.
+    /// The channel on which the image was received.
     pub channel: String,
-    /// Address and port of its sender.
+    /// The sender's address and port.
     pub source: String,
 }
 
 impl LossEntry {
-    /// The heading of Aeron's LossStat.
+    /// The CSV header line that Aeron's `LossStat` prints.
     pub const HEADING: &str = "#OBSERVATION_COUNT,TOTAL_BYTES_LOST,FIRST_OBSERVATION,LAST_OBSERVATION,SESSION_ID,STREAM_ID,CHANNEL,SOURCE";
 
-    /// A line under that heading, with times in UTC.
+    /// Formats the entry as a CSV line that matches `HEADING`, with times in UTC.
     pub fn line(&self) -> String {
         format!(
             "{},{},{},{},{},{},{},{}",
@@ -67,10 +67,11 @@ impl LossEntry {
     }
 }
 
-/// The entries in the directory of a driver, Aeron's or ours, the oldest first. The driver need not live any more.
+/// Reads the loss report in the directory of an Aeron or Taranis driver, oldest entry first. The
+/// driver does not have to be running.
 ///
 /// # Errors
-/// The system's, and [`io::ErrorKind::InvalidData`] for an entry that does not end inside the file.
+/// Returns any I/O error, or [`io::ErrorKind::InvalidData`] if an entry extends beyond the file.
 pub fn read(names: &RegionMapper, aeron_dir: &Path) -> io::Result<Vec<LossEntry>> {
     let report = names.open(&aeron_dir.join(LOSS_REPORT_FILE))?;
     let (mut entries, mut at) = (Vec::new(), 0);
@@ -113,23 +114,24 @@ fn text_end(at: usize, len: usize) -> usize {
     at + 4 + len.next_multiple_of(4)
 }
 
-/// The writer's side. Allocates nothing.
+/// The writer of the loss report. It does not allocate.
 #[derive(Debug)]
 pub(crate) struct LossReport {
     region: Region,
     next: usize,
 }
 
-/// What the report has of one image.
+/// The loss reporting state of one image.
 #[derive(Debug)]
 pub(crate) struct ImageLoss {
     session_id: i32,
     stream_id: i32,
-    /// Channel and source.
+    /// The image's channel and source address.
     texts: [String; 2],
-    /// Offset of its entry, from its first loss on.
+    /// The offset of the image's entry in the report, or `None` before the first loss.
     entry: Option<usize>,
-    /// Term id and end of the last gap: a gap is asked for until it is filled, and counts once.
+    /// The term id and end offset of the last recorded gap. A gap is NAKed repeatedly until it is
+    /// filled, but must be counted only once.
     counted: Option<(i32, i32)>,
 }
 
@@ -146,12 +148,12 @@ impl ImageLoss {
 }
 
 impl LossReport {
-    /// Over zeroed memory.
+    /// Creates a writer over `region`, which must be zeroed.
     pub(crate) fn new(region: Region) -> Self {
         Self { region, next: 0 }
     }
 
-    /// Notes what is new of a gap.
+    /// Records the part of a gap that has not been counted yet.
     pub(crate) fn observe(
         &mut self,
         image: &mut ImageLoss,
@@ -165,7 +167,7 @@ impl LossReport {
         };
         if end > from {
             image.counted = Some((term_id, end));
-            // An image that a full report has no room for is left out, as in Aeron.
+            // As in Aeron, a new image is not recorded if the report is full.
             let _ = self.add(image, (end - from).into(), now_ms);
         }
     }

@@ -11,27 +11,28 @@ use super::{
 use crate::{error::BenchError, rig::Place};
 
 const NODES: usize = 3;
-/// Ports of a member: ingress, consensus, log, catch-up, archive.
+/// The number of ports per member: ingress, consensus, log, catch-up and archive.
 const PORTS: usize = 5;
 const HOST: &str = "127.0.0.1";
 
-/// Who makes clusters.
+/// The cluster implementations to compare, with their labels.
 pub(super) const MAKES: [(Column, &str); 2] = [
     (Column::Taranis, "taranis"),
     (Column::Java, "Java cluster, our client"),
 ];
 
-/// A cluster and its client. Ends with this.
+/// A running cluster and its benchmark client. Dropping it stops their processes.
 pub(super) struct Cluster {
     pub(super) contender: Contender,
     nodes: Vec<Option<Peer>>,
-    /// Removed after all that is above has ended.
+    /// The shared-memory directory. It is declared after the processes so that it outlives them.
     pub(super) place: Place,
     _disk: Place,
 }
 
 impl Cluster {
-    /// Starts three nodes that promise as much, and waits until they take messages. `None` where that make is not here.
+    /// Starts three nodes with the given file sync level and waits until they accept messages.
+    /// Returns `None` if the implementation is not installed.
     pub(super) fn start(
         (column, label): (Column, &'static str),
         sync_level: u32,
@@ -79,7 +80,7 @@ impl Cluster {
         }))
     }
 
-    /// Measures while the leader is killed as a crash would.
+    /// Runs a measurement and kills the leader after the warm-up, to simulate a crash.
     pub(super) fn measure_outage(&mut self, command: &str) -> Result<super::Measured, BenchError> {
         let (nodes, mut killed) = (&mut self.nodes, Ok(()));
         let measured = self.contender.measure(command, &mut |leader| {

@@ -21,26 +21,27 @@ use super::{
 };
 use crate::{error::BenchError, rig::Place, stopwatch::Stopwatch};
 
-/// The Java side of comparisons.
+/// The source of the Java program that runs Aeron's Java components in comparisons.
 const JAVA: &str = include_str!("MeasuringPeer.java");
 /// The folder into which `docs/measuring.md` installs Aeron's C driver.
 const C_DRIVER: &str = "target/c-driver/bin";
-/// How long a program may take to begin.
+/// The timeout for a child process to start.
 pub(super) const START: Duration = Duration::from_secs(60);
-/// How long a measurement may take beyond its time.
+/// The timeout for each response from a benchmark client.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A client, and the processes that it stands on.
+/// A system under test: a benchmark client and the server processes that it uses.
 pub(super) struct Contender {
     pub(super) column: Column,
-    /// What runs, in words.
+    /// The name of the system in reports.
     pub(super) label: &'static str,
     pub(super) servers: Vec<u32>,
     pub(super) client: Peer,
 }
 
 impl Contender {
-    /// One measurement, and what it cost after its warm-up; then, `on_steady` gets what the client said.
+    /// Runs one measurement and returns its result with the CPU time used after the warm-up. When
+    /// the warm-up ends, `on_steady` is called with the rest of the client's `STEADY` line.
     pub(super) fn measure(
         &mut self,
         command: &str,
@@ -57,7 +58,7 @@ impl Contender {
         let line = self.client.line(TIMEOUT)?;
         let (after, elapsed_ns) = (self.used(), clock.ns().max(1));
         let sample = Sample::parse(self.label, &line)?;
-        // One that was killed meanwhile used nothing that is known.
+        // The CPU time of a process that was killed during the measurement is unknown.
         let used: Vec<_> = before
             .iter()
             .zip(&after)
@@ -74,7 +75,7 @@ impl Contender {
         Ok((sample, cost))
     }
 
-    /// Its processes, the client last.
+    /// Returns the process ids of the servers, followed by the client's.
     pub(super) fn pids(&self) -> Vec<u32> {
         self.servers
             .iter()
@@ -83,13 +84,14 @@ impl Contender {
             .collect()
     }
 
-    /// Processor time so far, the client's last.
+    /// Returns the CPU time that each process has used so far, in the order of `pids`.
     fn used(&self) -> Vec<Option<u64>> {
         let pids = self.pids().into_iter();
         pids.map(|pid| cpu_ns_of(pid)?.try_into().ok()).collect()
     }
 
-    /// System calls of all its processes per thousand messages of one measurement. `None` where they can't be counted.
+    /// Runs one measurement and returns the system calls of all processes per thousand messages.
+    /// Returns `None` if system calls cannot be counted.
     pub(super) fn system_calls(
         &mut self,
         command: &str,
@@ -105,9 +107,9 @@ impl Contender {
     }
 }
 
-/// Where programs are.
+/// The locations of the executables that a comparison starts.
 pub(super) struct Programs {
-    /// This one.
+    /// The path of the `taranis-bench` executable.
     own: PathBuf,
     /// The folder with Aeron's C driver and client.
     c: Option<PathBuf>,
@@ -129,14 +131,14 @@ impl Programs {
         self.c.is_some()
     }
 
-    /// A part of ours.
+    /// Starts a Taranis child process by running `taranis-bench part`.
     pub(super) fn own(&self, part: &str, arguments: &[&str]) -> Result<Peer, BenchError> {
         let mut command = Command::new(&self.own);
         command.arg("part").arg(part).args(arguments);
         start(part, command)
     }
 
-    /// Aeron's C driver and its client; `None` where they are not.
+    /// Starts Aeron's C driver and client. Returns `None` if they are not installed.
     pub(super) fn c(&self, dir: &str) -> Result<Option<(Peer, Peer)>, BenchError> {
         let Some(folder) = &self.c else {
             return Ok(None);
@@ -158,7 +160,8 @@ fn start(name: &str, mut command: Command) -> Result<Peer, BenchError> {
     Ok(Peer::start(name, command)?)
 }
 
-/// A part of Aeron for Java; `None` where there is no Java or no Aeron, which has been said then.
+/// Starts a component of Aeron for Java. If Java or Aeron is missing, reports that and returns
+/// `None`.
 pub(super) fn java(
     place: &Place,
     part: &str,
@@ -169,7 +172,7 @@ pub(super) fn java(
         fs::write(&program, JAVA).map_err(BenchError::system(program.display().to_string()))?;
     }
     let options = [
-        // As fast as it can, not as soon as it can.
+        // Optimise for peak performance instead of startup time.
         "-XX:TieredStopAtLevel=4",
         "-Dagrona.disable.bounds.checks=true",
         "-Daeron.threading.mode=SHARED",

@@ -16,14 +16,15 @@ use std::{
 
 use super::rows::Stage;
 
-/// What a measurement fills: new logs, and with an archive recordings.
+/// The number of bytes to pre-fault for log buffers. The next two constants also cover recordings.
 const OF_LOGS: usize = 1 << 28;
 const OF_RECORDINGS: usize = 3 << 29;
 const OF_THREE_NODES: usize = 1 << 29;
 const PIECE: usize = 1 << 20;
 
-/// Has the system take as much memory as a measurement may need, if it can spare that, and free it again: by a file in that folder, for
-/// only pages that were a file's are the first ones to become that again.
+/// Pre-faults and frees the memory that a measurement may need, up to a quarter of what is
+/// available. It writes a file in `folder`, because the page cache first reuses pages that belonged
+/// to a file.
 pub(super) fn touch(folder: &Path, stage: Stage) -> io::Result<()> {
     let text = fs::read_to_string("/proc/meminfo")?;
     let bytes = available(&text).unwrap_or(0) / 4;

@@ -45,62 +45,64 @@ use crate::{
     rig::{self, Place},
 };
 
-/// How long each measurement warms up, and lasts.
+/// The default durations of a measurement's warm-up and steady phase.
 const USUAL: &str = "warmup_ms=250 steady_ms=500";
 const QUICK: &str = "warmup_ms=50 steady_ms=100";
-/// Before anything of a cluster is measured, whatever is to be compiled or touched first.
+/// The command that warms up a new cluster, so that JIT compilation and page faults are not
+/// measured.
 const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
 
 const FIRST_STREAM: i32 = 1_001;
 
 type Measured = (Sample, Cost);
 
-/// What is to be compared.
+/// The options of a comparison.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// This program, whose `part` is a driver, an archive, a node or a client of ours.
+    /// The `taranis-bench` executable, whose `part` subcommand runs the Taranis child processes.
     pub program: PathBuf,
-    /// Rows by name; all, if there are none.
+    /// The names of the scenarios to run. If empty, all scenarios run.
     pub rows: Vec<String>,
-    /// Measurements of each contender in each row.
+    /// The number of measurements per system and scenario.
     pub rounds: usize,
-    /// Short measurements.
+    /// Whether to shorten the measurements.
     pub is_quick: bool,
     /// The folder with Aeron's C driver and client; the default is `TARANIS_C_DRIVER`, or else
     /// `target/c-driver/bin`.
     pub c: Option<PathBuf>,
-    /// The process's signals: one of them ends the comparison, and nothing is left behind.
+    /// The process's signal handler. A signal stops the comparison, which then cleans up.
     pub signals: Option<Signals>,
 }
 
-/// What came of it.
+/// The results of a comparison.
 #[derive(Clone, Debug)]
 pub struct Comparison {
     outcomes: Vec<Outcome>,
     profiles: Vec<Profile>,
     rounds: usize,
-    /// In words.
+    /// A description of the machine's cores and load.
     machine: String,
 }
 
-/// Names of all rows.
+/// Returns the names of all scenarios.
 pub fn row_names() -> Vec<&'static str> {
     ROWS.iter().map(|row| row.name).collect()
 }
 
 impl Comparison {
-    /// Measures, and tells what it is at.
+    /// Runs the comparison and reports progress through `tell`.
     ///
     /// # Errors
-    /// [`BenchError`].
+    /// Returns [`BenchError`] if a scenario name is unknown or a measurement fails.
     pub fn run(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
         Self::measure(options, tell, None)
     }
 
-    /// As [`Self::run`], with one more measurement of Taranis in each row, which `perf` takes samples of.
+    /// Like [`Self::run`], but also profiles Taranis with `perf` in one extra measurement per
+    /// scenario.
     ///
     /// # Errors
-    /// [`BenchError`], also where there is no `perf`.
+    /// Returns [`BenchError`] if a measurement fails or `perf` is missing.
     pub fn profile(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
         Self::measure(options, tell, Some(Vec::new()))
     }
@@ -142,7 +144,7 @@ impl Comparison {
         })
     }
 
-    /// Tables in Markdown, and pictures of the times.
+    /// Formats the results as Markdown tables, followed by text charts of the latencies.
     pub fn to_text(&self) -> String {
         let draw = |outcome: &Outcome| picture::text(outcome.title, outcome.curves());
         format!(
@@ -157,15 +159,15 @@ impl Comparison {
         )
     }
 
-    /// Everything on one line of JSON.
+    /// Formats the results as one line of JSON.
     pub fn to_json(&self) -> String {
         table::json(&self.outcomes)
     }
 
-    /// Draws the times of a row into that folder, one file for each row that has any.
+    /// Writes an SVG latency chart into `folder` for each scenario that measured latencies.
     ///
     /// # Errors
-    /// [`BenchError::System`] naming the file that can't be written.
+    /// Returns [`BenchError::System`] with the path of a file that cannot be written.
     pub fn draw(&self, folder: &Path) -> Result<(), BenchError> {
         for outcome in &self.outcomes {
             if let Some(svg) = picture::svg(outcome.title, outcome.curves()) {
@@ -182,9 +184,10 @@ struct Session<'a> {
     programs: Programs,
     options: &'a Options,
     tell: &'a mut dyn FnMut(&str),
-    /// Where they are asked for.
+    /// The CPU profiles taken so far, or `None` if profiling is off.
     profiles: Option<Vec<Profile>>,
-    /// Each measurement has streams of its own: what is left of the one before is not its business.
+    /// The next unused stream id. Each measurement uses new streams, so that messages left over
+    /// from the previous one cannot affect it.
     next_stream: Cell<i32>,
 }
 
@@ -198,7 +201,7 @@ impl Session<'_> {
             .collect()
     }
 
-    /// Rows for which all makes run at once, and are measured in turn.
+    /// Runs the scenarios of `stage`. All implementations run at once and are measured alternately.
     fn side_by_side(
         &mut self,
         stage: Stage,
@@ -231,7 +234,7 @@ impl Session<'_> {
                             .samples
                             .push(contender.measure(&command, &mut |_| {})?);
                     } else {
-                        // Counting slows them down, and so has a round of its own.
+                        // Counting system calls slows the processes, so it has a separate round.
                         entry.system_calls = contender.system_calls(&command, &contenders.place)?;
                         self.profile(row, contender, &contenders.place)?;
                     }
@@ -242,7 +245,7 @@ impl Session<'_> {
         Ok(outcomes)
     }
 
-    /// Rows of clusters whose archives promise as much. Each round starts each make's anew.
+    /// Runs the cluster scenarios for one file sync level. Each round starts new clusters.
     fn clusters(&mut self, sync_level: u32) -> Result<Vec<Outcome>, BenchError> {
         let rows = self.rows(Stage::Cluster(sync_level));
         let mut outcomes: Vec<_> = rows.iter().map(|row| Outcome::new(row)).collect();
@@ -276,7 +279,8 @@ impl Session<'_> {
                     rig::check(self.options.signals.as_ref())?;
                     let command = self.command(row, make.0).unwrap_or_default();
                     let is_last = round + 1 == self.options.rounds && row.shows == Shows::Result;
-                    // Only a flood fills much, and the others would meet a disk that is busy with this.
+                    // Only throughput scenarios need much memory. The disk activity from
+                    // pre-faulting would disturb the others.
                     if command.starts_with("throughput") {
                         memory::touch(&env::temp_dir(), row.stage)
                             .map_err(BenchError::system("memory"))?;
@@ -324,7 +328,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// What a contender is told to do for a row, with how long it lasts, and where.
+    /// Returns the client command for a scenario, with its duration, cores and stream id. Returns
+    /// `None` if the scenario does not apply to `column`.
     fn command(&self, row: &Row, column: Column) -> Option<String> {
         let command = match column {
             Column::Machine => row.floor?,
@@ -336,7 +341,7 @@ impl Session<'_> {
             [near, far, ..] => format!("cores={},{}", near.0, far.0),
             _ => String::new(),
         };
-        // What is said last counts.
+        // If a key is repeated in the command, the last value wins.
         let stream = self.next_stream.replace(self.next_stream.get() + 2);
         let quick = if self.options.is_quick { QUICK } else { "" };
         Some(

@@ -7,38 +7,38 @@ use super::{
 };
 use crate::picture::Curve;
 
-/// Where a contender stands in the table.
+/// The column of the results table that a system under test belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Column {
     Taranis,
     C,
     Java,
-    /// What the machine gives without any of them.
+    /// The machine's baseline, without any Aeron implementation.
     Machine,
 }
 
-/// Processor time.
+/// The CPU time used during a measurement.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cost {
-    /// Of all servers, per message.
+    /// The CPU time of all servers per message.
     pub(super) servers_ns: Option<f64>,
-    /// Of the client, per message.
+    /// The CPU time of the client per message.
     pub(super) client_ns: Option<f64>,
-    /// Of each server, as a share of a core.
+    /// The CPU usage of each server, as a fraction of one core.
     pub(super) shares: Vec<f64>,
 }
 
-/// A contender's measurements.
+/// The measurements of one system in one scenario.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) column: Column,
     pub(super) label: &'static str,
     pub(super) samples: Vec<(Sample, Cost)>,
-    /// Of all its processes, per thousand messages.
+    /// The number of system calls of all the system's processes per thousand messages.
     pub(super) system_calls: Option<f64>,
 }
 
-/// A row's contenders.
+/// The results of all systems in one scenario.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     pub(super) name: &'static str,
@@ -46,7 +46,7 @@ pub(super) struct Outcome {
     pub(super) entries: Vec<Entry>,
 }
 
-/// The middle one, and the least and the greatest.
+/// The median, minimum and maximum of a set of values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Spread {
     pub(super) median: f64,
@@ -55,7 +55,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// `None` of nothing.
+    /// Summarises `values`. Returns `None` if there are none.
     pub(super) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<_> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
@@ -68,14 +68,14 @@ impl Spread {
         })
     }
 
-    /// How far the measurements lie apart, in percent of their median.
+    /// Returns the range of the values as a percentage of their median.
     pub(super) fn percent(&self) -> f64 {
         (self.greatest - self.least) / self.median.max(f64::MIN_POSITIVE) * 100.0
     }
 }
 
 impl Entry {
-    /// One of its two figures.
+    /// Summarises the figure at index `which` (0 or 1) over all samples.
     pub(super) fn figure(&self, which: usize) -> Option<Spread> {
         Spread::of(self.samples.iter().map(|(sample, _)| sample.figures[which]))
     }
@@ -99,7 +99,7 @@ impl Outcome {
         }
     }
 
-    /// The measurements of a contender, from its first one on.
+    /// Returns the entry for `contender`, and creates it on first use.
     pub(super) fn entry(&mut self, contender: &Contender) -> &mut Entry {
         let known = self
             .entries
@@ -117,7 +117,7 @@ impl Outcome {
         &mut self.entries[at]
     }
 
-    /// The times of all contenders that have some.
+    /// Returns the merged latency histogram of each system that has one.
     pub(super) fn curves(&self) -> Vec<Curve<'static>> {
         let times = |entry: &Entry| merged(entry.samples.iter().map(|(sample, _)| sample));
         let entries = self.entries.iter();
@@ -126,7 +126,7 @@ impl Outcome {
             .collect()
     }
 
-    /// Who did best in a column.
+    /// Returns the entry in `column` with the best median.
     pub(super) fn best(&self, column: Column) -> Option<&Entry> {
         let worth = |entry: &Entry| {
             let median = entry.figure(0).map_or(0.0, |spread| spread.median);
@@ -139,7 +139,7 @@ impl Outcome {
         entries.max_by(|a, b| worth(a).total_cmp(&worth(b)))
     }
 
-    /// How many times the best of a column ours is, by both figures.
+    /// Returns Taranis's two median figures divided by those of the best entry in `column`.
     pub(super) fn ratios(&self, column: Column) -> Option<[f64; 2]> {
         let (ours, other) = (self.best(Column::Taranis)?, self.best(column)?);
         let ratio = |which| {
@@ -170,7 +170,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Times of that many microseconds.
+    /// Returns a `DONE` line with one round trip of `us` microseconds.
     pub(in crate::compare) fn times(us: u64) -> String {
         format!(
             "DONE messages=1 elapsed_ns=1 total=1 trips={}:1",

@@ -10,20 +10,20 @@ use super::{
 };
 use crate::{error::BenchError, rig::Place};
 
-/// Everything that runs, and its directories. Ends with this.
+/// The running systems under test and their directories. Dropping it stops the processes.
 pub(super) struct Contenders {
     pub(super) all: Vec<Contender>,
     _servers: Vec<Peer>,
-    /// Removed after all that is above has ended.
+    /// The shared-memory directory. It is declared after the processes so that it outlives them.
     pub(super) place: Place,
     _disk: Option<Place>,
 }
 
-/// A client that is starting, and the servers it stands on, by their place.
+/// A client that is starting: its column, its label, the index of its server and its process.
 type Starting = (Column, &'static str, Option<usize>, Peer);
 
 impl Contenders {
-    /// Drivers, each with a client of its own make and with ours.
+    /// Starts each available driver, with a client of the same implementation and a Taranis client.
     pub(super) fn drivers(programs: &Programs) -> Result<Self, BenchError> {
         let place = Place::make()?;
         let dir = |name: &str| place.join(name).display().to_string();
@@ -41,7 +41,7 @@ impl Contenders {
             clients.push((Column::C, "C driver, our client", at, client(&c)?));
         }
         if let Some(mut driver) = java(&place, "driver", &[&java_dir])? {
-            // Its client looks for a driver that is there.
+            // The Java client needs the driver to be running already.
             driver.ready(START)?;
             let at = Some(servers.len());
             if let Some(its) = java(&place, "client", &[&java_dir])? {
@@ -59,7 +59,7 @@ impl Contenders {
         Self::when_ready(clients, servers, place, None)
     }
 
-    /// Archives, each with our client.
+    /// Starts each available archive with a Taranis client.
     pub(super) fn archives(programs: &Programs) -> Result<Self, BenchError> {
         let (place, disk) = (Place::make()?, Place::on_disk()?);
         let ports = free_ports(2)?;

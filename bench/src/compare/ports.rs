@@ -6,18 +6,19 @@ use taranis_runtime::cycle::Rng;
 
 use crate::error::BenchError;
 
-/// Below the range that the system gives out by itself, so that a port stays free while its server is away.
+/// The ports to choose from. They are below the ephemeral range, so that the kernel does not assign
+/// one while its server is not running.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 const TRIES: usize = 2_000;
 
-/// That many different UDP ports of the loopback interface that are free now.
+/// Returns `count` distinct UDP ports that are currently free on the loopback interface.
 #[expect(
     clippy::disallowed_types,
     reason = "ports are looked for before there is anybody who could"
 )]
 pub(super) fn free_ports(count: usize) -> Result<Vec<u16>, BenchError> {
     let mut rng = Rng::new();
-    // Held until all are found, so that none is found twice.
+    // Keep the sockets bound until all ports are found, so that no port is chosen twice.
     let held: Vec<_> = (0..TRIES)
         .filter_map(|_| {
             let port = rng.u16(RANGE);

@@ -10,12 +10,12 @@ use super::{
 };
 use crate::{error::BenchError, rig::Place};
 
-/// Processor time that one sample stands for.
+/// The CPU time that one sample represents.
 const PERIOD_NS: u64 = 250_000;
-/// Functions that are named.
+/// The number of top functions that the table lists.
 const NAMED: usize = 4;
 
-/// The steady part of one measurement.
+/// A CPU profile of the steady phase of one measurement.
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
     title: &'static str,
@@ -31,7 +31,7 @@ struct Samples {
 }
 
 impl Profile {
-    /// Measures once more.
+    /// Runs one extra measurement under `perf record` and returns its profile.
     pub(super) fn take(
         title: &'static str,
         contender: &mut Contender,
@@ -75,7 +75,7 @@ impl Profile {
         ))
     }
 
-    /// From lines of process, address and function.
+    /// Parses `perf script` output, in which each line has a process id, an address and a function.
     fn parse(title: &'static str, samples: &str, client_pid: u32, elapsed_ns: i64) -> Self {
         let (mut servers, mut client) = (Samples::default(), Samples::default());
         for line in samples.lines() {
@@ -121,7 +121,8 @@ impl Profile {
     }
 }
 
-/// Two lines for each; nothing for none.
+/// Formats a table with a server row and a client row per profile. Returns an empty string if there
+/// are no profiles.
 pub(super) fn table(profiles: &[Profile]) -> String {
     if profiles.is_empty() {
         return String::new();

@@ -1,39 +1,39 @@
 //! The scenarios of the comparison, one for each row of its table.
 
-/// One line of the comparison.
+/// A scenario, which produces one row of the comparison table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
-    /// As the command calls it.
+    /// The scenario's name on the command line.
     pub(super) name: &'static str,
-    /// As the table does.
+    /// The scenario's title in the table.
     pub(super) title: &'static str,
     pub(super) stage: Stage,
-    /// The command of measuring clients; how long it lasts is added where it doesn't say.
+    /// The command for the benchmark clients. Default durations are added if it specifies none.
     pub(super) command: &'static str,
-    /// What measures the bare machine beside it.
+    /// The command that measures the machine's baseline for this scenario, if any.
     pub(super) floor: Option<&'static str>,
     pub(super) shows: Shows,
-    /// Whether other makes are told the same.
+    /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
 }
 
-/// What has to run for a row.
+/// The server processes that a scenario needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Drivers,
     Archives,
-    /// Three nodes whose archives promise as much (Aeron's file sync level).
+    /// A three-node cluster with the given archive file sync level.
     Cluster(u32),
 }
 
-/// What a row is about.
+/// The kind of result that a scenario reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shows {
-    /// What the client says.
+    /// The throughput or latency that the client measures.
     Result,
-    /// The servers' processor time.
+    /// The CPU usage of the servers.
     Cpu,
-    /// What the client says while the leader is killed.
+    /// The outage that the client measures when the leader is killed.
     Outage,
 }
 
@@ -76,7 +76,7 @@ impl Row {
 
 use Stage::{Archives, Cluster, Drivers};
 
-/// All of them. That which kills a node is the last one of its cluster.
+/// All scenarios. The scenario that kills a node must be the last one for its cluster.
 pub(super) const ROWS: [Row; 20] = [
     Row::new(
         "udp-1344",

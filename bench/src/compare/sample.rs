@@ -7,33 +7,34 @@ use hdrhistogram::Histogram;
 use super::outcome::Cost;
 use crate::{error::BenchError, measured::Trips};
 
-/// The two figures that a row is about, and what they cost.
+/// The result of one measurement, as reported by a benchmark client.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
     pub(super) kind: Kind,
-    /// What they are, says the kind: of a flow messages and bytes per second, of times p50 and p99 in nanoseconds.
+    /// The two main figures, which depend on `kind`: messages and bytes per second for throughput,
+    /// or p50 and p99 in nanoseconds for latency.
     pub(super) figures: [f64; 2],
-    /// Of times, all of them.
+    /// The full histogram, for a latency measurement.
     pub(super) trips: Option<Trips>,
-    /// With those of the warm-up.
+    /// The number of messages, including the warm-up.
     pub(super) total: u64,
-    /// After the warm-up.
+    /// The number of messages after the warm-up.
     pub(super) messages: u64,
 }
 
-/// What a row's figures are.
+/// The meaning of a sample's two figures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// More is better.
+    /// Throughput. Higher is better.
     Flow,
-    /// Less is better.
+    /// Latency. Lower is better.
     Times,
-    /// Of a core, in percent: the mean of all servers, and the busiest one. Less is better.
+    /// The mean and maximum CPU usage of the servers, in percent of one core. Lower is better.
     Shares,
 }
 
 impl Sample {
-    /// Reads what a measuring client says at its end.
+    /// Parses the `DONE` line that a benchmark client prints after a measurement.
     pub(super) fn parse(who: &str, line: &str) -> Result<Self, BenchError> {
         let refused = || BenchError::Answer {
             who: who.to_owned(),
@@ -72,7 +73,7 @@ impl Sample {
 }
 
 impl Sample {
-    /// The same measurement, taken for what it cost the servers.
+    /// Replaces the sample's figures with the servers' CPU usage from `cost`.
     pub(super) fn of_shares(mut self, cost: Cost) -> (Self, Cost) {
         let sum: f64 = cost.shares.iter().sum();
         let most = cost.shares.iter().copied().fold(0.0, f64::max);
@@ -83,7 +84,7 @@ impl Sample {
     }
 }
 
-/// Times and how often each was seen.
+/// Parses a histogram from comma-separated `nanoseconds:count` pairs.
 fn trips(text: &str) -> Option<Trips> {
     let mut trips = Trips::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
@@ -93,7 +94,7 @@ fn trips(text: &str) -> Option<Trips> {
     Some(trips)
 }
 
-/// All times of several measurements.
+/// Merges the latency histograms of several samples.
 pub(super) fn merged<'a>(samples: impl IntoIterator<Item = &'a Sample>) -> Option<Histogram<u64>> {
     let mut all: Option<Histogram<u64>> = None;
     for trips in samples
@@ -103,7 +104,7 @@ pub(super) fn merged<'a>(samples: impl IntoIterator<Item = &'a Sample>) -> Optio
         let histogram = trips.histogram();
         match &mut all {
             None => all = Some(histogram.clone()),
-            // Of the same bounds, so that it can't fail.
+            // This cannot fail, because all histograms have the same bounds.
             Some(all) => all.add(histogram).ok()?,
         }
     }

@@ -15,7 +15,7 @@ const PEERS: [(Column, &str); 3] = [
     (Column::Machine, "bare machine"),
 ];
 
-/// What everybody reached, and ours as a multiple of it.
+/// Formats the results table, with each system's figures and the ratio of Taranis to them.
 pub(super) fn figures(outcomes: &[Outcome]) -> String {
     let mut rows = vec![["work", "taranis", "C", "Java", "bare machine"].map(str::to_owned)];
     for outcome in outcomes {
@@ -37,7 +37,7 @@ pub(super) fn figures(outcomes: &[Outcome]) -> String {
     markdown(&rows)
 }
 
-/// What a message costs everybody.
+/// Formats the cost table, with each system's CPU time and system calls per message.
 pub(super) fn costs(outcomes: &[Outcome]) -> String {
     let heads = [
         "work",
@@ -77,7 +77,7 @@ fn dash() -> String {
     "–".to_owned()
 }
 
-/// Both figures of a contender.
+/// Formats the medians of a system's two figures.
 fn value(entry: &Entry) -> String {
     let (Some(first), Some(second), Some(kind)) = (entry.figure(0), entry.figure(1), entry.kind())
     else {
@@ -98,7 +98,7 @@ fn value(entry: &Entry) -> String {
     }
 }
 
-/// A flow's messages, or both quantiles.
+/// Formats the ratios: both percentiles for latency, and otherwise only the first figure.
 fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
     let shown = |ratio: f64| match ratio {
         ..10.0 => format!("{ratio:.2}"),
@@ -110,7 +110,7 @@ fn ratio(entry: &Entry, [first, second]: [f64; 2]) -> String {
     }
 }
 
-/// A table whose columns are as wide as their widest cell.
+/// Formats a Markdown table, with each column padded to its widest cell.
 pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
     let widths: [usize; N] = std::array::from_fn(|column| {
         let cells = rows.iter().map(|row| row[column].chars().count());
@@ -119,7 +119,7 @@ pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
     let mut text = String::new();
     for (at, row) in rows.iter().enumerate() {
         for (cell, width) in row.iter().zip(widths) {
-            // Writing into a string can't fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "| {cell:width$} ");
         }
         text.push_str("|\n");
@@ -133,7 +133,7 @@ pub(super) fn markdown<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
-/// Everything, on one line. Times are in nanoseconds.
+/// Formats all results as one line of JSON. Times are in nanoseconds.
 pub(super) fn json(outcomes: &[Outcome]) -> String {
     let rows: Vec<_> = outcomes.iter().map(row_json).collect();
     format!("{{\"rows\":{{{}}}}}\n", rows.join(","))

@@ -4,10 +4,10 @@ use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use taranis_runtime::{pin, testing::peer::Peer};
 
-/// How long `perf` may take to begin, and to end.
+/// The timeout for `perf` to start or exit.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What measurements have to share: cores, and with how many others that want to run.
+/// Describes the machine's number of cores and its current load average.
 pub(super) fn machine() -> String {
     let cores = pin::present_cores().len();
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
@@ -15,14 +15,15 @@ pub(super) fn machine() -> String {
     format!("{cores} cores with a load of {load} before")
 }
 
-/// `sched_yield`, which clients call as often as they have nothing to do.
+/// The `perf` filter that excludes `sched_yield`, which clients call whenever they are idle.
 const YIELD: &str = if cfg!(target_arch = "x86_64") {
     "id != 24"
 } else {
     "id != 124"
 };
 
-/// Counts the system calls of some processes while it lives, but for yields. `None` where `perf` is missing or may not.
+/// A running `perf stat` that counts the system calls of some processes, except yields. `begin`
+/// returns `None` if `perf` is missing or lacks permission.
 pub(super) struct SystemCalls {
     peer: Peer,
     file: PathBuf,
@@ -43,7 +44,7 @@ impl SystemCalls {
         Some(Self { peer, file })
     }
 
-    /// How many there were.
+    /// Stops counting and returns the number of system calls.
     pub(super) fn end(self) -> Option<u64> {
         self.peer.finish(TIMEOUT).ok()?;
         let text = fs::read_to_string(self.file).ok()?;

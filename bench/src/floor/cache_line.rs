@@ -28,14 +28,14 @@ use crate::{
     throughput,
 };
 
-/// Two lines apart: processors fetch them in pairs.
+/// The distance between the two words: two cache lines, because processors prefetch lines in pairs.
 const APART: usize = 128;
-/// A clock read is about as long as a round trip, so that many share one.
+/// The number of round trips per clock read. A clock read takes about as long as a round trip.
 const TRIPS_PER_READ: u64 = 100;
-/// Bytes of a line.
+/// The length of a cache line in bytes.
 const LINE: usize = 64;
 
-/// Words so many bytes apart.
+/// Allocates `count` words that are `apart` bytes apart.
 fn words(count: usize, apart: usize) -> Vec<Word64> {
     let region = Region::heap(count * apart);
     (0..count)
@@ -47,7 +47,8 @@ fn words(count: usize, apart: usize) -> Vec<Word64> {
         .collect()
 }
 
-/// Round trips of one word; each recorded value is the mean of a hundred.
+/// Measures round trips of one word between two cores. Each recorded value is the mean of 100
+/// trips.
 pub(crate) fn ping_pong(pair: &Pair<'_>, trips: u64) -> Result<Trips, BenchError> {
     let words = words(2, APART);
     let (there, back) = (&words[0], &words[1]);
@@ -82,7 +83,7 @@ pub(crate) fn ping_pong(pair: &Pair<'_>, trips: u64) -> Result<Trips, BenchError
     Ok(recorded)
 }
 
-/// Messages one way through a ring of lines as long as a publication's window.
+/// Measures one-way throughput over a ring of cache lines that is as long as a publication window.
 pub(crate) fn hand_over(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
     let ring = Ring::of(TERM_LENGTH / 2);
     let mut limit = 0;
@@ -91,7 +92,8 @@ pub(crate) fn hand_over(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError>
     throughput::measure(pair, plan, put, take).map(|(flow, _)| flow)
 }
 
-/// Lines that are handed over. Of each one word is written and read, and with it goes the whole line.
+/// A single-producer, single-consumer ring of cache lines. Only one word of each line is written
+/// and read, which transfers the whole line between cores.
 pub(crate) struct Ring {
     lines: Box<[Line]>,
     taken: Line,
@@ -101,7 +103,7 @@ pub(crate) struct Ring {
 struct Line(AtomicU64);
 
 impl Ring {
-    /// One of so many bytes.
+    /// Creates a ring with a capacity of `bytes`.
     pub(crate) fn of(bytes: usize) -> Self {
         let line = || Line(AtomicU64::new(0));
         Self {
@@ -110,7 +112,8 @@ impl Ring {
         }
     }
 
-    /// Puts the message with that number, if there is room; `limit` is what its only putter remembers.
+    /// Writes message `number`, or returns `false` if the ring is full. `limit` is the producer's
+    /// cached write limit.
     #[inline]
     pub(crate) fn put(&self, number: u64, size: usize, limit: &mut u64) -> bool {
         let its = lines_of(number, size);
@@ -127,12 +130,14 @@ impl Ring {
         true
     }
 
-    /// Takes what has come from message `next` on, as many as a poll; returns how many, and brings `next` up to date.
+    /// Consumes up to one poll's worth of messages, starting at `next`. Advances `next` and returns
+    /// the number of messages consumed.
     #[inline]
     pub(crate) fn take(&self, next: &mut u64, size: usize) -> usize {
         // SYNC floor-line
         let is_full = |number: u64| self.line(number).load(Ordering::Acquire) == number + 1;
-        // The last line first: a look at one that is still to be written would take it from the writer.
+        // Check the last line first. Reading a line that has not been written yet would take it
+        // away from the producer's cache.
         let is_there = |its: Range<u64>| is_full(its.end - 1) && its.into_iter().all(is_full);
         let first = *next;
         while *next < first + FRAGMENTS as u64 && is_there(lines_of(*next, size)) {

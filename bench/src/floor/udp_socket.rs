@@ -18,25 +18,25 @@ use crate::{
     wire::{Message, Order, Wire},
 };
 
-/// Longest datagram.
+/// The maximum datagram length.
 const DATAGRAM_MAX: usize = 65_536;
-/// Bytes on the way at most: less than the least receive buffer that Linux gives by default.
+/// The maximum number of bytes in flight, which is below Linux's smallest default receive buffer.
 const WINDOW_BYTES: u64 = 128 << 10;
-/// What the kernel charges for a small datagram, generously.
+/// A generous estimate of the receive buffer space that the kernel charges for a small datagram.
 const LEAST_CHARGED: usize = 2_048;
-/// Datagrams on the way at most.
+/// The maximum number of datagrams in flight.
 const WINDOW_MAX: u64 = 64;
 
-/// A socket that is connected to another.
+/// One end of a pair of connected UDP sockets.
 pub(crate) struct UdpWire {
     socket: UdpSocket,
     buffer: Box<[u8]>,
-    /// Length of what came and could not be sent back yet.
+    /// The length of a received datagram that could not be echoed yet.
     unsent: Option<usize>,
 }
 
 impl UdpWire {
-    /// Two that are connected to each other.
+    /// Creates two sockets that are connected to each other.
     pub(crate) fn pair() -> Result<(Self, Self), BenchError> {
         Self::connect().map_err(BenchError::system("UDP sockets on 127.0.0.1"))
     }
@@ -57,7 +57,7 @@ impl UdpWire {
         Ok((wire(near)?, wire(far)?))
     }
 
-    /// The next datagram, if there is one.
+    /// Receives a datagram into the buffer and returns its length, or `None` if there is none.
     fn next(&mut self) -> Result<Option<usize>, BenchError> {
         done(self.socket.recv(&mut self.buffer))
     }
@@ -102,8 +102,9 @@ impl Wire for UdpWire {
     }
 }
 
-/// Sends datagrams one way as fast as they are taken. A socket drops what it has no room for, so the far thread says through
-/// shared memory how many it has, as no network could: the floor loses nothing.
+/// Measures one-way datagram throughput. A socket drops datagrams when its buffer is full, so the
+/// far thread publishes its progress through shared memory. Unlike a real network, this baseline
+/// therefore has no loss.
 pub(crate) fn datagrams(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
     let (mut near, mut far) = UdpWire::pair()?;
     let taken = Region::heap(8)

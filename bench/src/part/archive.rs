@@ -25,15 +25,16 @@ use crate::{
 const CHANNEL: &str = "aeron:ipc?term-length=16m";
 const RECORDED: i32 = 2001;
 const REPLAYED: i32 = 2002;
-/// Messages between two looks at the clock.
+/// The number of messages sent between two clock reads.
 const BURST: u64 = 64;
-/// Bytes of the recording that is replayed: more than fits into any buffer on the way.
+/// The length of the recording to replay. It exceeds every buffer between archive and subscriber.
 const REPLAY_BYTES: i64 = 1 << 30;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
-/// How long nothing may move.
+/// The maximum time without progress before the measurement fails.
 const TIMEOUT_NS: u64 = 20_000_000_000;
 
-/// Runs a driver and an archive until the standard input ends; the archive listens on `channel` and writes into `dir`.
+/// Runs a driver and an archive until standard input closes. The archive listens on `channel` and
+/// stores its recordings in `dir`.
 pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(), BenchError> {
     let mut settings = super::settings()?;
     settings.process.threading_mode = ThreadingMode::Shared;
@@ -50,7 +51,7 @@ pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(),
     Ok(())
 }
 
-/// Measures over the archive that listens there, one command after another, until the standard input ends.
+/// Runs benchmark commands against the archive on `channel` until standard input closes.
 pub(super) fn keeper(aeron_dir: &Path, channel: &str) -> Result<(), BenchError> {
     let launch = || Client::launch(Context::new(aeron_dir), Handlers::default());
     let (mut requests, streams) = (launch()?, launch()?);
@@ -85,7 +86,7 @@ struct Keeper<'c> {
     kept: Option<Kept>,
 }
 
-/// What is replayed.
+/// The recording that replay benchmarks read.
 #[derive(Clone, Copy)]
 struct Kept {
     recording_id: i64,
@@ -112,7 +113,7 @@ impl Keeper<'_> {
         })
     }
 
-    /// Ends a recording; gives its number.
+    /// Waits for the recording to catch up, stops it and returns its id.
     fn end(&mut self, recorded: Recorded) -> Result<i64, BenchError> {
         let session_id = recorded.publication.session_id();
         let position = recorded.publication.position();
@@ -134,7 +135,8 @@ impl Keeper<'_> {
         Ok(recording_id)
     }
 
-    /// As much as is recorded. A publication is never further ahead of the recorder than its window.
+    /// Measures recording throughput at the publisher, which is at most one window ahead of the
+    /// recorder.
     fn record(&mut self, plan: Timed) -> Result<String, BenchError> {
         let mut recorded = self.begin()?;
         let mut message = Message::of(plan.longest());
@@ -176,12 +178,12 @@ impl Keeper<'_> {
         Ok(result)
     }
 
-    /// Gives the disk its room back.
+    /// Purges a recording to free its disk space.
     fn purge(&mut self, recording_id: i64) -> Result<(), BenchError> {
         let start_ns = self.clock.ns();
         loop {
             let request = self.archive.session().purge_recording(recording_id)?;
-            // Refused until the recorder has closed its file.
+            // The archive rejects the purge until the recorder has closed its file.
             match self.archive.wait("purge", request) {
                 Ok(_) => return Ok(()),
                 Err(error) if self.give_up_after(start_ns).is_err() => return Err(error.into()),
@@ -190,7 +192,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// All of a recording, as fast as it comes.
+    /// Measures the throughput of replaying a whole recording.
     fn replay(&mut self, plan: Timed) -> Result<String, BenchError> {
         let kept = match self.kept {
             Some(kept) => kept,
@@ -233,7 +235,7 @@ impl Keeper<'_> {
         ))
     }
 
-    /// Makes the recording that is replayed.
+    /// Creates the recording that replay benchmarks read.
     fn keep(&mut self, plan: Timed) -> Result<Kept, BenchError> {
         let mut recorded = self.begin()?;
         let (mut message, mut messages) = (Message::of(plan.longest()), 0);

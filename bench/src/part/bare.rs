@@ -19,17 +19,18 @@ use super::{
 };
 use crate::{error::BenchError, floor::Ring, measured::Trips, pair::Pair, stopwatch::Stopwatch};
 
-/// Before each message in its datagram: a data frame's header.
+/// The length of a data frame header, which is added to each message to match Aeron's framing.
 const HEADER: usize = 32;
-/// Longest run that a socket sends at once, in bytes and in datagrams.
+/// The maximum length in bytes of one segmented (GSO) send. `DATAGRAMS_MAX` limits its datagrams.
 const RUN_MAX: usize = 65_507;
 const DATAGRAMS_MAX: usize = 64;
 const BUFFER: usize = 2 << 20;
-/// Runs on the way at most: what the buffer holds, whatever the kernel charges for them.
+/// The maximum number of segmented sends in flight. They fit the buffer despite kernel overhead.
 const WINDOW: u64 = 12;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Messages with headers as long as Aeron's, as many cache lines each, and so many bytes of them under way at most.
+/// Measures throughput over a ring of cache lines, with at most `window` bytes in flight. Each
+/// message includes space for an Aeron header.
 pub(super) fn lines(pair: &Pair<'_>, plan: Timed, window: usize) -> Result<String, BenchError> {
     let (ring, framed, mut limit) = (Ring::of(window), plan.longest() + HEADER, 0);
     let put = |number| Ok(ring.put(number, framed, &mut limit));
@@ -41,7 +42,7 @@ pub(super) fn lines(pair: &Pair<'_>, plan: Timed, window: usize) -> Result<Strin
     timed::throughput(pair, plan, put, take)
 }
 
-/// Datagrams as long as Aeron's with a message of that size. Messages and bytes are counted without headers.
+/// Measures raw UDP throughput with datagrams as long as Aeron's. The result excludes header bytes.
 pub(super) fn throughput(pair: &Pair<'_>, plan: Timed) -> Result<String, BenchError> {
     let refused = BenchError::system("UDP sockets on 127.0.0.1");
     let segment = plan.longest() + HEADER;
@@ -70,7 +71,7 @@ pub(super) fn throughput(pair: &Pair<'_>, plan: Timed) -> Result<String, BenchEr
     timed::throughput(pair, plan, put, take)
 }
 
-/// Four hops between sockets of two threads that sleep until something comes: twice there and back.
+/// Measures the latency of four hops (two round trips) between two threads with blocking sockets.
 pub(super) fn hops(plan: Timed) -> Result<String, BenchError> {
     let failed = BenchError::system("UDP sockets on 127.0.0.1");
     measure_hops(plan).map_err(failed)?
@@ -81,12 +82,12 @@ fn measure_hops(plan: Timed) -> io::Result<Result<String, BenchError>> {
     let far = UdpSocket::bind("127.0.0.1:0")?;
     near.connect(far.local_addr()?)?;
     far.connect(near.local_addr()?)?;
-    // Where one side fails, the other one ends by itself.
+    // If one thread fails, the timeout makes the other one exit.
     near.set_read_timeout(Some(TIMEOUT))?;
     far.set_read_timeout(Some(TIMEOUT))?;
     let clock = Stopwatch::new();
     thread::scope(|scope| {
-        // An empty datagram is the last one.
+        // An empty datagram stops the echo thread.
         let echo = move || -> io::Result<()> {
             let mut buffer = [0; 2_048];
             while let length @ 1.. = far.recv(&mut buffer)? {
@@ -132,7 +133,8 @@ fn done<T>(result: io::Result<T>) -> Result<Option<T>, BenchError> {
     }
 }
 
-/// One that cuts what it sends into datagrams of that length, and one that takes them joined.
+/// Creates a sender that segments into `segment`-byte datagrams (GSO) and a receiver that coalesces
+/// them (GRO).
 fn sockets(segment: usize) -> io::Result<(UdpSocket, UdpSocket)> {
     let near = UdpSocket::bind("127.0.0.1:0")?;
     let far = UdpSocket::bind("127.0.0.1:0")?;

@@ -14,14 +14,14 @@ use std::{
 use super::{command::Timed, say, timed};
 use crate::{error::BenchError, measured::Trips, stopwatch::Stopwatch};
 
-/// A data frame's header, and what frames are aligned to.
+/// The length of a data frame header, which is also the frame alignment.
 const HEADER: usize = 32;
-/// Bytes of a write or a read.
+/// The length of each read or write in bytes.
 const BLOCK: usize = 1 << 20;
-/// Blocks of the file at most: what is dirty afterwards is written out while others are measured.
+/// The maximum file length in blocks. It limits the writeback that disturbs later measurements.
 const BLOCKS: usize = 128;
 
-/// Messages with their headers, as a stream that is recorded: blocks at the end of a new file.
+/// Measures appending blocks to a new file, counted as framed messages as in a recording.
 pub(super) fn writes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     with_file(dir, "writes", |path| {
         let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
@@ -29,7 +29,7 @@ pub(super) fn writes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     })
 }
 
-/// The same, read from a file that was just written.
+/// Measures reading blocks from a file that was just written, counted as framed messages.
 pub(super) fn reads(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     with_file(dir, "reads", |path| {
         let mut block = vec![7; BLOCK];
@@ -47,7 +47,7 @@ pub(super) fn reads(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     })
 }
 
-/// Writes of a page at the end of a file, each on disk before the next.
+/// Measures the latency of appending one page to a file and syncing it with `fdatasync`.
 pub(super) fn flushes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     with_file(dir, "flushes", |path| {
         let mut file = File::create(path)?;
@@ -64,7 +64,8 @@ pub(super) fn flushes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
     })
 }
 
-/// Blocks for as long as the plan says, but no more than `most`; the work gets the number of each.
+/// Calls `work` with each block number until the plan's duration or `most` blocks are reached, and
+/// formats the throughput.
 fn flow(
     plan: Timed,
     most: usize,
@@ -85,7 +86,7 @@ fn flow(
     }))
 }
 
-/// A file beside that directory, which is removed afterwards.
+/// Runs `measure` with the path of a temporary file next to `dir`, and then removes the file.
 fn with_file(
     dir: &Path,
     extension: &str,
@@ -93,7 +94,7 @@ fn with_file(
 ) -> Result<String, BenchError> {
     let path = dir.with_extension(extension);
     let measured = measure(&path);
-    // What is not there need not be removed.
+    // Ignore errors, because the file may never have been created.
     let _ = fs::remove_file(&path);
     measured.map_err(BenchError::system(path.display().to_string()))?
 }

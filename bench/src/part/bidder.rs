@@ -30,26 +30,26 @@ use crate::{
 };
 
 const TERM: Bytes = Bytes(4 << 20);
-/// How long a cluster may take to be there, or to answer.
+/// The timeout for the cluster to become available or to respond.
 const TIMEOUT: Nanos = Nanos(60_000_000_000);
-/// How long a session may be silent before it says that it lives.
+/// The idle time after which the session sends a keep-alive.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
-/// Messages that are sent between two looks at answers.
+/// The maximum number of messages sent between two polls for responses.
 const BURST: u64 = 32;
-/// Without work.
+/// The sleep time after a duty cycle without work.
 const PAUSE: Duration = Duration::from_micros(50);
 
 struct Bidder {
     session: ClusterSession,
     now: Now,
     last_word_ns: i64,
-    // Dropped in this order: the client says good-bye to a driver that still runs.
+    // Field order matters: the client must close while its driver is still running.
     _client: Client,
     _driver: Running,
 }
 
-/// Opens a session with the cluster that takes ingress there, over a driver of its own, and measures one command after another
-/// until the standard input ends.
+/// Starts a driver, connects to the cluster at the ingress `endpoints`, and runs benchmark commands
+/// until standard input closes.
 pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError> {
     let mut bidder = Bidder::connect(aeron_dir, endpoints)?;
     let commands = lines()?;
@@ -62,7 +62,7 @@ pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError
                 say(&format!("DONE {result}"))?;
             }
             Err(TryRecvError::Disconnected) => break,
-            // The session lives by being looked after.
+            // Keep polling between commands so that the session does not time out.
             Err(TryRecvError::Empty) => {
                 bidder.poll(|_| {})?;
                 thread::park_timeout(Duration::from_millis(5));
@@ -73,7 +73,7 @@ pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError
     Ok(())
 }
 
-/// What comes in, on a thread that may wait for it.
+/// Spawns a thread that reads standard input, and returns a receiver for its lines.
 fn lines() -> Result<Receiver<String>, BenchError> {
     let (sender, lines) = mpsc::channel();
     let read = move || {
@@ -125,7 +125,7 @@ impl Bidder {
         })
     }
 
-    /// Takes answers, and says that the session lives where it was silent.
+    /// Polls for responses, and sends a keep-alive if the session has been idle.
     fn poll(&mut self, mut take: impl FnMut(&[u8])) -> Result<usize, ClusterError> {
         self.now = Now::read();
         let now = self.now;
@@ -163,7 +163,8 @@ impl Bidder {
         say(&format!("STEADY {}", self.session.leader_member_id()))
     }
 
-    /// Messages at even distances, each timed from when it was due to its answer, which is committed.
+    /// Measures latency at a fixed rate, from each message's scheduled send time to the response
+    /// that follows its commit.
     fn bids(&mut self, plan: Timed) -> Result<String, BenchError> {
         let (start_ns, mut trips) = (Now::read().mono_ns, Trips::new());
         let warm_ns = plan.warmup_ns;
@@ -209,14 +210,14 @@ impl Bidder {
         Ok(shown(&trips, sent, elapsed_ns))
     }
 
-    /// As many as are answered.
+    /// Measures the maximum throughput, counting the messages that get a response.
     fn flood(&mut self, plan: Timed) -> Result<String, BenchError> {
         let start_ns = Now::read().mono_ns;
         let end_ns = plan.warmup_ns + plan.steady_ns;
         let mut message = Message::of(plan.longest());
         let (mut sent, mut taken, mut steady) = (0, Taken::default(), None);
         let mut result = None;
-        // The rest is taken, too, so that the next command begins with nothing on its way.
+        // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < sent {
             let now_ns = (Now::read().mono_ns - start_ns) as u64;
             give_up_after(now_ns, end_ns)?;
@@ -253,7 +254,8 @@ impl Bidder {
         Ok(format!("{} total={sent}", result.unwrap_or_default()))
     }
 
-    /// The longest time without an answer, while somebody kills the leader. What the dead leader took is not sent again.
+    /// Measures the longest gap between responses while the parent process kills the leader.
+    /// Messages that the dead leader accepted are not resent.
     fn outage(&mut self, plan: Timed) -> Result<String, BenchError> {
         let start_ns = Now::read().mono_ns;
         let end_ns = plan.warmup_ns + plan.steady_ns;
@@ -266,7 +268,7 @@ impl Bidder {
                 self.say_steady()?;
                 is_steady = true;
             }
-            // An outage that lasts is over with the first answer after it.
+            // If the outage outlasts the measurement, continue until the first response.
             if now_ns >= end_ns && last_ns >= end_ns {
                 break;
             }
@@ -295,7 +297,7 @@ impl Bidder {
     }
 }
 
-/// Whether answers may still be waited for.
+/// Fails if more than `TIMEOUT` has passed since the planned end of the measurement.
 fn give_up_after(now_ns: u64, end_ns: u64) -> Result<(), BenchError> {
     if now_ns < end_ns + TIMEOUT.0.unsigned_abs() {
         return Ok(());

@@ -20,7 +20,7 @@ use crate::{
     wire::Message,
 };
 
-/// Measures over the driver in that directory, one command after another, until the standard input ends.
+/// Runs benchmark commands against the driver in `dir` until standard input closes.
 pub(super) fn client(dir: &Path) -> Result<(), BenchError> {
     say("READY")?;
     for line in io::stdin().lines() {

@@ -5,28 +5,29 @@ use taranis_runtime::pin::Core;
 
 use crate::{error::BenchError, settings::MESSAGE_MIN};
 
-/// The measurements.
+/// The kind of benchmark to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Program {
     Throughput,
     RoundTrip,
-    /// Round trips between drivers that have their turns in the measured threads.
+    /// Round trips between drivers in invoker mode, which run on the measuring threads.
     Invoked,
-    /// All of a recording; `throughput` is that of recording one.
+    /// The throughput of replaying a whole recording. For an archive, `Throughput` measures
+    /// recording.
     Replay,
-    /// The round trip of a message that two threads hand on, asleep between.
+    /// The latency of four hops between two threads that sleep until a message arrives.
     Hops,
-    /// Writes of one page, each on disk before the next.
+    /// The latency of writing and syncing one page.
     Flushes,
-    /// The longest time without an answer.
+    /// The longest time without a response from a cluster.
     Outage,
-    /// Throughput of two bare sockets with the kernel's segmentation and joining.
+    /// The throughput of two raw sockets with segmentation and receive offload (GSO and GRO).
     BareThroughput,
-    /// Round trips between two bare sockets.
+    /// Round trips between two raw sockets.
     BareRoundTrip,
-    /// Cache lines that go from core to core through a window of that many bytes.
+    /// The throughput of cache lines between two cores, limited by `Command::window`.
     BareLines,
-    /// Plain writes to a file, and reads of one.
+    /// The throughput of plain file writes. `BareReads` measures reads.
     BareWrites,
     BareReads,
 }
@@ -46,32 +47,33 @@ const PROGRAMS: [(&str, Program); 12] = [
     ("bare-reads", Program::BareReads),
 ];
 
-/// One measurement.
+/// A parsed command, which describes one measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Command {
     pub(super) program: Program,
     pub(super) channel: String,
     pub(super) plan: Timed,
     pub(super) cores: Option<[Core; 2]>,
-    /// The stream there; that back is the next one.
+    /// The outbound stream id. Replies use `stream + 1`.
     pub(super) stream: i32,
-    /// Bytes under way at most, where no driver says it.
+    /// The maximum number of bytes in flight, for baselines that have no driver to set a window.
     pub(super) window: usize,
 }
 
-/// Messages for a time.
+/// The message sizes, duration and rate of a fixed-duration measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Timed {
-    /// Shortest and longest message.
+    /// The minimum and maximum message length in bytes.
     sizes: (usize, usize),
     pub(super) warmup_ns: u64,
     pub(super) steady_ns: u64,
-    /// Messages per second; without it, one is due when the one before is back.
+    /// The send rate in messages per second. If `None`, each message follows the previous reply.
     pub(super) rate: Option<u64>,
 }
 
 impl Timed {
-    /// Bytes of the message with that number: spread over the range, the same in every run and in every client.
+    /// Returns the length of message `number`. Lengths are pseudo-random, but the same in every run
+    /// and every client.
     #[inline]
     pub(super) fn size(&self, number: u64) -> usize {
         let (least, most) = self.sizes;
@@ -83,7 +85,8 @@ impl Timed {
         least + (mixed % spread) as usize
     }
 
-    /// When the message with that number is due, from the first one on; always, without a rate.
+    /// Returns the scheduled send time of message `number` relative to the first, or 0 without a
+    /// rate.
     #[inline]
     pub(super) fn due_ns(&self, number: u64) -> u64 {
         self.rate.map_or(0, |rate| {
@@ -91,7 +94,7 @@ impl Timed {
         })
     }
 
-    /// Bytes of the longest message.
+    /// Returns the maximum message length in bytes.
     pub(super) fn longest(&self) -> usize {
         self.sizes.1
     }

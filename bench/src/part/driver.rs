@@ -7,7 +7,7 @@ use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 use super::say;
 use crate::error::BenchError;
 
-/// Runs a driver in that directory until the standard input ends.
+/// Runs a driver in `dir` until standard input closes.
 pub(super) fn driver(dir: &Path) -> Result<(), BenchError> {
     let mut settings = super::settings()?;
     settings.driver.dir = Some(dir.to_owned());

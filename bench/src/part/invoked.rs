@@ -10,13 +10,13 @@ use taranis_transport::client::{Client, Context, Handlers, ImageHandlers, Pendin
 use super::{command::Command, timed};
 use crate::{aeron_wire::AeronWire, error::BenchError, pair::Pair, wire::Wire};
 
-/// How long the other side may take to say where it listens.
+/// The timeout for receiving the other side's channel.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One side: a driver, its client, and two streams.
+/// One side of the benchmark: a driver, its client, a publication and a subscription.
 struct Side {
     wire: AeronWire,
-    // Dropped in this order: the client says good-bye to a driver that is still there.
+    // Field order matters: the client must close while its driver still exists.
     _client: Client,
     driver: Invoked,
 }
@@ -53,7 +53,8 @@ pub(super) fn round_trips(
 }
 
 impl Side {
-    /// Listens to one stream, tells the other side where, and publishes on the other one.
+    /// Subscribes to one stream, exchanges channels with the other side, and publishes on the other
+    /// stream.
     fn connect(
         dir: &Path,
         channel: &str,
@@ -74,7 +75,7 @@ impl Side {
         let resolved = until(&mut driver, || {
             subscription.try_resolve_channel_endpoint_port()
         })?;
-        // The other side fails by itself, and says why.
+        // If this fails, the other side has already failed and reports its own error.
         let _ = tell.send(resolved);
         let channel = told
             .recv_timeout(TIMEOUT)

@@ -28,16 +28,19 @@ use taranis_runtime::config::system_environment;
 
 use crate::error::BenchError;
 
-/// The defaults, and what `TARANIS_*` variables say: to measure what a setting costs. Aeron's variables would reach only some of the peers.
+/// Returns the default settings with `TARANIS_*` overrides, so that a setting's cost can be
+/// measured. `AERON_*` variables are ignored, because they would affect only some of the compared
+/// systems.
 fn settings() -> Result<NodeSettings, BenchError> {
     let own = |name: &str| system_environment(name).filter(|_| name.starts_with("TARANIS_"));
     Ok(NodeSettings::load(&[], own, &[])?)
 }
 
-/// Takes a part until the standard input ends. Directories and channels are those that whoever started this process has chosen.
+/// Runs the child process role `part` until standard input closes. The parent process passes the
+/// directories and channels in `arguments`.
 ///
 /// # Errors
-/// [`BenchError`].
+/// Returns [`BenchError`] if the role or its arguments are invalid, or if the role fails.
 pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     match (part, &arguments[..]) {
@@ -69,7 +72,7 @@ fn unknown(part: &str, arguments: &[&str]) -> BenchError {
     ))
 }
 
-/// A line for whoever started this process.
+/// Writes a line to standard output for the parent process.
 fn say(line: &str) -> Result<(), BenchError> {
     Ok(tell(&mut io::stdout(), &format!("{line}\n"))?)
 }

@@ -15,14 +15,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_TERM: Bytes = Bytes(4 << 20);
 const SEGMENT: Bytes = Bytes(64 << 20);
 
-/// What all nodes of a comparison are told, whoever made them.
+/// The cluster configuration that both Taranis and Java nodes receive.
 #[derive(Clone, Debug)]
 pub(super) struct Membership {
-    /// The node's own number.
+    /// This node's member id.
     pub(super) member: i32,
-    /// All members, in Aeron's words.
+    /// The member list, in Aeron's format.
     pub(super) members: String,
-    /// What the archive promises: 0 page cache, 1 data on disk, 2 with the file's attributes.
+    /// The archive's file sync level: 0 for no sync, 1 to sync data, 2 to sync data and metadata.
     pub(super) sync_level: u32,
 }
 
@@ -43,7 +43,8 @@ impl ClusteredService for Echo {
     }
 }
 
-/// Runs a node until the standard input ends; its shared memory is in `aeron_dir`, everything else in `dir`.
+/// Runs a node until standard input closes. Its shared-memory files are in `aeron_dir`, and all
+/// other files are in `dir`.
 pub(super) fn node(
     aeron_dir: &Path,
     dir: &Path,
@@ -60,7 +61,8 @@ pub(super) fn node(
     Ok(())
 }
 
-/// With Aeron's defaults, but for time-outs that are the same for all makes, and terms that are warm after a moment.
+/// Returns the node's settings. They are Aeron's defaults, except for timeouts that all compared
+/// implementations share and short terms that warm up quickly.
 fn settings(
     aeron_dir: &Path,
     dir: &Path,

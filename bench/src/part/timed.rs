@@ -13,19 +13,19 @@ use crate::{
     wire::{Message, Wire, read},
 };
 
-/// Messages between two looks at the clock.
+/// The number of messages sent between two clock reads.
 const BURST: u64 = 64;
 
-/// What has been taken so far.
+/// The number of messages and bytes transferred so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Taken {
-    /// The number of the next message.
+    /// The sequence number of the next message.
     pub(super) next: u64,
     pub(super) bytes: u64,
 }
 
 impl Taken {
-    /// Whether the message is the next one, which is then taken.
+    /// Counts a received message and returns whether it had the expected sequence number.
     #[inline]
     pub(super) fn take(&mut self, message: &[u8]) -> bool {
         let is_next = read(message).is_some_and(|(number, _)| number == self.next);
@@ -35,8 +35,8 @@ impl Taken {
     }
 }
 
-/// As much as goes through, one way. `put` offers the message with that number, and says whether it was taken; `take` takes what
-/// has come, and returns the work done.
+/// Measures the maximum one-way throughput. `put` offers the message with the given number and
+/// returns whether it was accepted. `take` receives messages and returns the work count.
 pub(super) fn throughput(
     pair: &Pair<'_>,
     plan: Timed,
@@ -54,7 +54,7 @@ pub(super) fn throughput(
                 while number < before + BURST && put(number)? {
                     number += 1;
                 }
-                // One that was refused makes room for who takes.
+                // Idle after back pressure, so that the receiving thread can run.
                 waiter.idle(usize::from(number == before + BURST))?;
             }
             Ok(())
@@ -87,8 +87,8 @@ pub(super) fn throughput(
     Ok(result)
 }
 
-/// There and back, over ends that their threads make. Each message is timed from when it was due, also where it could be sent only
-/// later.
+/// Measures round-trip latency. Each thread creates its own end by calling `near` or `far`.
+/// Messages are timed from their scheduled send time, even if they are sent later.
 pub(super) fn round_trips<N: Wire, F: Wire>(
     pair: &Pair<'_>,
     plan: Timed,
@@ -117,7 +117,7 @@ pub(super) fn round_trips<N: Wire, F: Wire>(
     Ok(result)
 }
 
-/// The near thread of round trips.
+/// Sends and times messages. This is the near thread's loop in a round-trip measurement.
 fn ping(plan: Timed, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
     let clock = waiter.clock;
     let start_ns = clock.ns();
@@ -162,14 +162,14 @@ fn ping(plan: Timed, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String
     Ok(shown(&trips, sent, clock.ns() - warm_ns))
 }
 
-/// Times as clients tell them.
+/// Formats a latency result as the fields of a `DONE` line.
 pub(super) fn shown(trips: &Trips, total: u64, elapsed_ns: u64) -> String {
     let count = trips.histogram().len();
     let mut result = format!("messages={count} elapsed_ns={elapsed_ns} total={total} trips=");
     for (at, step) in trips.histogram().iter_recorded().enumerate() {
         let comma = if at == 0 { "" } else { "," };
         let (ns, count) = (step.value_iterated_to(), step.count_at_value());
-        // Writing into a string can't fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(result, "{comma}{ns}:{count}");
     }
     result

@@ -1,4 +1,4 @@
-//! Short comparisons of every kind. Nothing is said about who was faster.
+//! Runs short comparisons of every kind. The tests do not assert which system is faster.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use taranis_runtime::testing::{FreshDir, skip::skipped};
 
 use crate::text;
 
-/// Measures those rows once, and briefly; returns the tables and the JSON.
+/// Runs one quick round of the given scenarios, and returns the tables and the JSON.
 fn compared(fresh: &FreshDir, rows: &[&str], has_peers: bool) -> (String, String) {
     let json = fresh.join("result.json");
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis-bench"));

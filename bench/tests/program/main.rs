@@ -1,5 +1,5 @@
-//! The program as a process: what it measures and writes, and what it refuses (design: work budgets; measured beside the
-//! machine's floor).
+//! End-to-end tests of `taranis-bench`: its measurements, baselines, work budget, output files and
+//! rejection of invalid flags.
 
 #![forbid(unsafe_code)]
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
@@ -10,7 +10,7 @@ mod refusals;
 
 use std::process::{Command, Output, Stdio};
 
-/// Runs it to its end; a run in which nothing moves ends by itself.
+/// Runs `taranis-bench` to completion. No timeout is needed, because a stalled run exits by itself.
 fn bench(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_taranis-bench"))
         .args(arguments)

@@ -1,4 +1,5 @@
-//! Short runs of both programs over both channels. Nothing is said about how fast they were.
+//! Runs short latency and throughput benchmarks over IPC and UDP. The tests do not assert any
+//! speed.
 
 use std::{fs, path::Path};
 
@@ -6,7 +7,7 @@ use taranis_runtime::testing::FreshDir;
 
 use crate::{bench, text};
 
-/// Runs it with files for its results; returns its table and its JSON.
+/// Runs a quick benchmark with a JSON result file, and returns its table and the JSON.
 fn measured(fresh: &FreshDir, arguments: &[&str]) -> (String, String) {
     let json = fresh.join("result.json");
     let mut all = arguments.to_vec();
@@ -24,7 +25,7 @@ fn measured(fresh: &FreshDir, arguments: &[&str]) -> (String, String) {
     (table, json)
 }
 
-/// The greatest count of the distribution, after a look at every line of the file (HdrHistogram's text format).
+/// Validates every line of a file in HdrHistogram's text format, and returns its total count.
 fn total_count(file: &Path) -> u64 {
     let text = fs::read_to_string(file).unwrap();
     let mut lines = text.lines();
@@ -79,7 +80,7 @@ fn round_trips_over_ipc_stand_beside_the_cache_line() {
         "{json}"
     );
     assert_eq!(total_count(&hgrm), 2_000);
-    // One value per hundred trips.
+    // The cache line baseline records one value per 100 round trips.
     assert_eq!(total_count(&fresh.join("rtt.floor-cache-line.hgrm")), 20);
 }
 

@@ -1,4 +1,5 @@
-//! What can't be taken is named in one line, with what is allowed, and ends with status 2. What to try stands in another.
+//! Tests that invalid arguments exit with status 2. One line names the error and the allowed
+//! values, and another gives a hint.
 
 use crate::{bench, text};
 
@@ -51,7 +52,7 @@ fn a_file_that_cannot_be_written_is_a_failure_and_named() {
     for flag in ["--json", "--hgrm"] {
         let output = bench(&["rtt", "--messages", "100", flag, file]);
         assert_eq!(output.status.code(), Some(1));
-        // Before anything was measured.
+        // The error is reported before anything is measured.
         let complaint = text(&output.stderr);
         assert!(
             complaint.starts_with("taranis-bench: /nowhere"),

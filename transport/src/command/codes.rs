@@ -12,10 +12,10 @@ macro_rules! codes {
         }
 
         impl $name {
-            /// All of them, in the order of their numbers.
+            /// All codes, in ascending order of type id.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The one of that number, if there is one.
+            /// Returns the code with the given type id, or `None` if the id is unknown.
             pub const fn from_wire(value: i32) -> Option<Self> {
                 match value {
                     $($value => Some(Self::$variant),)*
@@ -23,12 +23,12 @@ macro_rules! codes {
                 }
             }
 
-            /// The number in the record's header.
+            /// Returns the type id that is written to the record header.
             pub const fn to_wire(self) -> i32 {
                 self as i32
             }
 
-            /// Aeron's name.
+            /// Returns Aeron's name for this code.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*
@@ -39,7 +39,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What a client asks of the driver.
+    /// The type of a command that a client sends to the driver.
     CommandCode {
         AddPublication = 0x01, "ADD_PUBLICATION";
         RemovePublication = 0x02, "REMOVE_PUBLICATION";
@@ -63,7 +63,7 @@ codes! {
 }
 
 codes! {
-    /// What the driver tells its clients.
+    /// The type of an event that the driver sends to its clients.
     EventCode {
         Error = 0x0F01, "ON_ERROR";
         AvailableImage = 0x0F02, "ON_AVAILABLE_IMAGE";
@@ -83,17 +83,17 @@ codes! {
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $variant:ident = $value:literal, $name:literal, $description:literal;)*) => {
-        /// Why the driver refused a command, or what happened to a publication (spec 02 §8.4).
+        /// The reason why the driver rejected a command or a publication failed (spec 02 §8.4).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum ErrorCode {
             $($(#[$doc])* $variant,)*
-            /// A number this version doesn't know; Aeron's name for it is `UNKNOWN_CODE_VALUE`.
+            /// A code that this version does not know. Aeron's name for it is `UNKNOWN_CODE_VALUE`.
             Unknown(i32),
         }
 
         impl ErrorCode {
-            /// The code of that number; every number has one.
+            /// Converts a wire value to a code. Unrecognised values become `Unknown`.
             pub const fn from_wire(value: i32) -> Self {
                 match value {
                     $($value => Self::$variant,)*
@@ -101,7 +101,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// The number in the message.
+            /// Returns the wire value of this code.
             pub const fn to_wire(self) -> i32 {
                 match self {
                     $(Self::$variant => $value,)*
@@ -109,7 +109,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Aeron's name.
+            /// Returns Aeron's name for this code.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -117,7 +117,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// The description that a driver's error texts carry (spec 02 §8.3).
+            /// Returns the description that the driver includes in error messages (spec 02 §8.3).
             pub const fn description(self) -> &'static str {
                 match self {
                     $(Self::$variant => $description,)*
@@ -129,35 +129,36 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    /// Never sent.
+    /// This code is never sent.
     Unused = 0, "UNUSED", "generic error, see message";
-    /// A bad URI, a session id that clashes, a destination that may not be one.
+    /// The URI is invalid, the session id clashes, or the destination is not allowed.
     InvalidChannel = 1, "INVALID_CHANNEL", "invalid channel";
-    /// No subscription has that registration id.
+    /// No subscription has the given registration id.
     UnknownSubscription = 2, "UNKNOWN_SUBSCRIPTION", "unknown subscription";
-    /// No publication has that registration id.
+    /// No publication has the given registration id.
     UnknownPublication = 3, "UNKNOWN_PUBLICATION", "unknown publication";
-    /// A channel's socket failed; the offending id is its channel status counter. Old drivers only.
+    /// A channel's socket failed. The offending id is the id of the channel status counter. Only
+    /// old drivers send this code.
     ChannelEndpointError = 4, "CHANNEL_ENDPOINT_ERROR", "channel endpoint error";
-    /// No counter has that registration id.
+    /// No counter has the given registration id.
     UnknownCounter = 5, "UNKNOWN_COUNTER", "unknown counter";
-    /// The driver doesn't know that command.
+    /// The driver does not know the command's type id.
     UnknownCommandTypeId = 6, "UNKNOWN_COMMAND_TYPE_ID", "unknown command type id";
-    /// A command too short for what it says it carries.
+    /// The command is shorter than its fields require.
     MalformedCommand = 7, "MALFORMED_COMMAND", "malformed command";
-    /// Reserved.
+    /// This code is reserved.
     NotSupported = 8, "NOT_SUPPORTED", "not supported";
-    /// A name didn't resolve.
+    /// A hostname could not be resolved.
     UnknownHost = 9, "UNKNOWN_HOST", "unknown host";
-    /// The endpoint is being closed: try again.
+    /// The endpoint is being closed. The command can be retried.
     ResourceTemporarilyUnavailable = 10, "RESOURCE_TEMPORARILY_UNAVAILABLE", "resource temporarily unavailable";
-    /// Everything else; the text says what.
+    /// Any other error. The error message has the details.
     GenericError = 11, "GENERIC_ERROR", "generic error, see message";
-    /// No room for a log buffer.
+    /// There is not enough storage space for a log buffer.
     StorageSpace = 12, "STORAGE_SPACE", "insufficient storage space";
     /// A subscriber rejected the image of this publication.
     ImageRejected = 13, "IMAGE_REJECTED", "image rejected";
-    /// Reserved.
+    /// This code is reserved.
     PublicationRevoked = 14, "PUBLICATION_REVOKED", "publication revoked";
 }
 

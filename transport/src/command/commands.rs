@@ -11,130 +11,131 @@ use super::{
     wire::{BufferTooShort, Fields, Malformed, Writer, aligned4},
 };
 
-/// The id that commands carry which nobody answers.
+/// The correlation id of commands that get no response.
 pub const NULL_ID: i64 = -1;
 
-/// Bit of REMOVE_PUBLICATION's flags: drop what was not sent yet.
+/// The `REMOVE_PUBLICATION` flag that discards unsent data.
 const REVOKE: i64 = 1;
 
-/// Smallest REJECT_IMAGE that C drivers accept.
+/// The minimum length of a `REJECT_IMAGE` command that C drivers accept.
 const REJECT_IMAGE_MIN: usize = 40;
 
-/// A command of a client.
+/// A command from a client to the driver.
 ///
-/// The correlation id of a command that creates something becomes that thing's registration id.
+/// If the command creates a resource, its correlation id becomes the resource's registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command<'a> {
-    /// Who asks; C clients leave 0 here in REJECT_IMAGE.
+    /// The id of the sending client. C clients leave it 0 in `REJECT_IMAGE`.
     pub client_id: i64,
-    /// Names the answer; [`NULL_ID`] where none comes.
+    /// The id that matches the response to this command, or [`NULL_ID`] if there is no response.
     pub correlation_id: i64,
-    /// What is asked.
+    /// The requested operation.
     pub body: CommandBody<'a>,
 }
 
-/// What a command asks.
+/// The operation that a command requests, with its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(
     missing_docs,
     reason = "the fields are the protocol's own, told apart by the spec's tables"
 )]
 pub enum CommandBody<'a> {
-    /// A publication that may be shared. Answer: publication ready.
+    /// Adds a publication that can be shared. The response is `PublicationReady`.
     AddPublication { stream_id: i32, channel: &'a str },
-    /// A publication of one writer. Answer: exclusive publication ready.
+    /// Adds a single-writer publication. The response is `ExclusivePublicationReady`.
     AddExclusivePublication { stream_id: i32, channel: &'a str },
-    /// Give a publication back; `revoke` drops its unsent rest.
+    /// Removes a publication. If `revoke` is set, its unsent data is discarded.
     RemovePublication { registration_id: i64, revoke: bool },
-    /// A subscription. Answer: subscription ready, then its images.
+    /// Adds a subscription. The response is `SubscriptionReady`, followed by its available images.
     AddSubscription { stream_id: i32, channel: &'a str },
-    /// Give a subscription back.
+    /// Removes a subscription.
     RemoveSubscription { registration_id: i64 },
-    /// The client lives. No current client sends it: the heartbeat counter says so.
+    /// Signals that the client is alive. Current clients update their heartbeat counter instead.
     ClientKeepalive,
-    /// The client goes. No answer.
+    /// Closes the client. There is no response.
     ClientClose,
-    /// One more destination of a publication; `registration_id` is its original one.
+    /// Adds a destination to the publication whose original registration id is `registration_id`.
     AddDestination {
         registration_id: i64,
         channel: &'a str,
     },
-    /// One destination of a publication less.
+    /// Removes a destination from a publication.
     RemoveDestination {
         registration_id: i64,
         channel: &'a str,
     },
-    /// One destination of a publication less, by the correlation id of its addition.
+    /// Removes a destination from a publication, by the correlation id of the command that added
+    /// it.
     RemoveDestinationById {
         registration_id: i64,
         destination_id: i64,
     },
-    /// One more destination of a subscription.
+    /// Adds a destination to a subscription.
     AddRcvDestination {
         registration_id: i64,
         channel: &'a str,
     },
-    /// One destination of a subscription less.
+    /// Removes a destination from a subscription.
     RemoveRcvDestination {
         registration_id: i64,
         channel: &'a str,
     },
-    /// A counter that lives as long as its client.
+    /// Adds a counter that is freed when its client closes.
     AddCounter {
         type_id: i32,
         key: &'a [u8],
         label: &'a [u8],
     },
-    /// A counter that outlives its client, by type and registration id.
+    /// Adds a counter that outlives its client and is identified by type id and registration id.
     AddStaticCounter {
         registration_id: i64,
         type_id: i32,
         key: &'a [u8],
         label: &'a [u8],
     },
-    /// Give a counter back.
+    /// Removes a counter.
     RemoveCounter { registration_id: i64 },
-    /// End the driver, if its validator accepts the token. No answer.
+    /// Terminates the driver if its termination validator accepts the token. There is no response.
     TerminateDriver { token: &'a [u8] },
-    /// Refuse what an image brings.
+    /// Rejects an image, so that no more of its data is accepted.
     RejectImage {
         image_correlation_id: i64,
         position: i64,
         reason: &'a [u8],
     },
-    /// A session id free on that stream.
+    /// Requests a session id that is not in use on the given stream.
     GetNextAvailableSessionId { stream_id: i32 },
 }
 
-/// Why a record of the ring is no command.
+/// The reason why a record of the to-driver ring buffer is not a valid command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandRefused {
-    /// No command has that type id.
+    /// The record's type id is not that of any command.
     #[error("command={type_id} unknown")]
     UnknownTypeId {
-        /// The id in the record's header.
+        /// The type id in the record header.
         type_id: i32,
-        /// For the answer, when the message is long enough for one.
+        /// The correlation id for the error response, if the message is long enough to have one.
         correlation_id: Option<i64>,
     },
-    /// Too short for its fixed part or for a length it carries.
+    /// The message is too short for its fixed fields or for an embedded length.
     #[error("command={} too short: length={}: {malformed}", code.to_wire(), malformed.len)]
     Malformed {
-        /// Which command.
+        /// The type of the command.
         code: CommandCode,
-        /// For the answer, when the message is long enough for one.
+        /// The correlation id for the error response, if the message is long enough to have one.
         correlation_id: Option<i64>,
-        /// What did not fit.
+        /// The field that could not be read.
         malformed: Malformed,
     },
 }
 
 impl<'a> Command<'a> {
-    /// Reads a record of the to-driver ring. Bytes after the last field are ignored.
+    /// Decodes a record of the to-driver ring buffer. Bytes after the last field are ignored.
     ///
     /// # Errors
-    /// [`CommandRefused`], with the correlation id to answer when it could be read.
+    /// Returns [`CommandRefused`], which includes the correlation id if it could be read.
     pub fn decode(type_id: i32, message: &'a [u8]) -> Result<Self, CommandRefused> {
         let Some(code) = CommandCode::from_wire(type_id) else {
             return Err(CommandRefused::UnknownTypeId {
@@ -158,7 +159,7 @@ impl<'a> Command<'a> {
         })
     }
 
-    /// Length in bytes of what [`Self::encode`] writes.
+    /// Returns the number of bytes that [`Self::encode`] writes.
     pub fn encoded_len(&self) -> usize {
         self.body.encoded_len()
     }
@@ -178,7 +179,7 @@ impl<'a> Command<'a> {
 }
 
 impl<'a> CommandBody<'a> {
-    /// The type id of the record.
+    /// Returns the command's type id.
     pub const fn code(&self) -> CommandCode {
         match self {
             Self::AddPublication { .. } => CommandCode::AddPublication,
@@ -378,7 +379,7 @@ impl<'a> CommandBody<'a> {
 }
 
 impl CommandRefused {
-    /// The correlation id to answer, when it could be read.
+    /// Returns the correlation id for the error response, if it could be read.
     pub const fn correlation_id(&self) -> Option<i64> {
         match self {
             Self::UnknownTypeId { correlation_id, .. } | Self::Malformed { correlation_id, .. } => {
@@ -413,7 +414,7 @@ fn counter<'a>(fields: &mut Fields<'a>) -> Result<(i32, &'a [u8], &'a [u8]), Mal
     Ok((type_id, key, fields.bytes("label")?))
 }
 
-/// The old form of 24 bytes has no flags.
+/// Decodes `REMOVE_PUBLICATION`. The older 24-byte form has no flags field.
 fn remove_publication<'a>(fields: &mut Fields<'a>) -> Result<CommandBody<'a>, Malformed> {
     let registration_id = registration_id(fields)?;
     let flags = if fields.is_at_end() {
@@ -427,7 +428,7 @@ fn remove_publication<'a>(fields: &mut Fields<'a>) -> Result<CommandBody<'a>, Ma
     })
 }
 
-/// Lengths of slices that exist together: their sum can't overflow in practice, and saturates if it did.
+/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
 const fn sum(fixed: usize, variable: usize) -> usize {
     fixed.saturating_add(variable)
 }

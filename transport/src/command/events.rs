@@ -19,10 +19,10 @@ use super::{
     wire::{BufferTooShort, Fields, Malformed, Writer, aligned4},
 };
 
-/// Smallest ON_PUBLICATION_ERROR that C clients accept.
+/// The minimum length of an `ON_PUBLICATION_ERROR` event that C clients accept.
 const PUBLICATION_ERROR_MIN: usize = 72;
 
-/// An event of the driver. Every client gets all of them; the ids say whom they concern.
+/// An event from the driver. Every client receives all events and selects its own by their ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(
@@ -30,33 +30,35 @@ const PUBLICATION_ERROR_MIN: usize = 72;
     reason = "the fields are the protocol's own, told apart by the spec's tables"
 )]
 pub enum Event<'a> {
-    /// A command was refused; with [`ErrorCode::ChannelEndpointError`] the id is a channel status counter's.
+    /// A command was rejected. With [`ErrorCode::ChannelEndpointError`], `correlation_id` holds the
+    /// id of a channel status counter instead.
     Error {
         correlation_id: i64,
         code: ErrorCode,
         text: &'a [u8],
     },
-    /// A subscription has one more image.
+    /// An image became available to a subscription.
     AvailableImage(AvailableImage<'a>),
-    /// A publication is there.
+    /// A publication was added.
     PublicationReady(PublicationReady<'a>),
-    /// An exclusive publication is there.
+    /// An exclusive publication was added.
     ExclusivePublicationReady(PublicationReady<'a>),
-    /// A command that creates nothing was done.
+    /// A command that creates no resource succeeded.
     OperationSuccess { correlation_id: i64 },
-    /// A subscription has one image less.
+    /// An image is no longer available to a subscription.
     UnavailableImage {
         image_correlation_id: i64,
         subscription_id: i64,
         stream_id: i32,
         channel: &'a [u8],
     },
-    /// A subscription is there; its images follow.
+    /// A subscription was added. Events for its available images follow.
     SubscriptionReady {
         correlation_id: i64,
         channel_status_id: i32,
     },
-    /// A counter is there; its registration id is the correlation id (a client's heartbeat counter: the client id).
+    /// A counter was added. The correlation id is its registration id, which for a client's
+    /// heartbeat counter is the client id.
     CounterReady {
         correlation_id: i64,
         counter_id: i32,
@@ -66,16 +68,16 @@ pub enum Event<'a> {
         registration_id: i64,
         counter_id: i32,
     },
-    /// A client was not heard of for too long.
+    /// A client's heartbeat timed out.
     ClientTimeout { client_id: i64 },
-    /// A static counter is there.
+    /// A static counter is ready.
     StaticCounter {
         correlation_id: i64,
         counter_id: i32,
     },
     /// A receiver sent an error about a publication.
     PublicationError(PublicationError<'a>),
-    /// A session id free on the stream that was asked for.
+    /// The response to a request for a session id that is not in use on a stream.
     NextAvailableSessionId {
         correlation_id: i64,
         session_id: i32,
@@ -85,70 +87,71 @@ pub enum Event<'a> {
 /// A new image of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AvailableImage<'a> {
-    /// Id of the image; for IPC and spies the registration id of the publication.
+    /// The image's id. For IPC and spies, this is the publication's registration id.
     pub correlation_id: i64,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Registration id of the subscription.
+    /// The registration id of the subscription.
     pub subscription_id: i64,
-    /// Counter of the subscriber's position.
+    /// The id of the subscriber position counter.
     pub subscriber_position_id: i32,
-    /// Path of the log buffer.
+    /// The path of the log buffer file.
     pub log_file: &'a [u8],
-    /// `ip:port` of the sender, or `aeron:ipc`.
+    /// The sender's `ip:port`, or `aeron:ipc`.
     pub source_identity: &'a [u8],
 }
 
-/// A publication that was asked for.
+/// The driver's response to a command that adds a publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicationReady<'a> {
-    /// Of the command; this client's registration id.
+    /// The command's correlation id, which is the registration id for this client.
     pub correlation_id: i64,
-    /// Registration id of the first add of this publication.
+    /// The registration id of the command that first added this publication.
     pub registration_id: i64,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Counter of the publisher's limit.
+    /// The id of the publisher limit counter.
     pub limit_counter_id: i32,
-    /// Counter of the channel's status; −1 for IPC.
+    /// The id of the channel status counter, or −1 for IPC.
     pub channel_status_id: i32,
-    /// Path of the log buffer.
+    /// The path of the log buffer file.
     pub log_file: &'a [u8],
 }
 
 /// An error that a receiver sent about a publication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicationError<'a> {
-    /// Original registration id of the publication.
+    /// The original registration id of the publication.
     pub registration_id: i64,
-    /// Registration id of the destination, if it was added by hand.
+    /// The destination's registration id, if the destination was added manually.
     pub destination_id: Option<i64>,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// The receiver; −1 for IPC.
+    /// The receiver id, or −1 for IPC.
     pub receiver_id: i64,
-    /// Group tag of the receiver; Java writes whatever the frame's field holds.
+    /// The receiver's group tag. The Java driver copies the frame's field even if it has no tag.
     pub group_tag: Option<i64>,
-    /// Where the error came from, when known.
+    /// The address that the error came from, if known.
     pub source: Option<SocketAddr>,
-    /// Why.
+    /// The error code.
     pub code: ErrorCode,
-    /// Why, in the receiver's words.
+    /// The receiver's error message.
     pub text: &'a [u8],
 }
 
 impl<'a> Event<'a> {
-    /// Reads a record of the broadcast; `None` for an event this version doesn't know, which is to be ignored. Bytes
-    /// after the last field are ignored.
+    /// Decodes a record of the broadcast buffer. Returns `None` for an unknown event type, which
+    /// the caller should ignore. Bytes after the last field are ignored.
     ///
     /// # Errors
-    /// [`Malformed`] when the message is too short for its fixed part or for a length it carries.
+    /// Returns [`Malformed`] if the message is too short for its fixed fields or an embedded
+    /// length.
     pub fn decode(type_id: i32, message: &'a [u8]) -> Result<Option<Self>, Malformed> {
         let Some(code) = EventCode::from_wire(type_id) else {
             return Ok(None);
@@ -205,7 +208,7 @@ impl<'a> Event<'a> {
         }))
     }
 
-    /// The type id of the record.
+    /// Returns the event's type id.
     pub const fn code(&self) -> EventCode {
         match self {
             Self::Error { .. } => EventCode::Error,
@@ -224,7 +227,7 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Length in bytes of what [`Self::encode`] writes.
+    /// Returns the number of bytes that [`Self::encode`] writes.
     pub fn encoded_len(&self) -> usize {
         match self {
             Self::Error { text, .. } => sum(16, text.len()),
@@ -302,7 +305,7 @@ impl<'a> Event<'a> {
 }
 
 impl<'a> AvailableImage<'a> {
-    /// The path of the log buffer.
+    /// Returns the path of the log buffer file.
     pub fn log_path(&self) -> &'a Path {
         Path::new(OsStr::from_bytes(self.log_file))
     }
@@ -340,7 +343,7 @@ impl<'a> AvailableImage<'a> {
 }
 
 impl<'a> PublicationReady<'a> {
-    /// The path of the log buffer.
+    /// Returns the path of the log buffer file.
     pub fn log_path(&self) -> &'a Path {
         Path::new(OsStr::from_bytes(self.log_file))
     }
@@ -413,7 +416,7 @@ impl<'a> PublicationError<'a> {
     }
 }
 
-/// −1 stands for "none" in both places that use it.
+/// Converts an id or tag to an `Option`. On the wire, −1 means "none".
 const fn some_id(id: i64) -> Option<i64> {
     if id == -1 { None } else { Some(id) }
 }
@@ -428,7 +431,7 @@ fn address(address_type: i16, port: u16, octets: [u8; 16]) -> Option<SocketAddr>
     Some(SocketAddr::new(address, port))
 }
 
-/// Lengths of slices that exist together: their sum can't overflow in practice, and saturates if it did.
+/// Adds two field lengths. The sum cannot overflow in practice, and would saturate if it did.
 const fn sum(fixed: usize, variable: usize) -> usize {
     fixed.saturating_add(variable)
 }

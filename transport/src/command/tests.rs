@@ -1,4 +1,4 @@
-//! Both codecs: every message comes back, and no bytes of another process do harm.
+//! Tests that commands and events round-trip, and that arbitrary bytes are decoded safely.
 
 mod commands {
     use super::super::*;
@@ -121,7 +121,7 @@ mod commands {
                         let readable = (len >= 16).then_some(77);
                         assert_eq!(refused.correlation_id(), readable, "{command:?} at {len}");
                     }
-                    // Only what is padded or has an older, shorter form may be cut.
+                    // A truncated message is accepted only if it was padded or has an older form.
                     Ok(shorter) => match command.body {
                         CommandBody::RemovePublication { .. } => assert_eq!(len, 24),
                         CommandBody::RejectImage { reason, .. } => {

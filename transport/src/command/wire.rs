@@ -7,29 +7,29 @@
     clippy::panic
 )]
 
-/// A message too short for its fixed part or for a length it carries.
+/// The error for a message that is too short for its fixed fields or for an embedded length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} does not fit: a message of {len} bytes, read up to {at}")]
 pub struct Malformed {
     /// The field that could not be read.
     pub field: &'static str,
-    /// Where it begins.
+    /// The offset of that field in the message.
     pub at: usize,
-    /// Length of the message in bytes.
+    /// The length of the message in bytes.
     pub len: usize,
 }
 
-/// A buffer too short for the message to encode.
+/// The error for a buffer that is too short for the message being encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message of {need} bytes does not fit into a buffer of {len}")]
 pub struct BufferTooShort {
-    /// Length of the message in bytes.
+    /// The length of the message in bytes.
     pub need: usize,
-    /// Length of the buffer in bytes.
+    /// The length of the buffer in bytes.
     pub len: usize,
 }
 
-/// Reads the fields of one message in order. What follows the last field read is ignored, as Aeron does.
+/// A reader for the fields of one message, in order. As in Aeron, trailing bytes are ignored.
 pub(super) struct Fields<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -68,7 +68,7 @@ impl<'a> Fields<'a> {
         Ok(*array)
     }
 
-    /// An i32 length and that many bytes.
+    /// Reads an `i32` length followed by that many bytes.
     pub(super) fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], Malformed> {
         let malformed = self.malformed(field);
         let len = usize::try_from(self.i32(field)?).map_err(|_| malformed)?;
@@ -77,13 +77,13 @@ impl<'a> Fields<'a> {
         Ok(bytes)
     }
 
-    /// As [`Self::bytes`], and the bytes are UTF-8 (Aeron's are ASCII).
+    /// Like [`Self::bytes`], but also checks that the bytes are UTF-8 (Aeron writes ASCII).
     pub(super) fn text(&mut self, field: &'static str) -> Result<&'a str, Malformed> {
         let malformed = self.malformed(field);
         std::str::from_utf8(self.bytes(field)?).map_err(|_| malformed)
     }
 
-    /// Steps to the next multiple of 4; what is missing there shows when the next field is read.
+    /// Advances to the next multiple of 4. Truncation is detected when the next field is read.
     pub(super) fn align4(&mut self) {
         self.at = self.at.next_multiple_of(4);
     }
@@ -106,14 +106,14 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Writes the fields of one message in order, into a buffer known to be long enough (see [`Writer::new`]).
+/// A writer for the fields of one message, in order. [`Writer::new`] checks the buffer length.
 pub(super) struct Writer<'a> {
     bytes: &'a mut [u8],
     at: usize,
 }
 
 impl<'a> Writer<'a> {
-    /// Starts a message of `need` bytes in `bytes`; those it leaves out (alignment, padding) are 0.
+    /// Starts a message of `need` bytes in `bytes`. Alignment and padding bytes are zeroed.
     pub(super) fn new(bytes: &'a mut [u8], need: usize) -> Result<Self, BufferTooShort> {
         let len = bytes.len();
         let bytes = bytes.get_mut(..need).ok_or(BufferTooShort { need, len })?;
@@ -146,7 +146,7 @@ impl<'a> Writer<'a> {
         self
     }
 
-    /// An i32 length and the bytes. Longer ones than an i32 can say don't fit any ring.
+    /// Writes an `i32` length followed by the bytes. A length above `i32::MAX` fits no ring buffer.
     pub(super) fn bytes(self, value: &[u8]) -> Self {
         let len = i32::try_from(value.len()).unwrap_or(i32::MAX);
         self.i32(len).raw(value)
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// `len` rounded up to the next multiple of 4.
+/// Rounds `len` up to a multiple of 4.
 pub(super) const fn aligned4(len: usize) -> usize {
     len.next_multiple_of(4)
 }

@@ -39,42 +39,43 @@ const _: () = assert!(RESERVED_VALUE + 8 == DataHeader::LENGTH);
 /// The header of a data or padding frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataHeader {
-    /// Header and payload, not aligned; of a padding the whole padding; 0 in a heartbeat.
+    /// The unaligned length of the header and payload. It covers all of the padding in a padding
+    /// frame, and is 0 in a heartbeat.
     pub frame_length: i32,
-    /// See the flags of this type.
+    /// A combination of this type's `FLAG_*` constants.
     pub flags: u8,
-    /// Is this a padding?
+    /// Whether this is a padding frame.
     pub is_padding: bool,
-    /// Where the frame lies in its term.
+    /// The offset of the frame in its term.
     pub term_offset: i32,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Term of the frame.
+    /// The id of the term that contains the frame.
     pub term_id: i32,
-    /// The application's own value, 0 unless it supplies one.
+    /// An application-defined value, 0 by default.
     pub reserved_value: i64,
 }
 
 impl DataHeader {
-    /// Bytes of the header.
+    /// The length of the header in bytes.
     pub const LENGTH: usize = DATA_HEADER_LENGTH;
-    /// First fragment of a message.
+    /// Marks the first fragment of a message.
     pub const FLAG_BEGIN: u8 = 0x80;
-    /// Last fragment of a message.
+    /// Marks the last fragment of a message.
     pub const FLAG_END: u8 = 0x40;
-    /// Heartbeat: nothing follows.
+    /// In a heartbeat, marks the end of the stream.
     pub const FLAG_EOS: u8 = 0x20;
-    /// Heartbeat: the publication was revoked.
+    /// In a heartbeat, indicates that the publication was revoked.
     pub const FLAG_REVOKED: u8 = 0x10;
-    /// A message in one fragment.
+    /// The flags of a message that fits in one fragment.
     pub const FLAGS_UNFRAGMENTED: u8 = Self::FLAG_BEGIN | Self::FLAG_END;
 
-    /// Reads the header at the start of `frame`.
+    /// Decodes the header at the start of `frame`.
     ///
     /// # Errors
-    /// Neither data nor padding, or shorter than 32 bytes.
+    /// Fails if the frame is neither data nor padding, or is shorter than 32 bytes.
     #[inline]
     pub fn decode(frame: &[u8]) -> Result<Self, Invalid> {
         let base = BaseHeader::decode(frame)?;
@@ -108,10 +109,11 @@ impl DataHeader {
         })
     }
 
-    /// Writes the header at the start of `out` and says how many bytes it has.
+    /// Encodes the header at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short, the frame length is neither 0 nor from 32 to the longest term, or no term has a frame at this offset.
+    /// Fails if `out` is too short, if the frame length is neither 0 nor between 32 and the maximum
+    /// term length, or if the term offset is invalid.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         if self.frame_length != 0
             && !(FRAME_ALIGNMENT..=TERM_MAX_LENGTH).contains(&self.frame_length)
@@ -148,10 +150,10 @@ impl DataHeader {
     }
 }
 
-/// What a heartbeat says about its stream.
+/// The state of a stream, as reported by a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamState {
-    /// More may follow.
+    /// More data may follow.
     Open,
     /// The sender's position is the end of the stream.
     Ended,
@@ -159,29 +161,29 @@ pub enum StreamState {
     Revoked,
 }
 
-/// A sign of life of an idle sender, at its position.
+/// A heartbeat frame, with which an idle sender reports its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Term of the sender's position.
+    /// The term id of the sender's position.
     pub term_id: i32,
-    /// Offset of the sender's position.
+    /// The term offset of the sender's position.
     pub term_offset: i32,
-    /// Whether anything follows.
+    /// Whether the stream is open, ended or revoked.
     pub state: StreamState,
 }
 
 impl Heartbeat {
-    /// Bytes of the datagram.
+    /// The length of a heartbeat datagram in bytes.
     pub const LENGTH: usize = DATA_HEADER_LENGTH;
 
-    /// Writes the datagram at the start of `out` and says how many bytes it has.
+    /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short, or no term has a frame at this offset.
+    /// Fails if `out` is too short or the term offset is invalid.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         let end = match self.state {
             StreamState::Open => 0,
@@ -202,20 +204,23 @@ impl Heartbeat {
     }
 }
 
-/// The part of a term a datagram stands for.
+/// The range of a term that a datagram covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TermSpan {
-    /// Where the datagram's first byte goes in the term; a multiple of 32.
+    /// The term offset of the datagram's first byte, which is a multiple of 32.
     pub term_offset: i32,
-    /// Bytes of the term it stands for, padding included: the proposed position is the packet's plus this. 0 for a heartbeat.
+    /// The number of term bytes covered, including padding, or 0 for a heartbeat. The proposed
+    /// position is the packet's position plus this length.
     pub length: i32,
-    /// Bytes to copy into the term: the datagram's, or none for a heartbeat. `term_offset + copied` is inside the term.
+    /// The number of bytes to copy into the term: the datagram's length, or 0 for a heartbeat.
+    /// `term_offset + copied` does not exceed the term length.
     pub copied: usize,
 }
 
-/// A datagram of at least 32 bytes, a multiple of 32, that starts with a data or padding frame.
+/// A datagram that starts with a data or padding frame and whose length is a nonzero multiple of
+/// 32.
 ///
-/// Whether its frames fit the term is known after [`walk`](Self::walk).
+/// Call [`walk`](Self::walk) to check that its frames fit the term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataDatagram<'a> {
     header: DataHeader,
@@ -223,10 +228,11 @@ pub struct DataDatagram<'a> {
 }
 
 impl<'a> DataDatagram<'a> {
-    /// Reads a data datagram.
+    /// Decodes a data datagram.
     ///
     /// # Errors
-    /// Its first frame is neither data nor padding, or its length is no multiple of 32, or less than 32.
+    /// Fails if the first frame is neither data nor padding, or if the datagram's length is not a
+    /// nonzero multiple of 32.
     #[inline]
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
         Self::from_packet(packet)
@@ -246,25 +252,26 @@ impl<'a> DataDatagram<'a> {
         })
     }
 
-    /// The first frame's header: the stream, term and offset of the datagram.
+    /// Returns the first frame's header, which gives the datagram's stream, term and offset.
     #[must_use]
     pub const fn header(&self) -> &DataHeader {
         &self.header
     }
 
-    /// The whole datagram.
+    /// Returns the whole datagram.
     #[must_use]
     pub const fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Is this a heartbeat: exactly 32 bytes, frame length 0?
+    /// Returns whether this is a heartbeat, which is exactly 32 bytes with a frame length of 0.
     #[must_use]
     pub const fn is_heartbeat(&self) -> bool {
         self.header.frame_length == 0 && self.bytes.len() == DATA_HEADER_LENGTH
     }
 
-    /// What a heartbeat says about the stream; `None` for data, whose end-of-stream flags mean nothing.
+    /// Returns the stream state that a heartbeat reports. Returns `None` for data frames, in which
+    /// the end-of-stream flags have no meaning.
     #[must_use]
     pub const fn stream_state(&self) -> Option<StreamState> {
         if !self.is_heartbeat() {
@@ -280,13 +287,14 @@ impl<'a> DataDatagram<'a> {
         })
     }
 
-    /// Walks the datagram's frames and says which bytes of a term of `term_length` they are.
+    /// Validates the datagram's frames and returns the range that they cover in a term of
+    /// `term_length`.
     ///
-    /// Every frame is looked at, not only the first: each has to lie where the one before it ended, and to end inside the term.
-    /// Session, stream and term of the second and later frames are not compared, as in Aeron.
+    /// Every frame must start where the previous one ended and must end inside the term. As in
+    /// Aeron, the session, stream and term ids of frames after the first are not checked.
     ///
     /// # Errors
-    /// The first rule broken. Nothing of such a datagram may be used.
+    /// Returns the first rule that is violated. The whole datagram must then be discarded.
     pub fn walk(&self, term_length: i32) -> Result<TermSpan, Invalid> {
         let term_offset = self.header.term_offset;
         if !is_frame_offset(term_offset, term_length) {
@@ -314,7 +322,8 @@ impl<'a> DataDatagram<'a> {
             let room = end.wrapping_sub(expected);
             expected = end;
             at = at.saturating_add(aligned);
-            // Frames that begin as this one does break no rule but that of their place.
+            // Fast path: following frames with the same base header need only their offsets
+            // checked.
             while let Some(next) = self.bytes.get(at..)
                 && is_like(next, frame, expected)
                 && expected <= term_length.wrapping_sub(room)
@@ -336,8 +345,8 @@ impl<'a> DataDatagram<'a> {
         })
     }
 
-    /// The frames that lie whole in the datagram, each with its offset in it. Ends at the first that does not, or that breaks a
-    /// rule; a heartbeat has none.
+    /// Returns an iterator over the complete frames in the datagram, with their offsets. It stops
+    /// at the first incomplete or invalid frame, and is empty for a heartbeat.
     #[must_use]
     pub const fn frames(&self) -> DataFrames<'a> {
         DataFrames {
@@ -347,7 +356,8 @@ impl<'a> DataDatagram<'a> {
     }
 }
 
-/// Whether a frame has the length, version, flags and type of another, and says that it lies at `term_offset`.
+/// Returns whether `frame` has the same length, version, flags and type as `other`, and has the
+/// given `term_offset`.
 #[inline]
 fn is_like(frame: &[u8], other: &[u8], term_offset: i32) -> bool {
     let header = frame.first_chunk::<DATA_HEADER_LENGTH>();
@@ -355,7 +365,8 @@ fn is_like(frame: &[u8], other: &[u8], term_offset: i32) -> bool {
         && header.is_some_and(|header| i32_at::<TERM_OFFSET, _>(header) == term_offset)
 }
 
-/// Checks a frame that has to start at `expected`, and gives the bytes it takes and the offset after it.
+/// Validates a frame that must start at term offset `expected`. Returns its aligned length and the
+/// offset that follows it.
 #[inline]
 fn place(header: &DataHeader, expected: i32, term_length: i32) -> Result<(usize, i32), Invalid> {
     if header.frame_length < FRAME_ALIGNMENT {
@@ -376,7 +387,7 @@ fn place(header: &DataHeader, expected: i32, term_length: i32) -> Result<(usize,
     }
 }
 
-/// A length rounded up to a multiple of 32.
+/// Rounds a length up to a multiple of 32. Returns `None` on overflow.
 const fn aligned(length: i32) -> Option<i32> {
     match length.checked_add(FRAME_ALIGNMENT.wrapping_sub(1)) {
         Some(sum) => Some(sum & FRAME_ALIGNMENT.wrapping_neg()),
@@ -392,7 +403,7 @@ pub struct DataFrames<'a> {
 }
 
 impl<'a> Iterator for DataFrames<'a> {
-    /// Offset in the datagram, header, payload.
+    /// The frame's offset in the datagram, its header and its payload.
     type Item = (usize, DataHeader, &'a [u8]);
 
     fn next(&mut self) -> Option<Self::Item> {

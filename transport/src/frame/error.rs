@@ -36,32 +36,33 @@ const FLAG_HAS_GROUP_TAG: u8 = 0x08;
 
 const _: () = assert!(ERROR_LENGTH + 4 == ErrorFrame::HEADER_LENGTH);
 
-/// A receiver's error.
+/// An ERR frame, which reports a receiver's error to the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ErrorFrame<'a> {
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Identity of the receiver.
+    /// The receiver id.
     pub receiver_id: i64,
-    /// Group tag of the receive endpoint, if it has one.
+    /// The group tag of the receive endpoint, if it has one.
     pub group_tag: Option<i64>,
-    /// Aeron's error code; drivers send IMAGE_REJECTED (13) alone.
+    /// The Aeron error code. Drivers only send `IMAGE_REJECTED` (13).
     pub error_code: i32,
-    /// The reason, at most 1023 bytes. Not known to be UTF-8.
+    /// The error message, at most 1023 bytes long. It may not be valid UTF-8.
     pub text: &'a [u8],
 }
 
 impl<'a> ErrorFrame<'a> {
-    /// Bytes before the text.
+    /// The length in bytes of the fields before the text.
     pub const HEADER_LENGTH: usize = 40;
 
-    /// Reads the frame.
+    /// Decodes an ERR frame.
     ///
     /// # Errors
-    /// Not an error frame, shorter than 40 bytes, claiming more bytes than the packet has, or a text that is longer than 1023
-    /// bytes or does not fit the frame (03 §1.11.2 rule 6).
+    /// Fails if the packet is not an ERR frame, is shorter than 40 bytes, or its frame length
+    /// exceeds the packet. Also fails if the text exceeds 1023 bytes or the frame (03 §1.11.2 rule
+    /// 6).
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
         Self::from_packet(BaseHeader::decode_as(packet, FrameType::Error)?, packet)
     }
@@ -94,10 +95,10 @@ impl<'a> ErrorFrame<'a> {
         })
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has: 40 and the text.
+    /// Encodes the frame at the start of `out` and returns its length in bytes (40 plus the text).
     ///
     /// # Errors
-    /// `out` is too short, or the text is longer than 1023 bytes.
+    /// Fails if `out` is too short or the text is longer than 1023 bytes.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         if self.text.len() > MAX_ERROR_TEXT_LENGTH {
             return Err(Invalid::because("an error text has at most 1023 bytes"));

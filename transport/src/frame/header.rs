@@ -21,9 +21,10 @@ const TYPE: usize = 6;
 
 const _: () = assert!(TYPE + 2 == BaseHeader::LENGTH);
 
-/// A datagram or frame that breaks a rule, named by the rule it breaks.
+/// The error for an invalid datagram or frame. It names the protocol rule that was violated.
 ///
-/// Cheap to make and to drop: a flood of bad datagrams costs a counter increment each, no text is built for it.
+/// It holds only a static string, so each datagram in a flood of invalid ones costs a counter
+/// increment and no formatting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{rule}")]
 pub struct Invalid {
@@ -35,7 +36,7 @@ impl Invalid {
         Self { rule }
     }
 
-    /// The rule that was broken.
+    /// Returns the rule that was violated.
     #[must_use]
     pub const fn rule(self) -> &'static str {
         self.rule
@@ -45,7 +46,7 @@ impl Invalid {
 pub(super) const TOO_SMALL_TO_ENCODE: Invalid =
     Invalid::because("the buffer is shorter than the frame to be written");
 
-/// The frame types that exist on the wire. Reserved ids (8, 9, 10 and −1) are refused as unknown.
+/// The frame types of the protocol. The reserved ids (8, 9, 10 and −1) are rejected as unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i16)]
 pub enum FrameType {
@@ -53,7 +54,7 @@ pub enum FrameType {
     Pad = 0x00,
     /// Data, or a heartbeat.
     Data = 0x01,
-    /// A receiver names a gap.
+    /// A receiver's request to retransmit a gap.
     Nak = 0x02,
     /// A receiver's status message.
     StatusMessage = 0x03,
@@ -61,11 +62,11 @@ pub enum FrameType {
     Error = 0x04,
     /// A sender announces its stream.
     Setup = 0x05,
-    /// Round-trip measurement.
+    /// A round-trip time measurement.
     Rttm = 0x06,
     /// Name-resolution gossip between drivers.
     Resolution = 0x07,
-    /// A receiver tells the session of its response publication.
+    /// A receiver announces the session id of its response publication.
     ResponseSetup = 0x0B,
 }
 
@@ -100,25 +101,27 @@ impl FrameType {
     }
 }
 
-/// The base header, with a length that is not negative, version 0 and a known type.
+/// A validated base header. Its length is not negative, its version is 0 and its type is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BaseHeader {
-    /// Header and body in bytes, not aligned; 0 only in a heartbeat.
+    /// The unaligned length of the header and body in bytes. It is 0 only in a heartbeat.
     pub frame_length: i32,
     /// Flags, whose meaning depends on the type.
     pub flags: u8,
-    /// What the frame is.
+    /// The type of the frame.
     pub frame_type: FrameType,
 }
 
 impl BaseHeader {
-    /// Bytes of the header.
+    /// The length of the header in bytes.
     pub const LENGTH: usize = 8;
 
-    /// Reads the header at the start of a packet (03 §1.11.2 rule 1, the part every packet has to pass).
+    /// Decodes the header at the start of a packet, with the checks that apply to every frame type
+    /// (03 §1.11.2 rule 1).
     ///
     /// # Errors
-    /// Shorter than eight bytes, another version, a negative length, an unknown type.
+    /// Fails if the packet is shorter than eight bytes, or has an unsupported version, a negative
+    /// length or an unknown type.
     #[inline]
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         let Some(head) = packet.first_chunk::<{ Self::LENGTH }>() else {
@@ -141,7 +144,7 @@ impl BaseHeader {
         })
     }
 
-    /// As [`decode`](Self::decode), for callers that take one type only.
+    /// Like [`decode`](Self::decode), but also fails unless the frame has the type `wanted`.
     pub(super) fn decode_as(packet: &[u8], wanted: FrameType) -> Result<Self, Invalid> {
         let base = Self::decode(packet)?;
         if base.frame_type == wanted {
@@ -160,7 +163,7 @@ impl BaseHeader {
         put_i16::<TYPE, N>(frame, self.frame_type.id());
     }
 
-    /// A control frame must not claim more bytes than the packet has.
+    /// Checks that the frame length of a control frame does not exceed the packet's length.
     #[inline]
     pub(super) fn within(self, packet: &[u8]) -> Result<(), Invalid> {
         match usize::try_from(self.frame_length) {

@@ -1,39 +1,39 @@
 //! The constants of the UDP protocol (03 §0, §1.12). Lengths are in bytes and times in nanoseconds.
 
-/// The only version of the frame header there is.
+/// The frame header version. No other version exists.
 pub const FRAME_VERSION: i8 = 0;
-/// Frames start at multiples of this in a term, and data frames in a datagram.
+/// The alignment of frames in a term, and of data frames in a datagram.
 pub const FRAME_ALIGNMENT: i32 = 32;
-/// Length of the header of a data or padding frame.
+/// The length of the header of a data or padding frame.
 pub const DATA_HEADER_LENGTH: usize = 32;
 
 /// The largest datagram, and so the largest MTU.
 pub const MAX_UDP_PAYLOAD_LENGTH: i32 = 65_504;
-/// The smallest MTU a SETUP may announce; a publication needs more than this (§1.12).
+/// The smallest MTU that a SETUP frame may announce. A publication's MTU must be larger (03 §1.12).
 pub const MIN_SETUP_MTU_LENGTH: i32 = 32;
-/// MTU of network publications unless set (`AERON_MTU_LENGTH`).
+/// The default MTU of network publications (`AERON_MTU_LENGTH`).
 pub const DEFAULT_MTU_LENGTH: i32 = 1_408;
-/// MTU of IPC publications unless set (`AERON_IPC_MTU_LENGTH`).
+/// The default MTU of IPC publications (`AERON_IPC_MTU_LENGTH`).
 pub const DEFAULT_IPC_MTU_LENGTH: i32 = 1_408;
 
-/// The shortest term.
+/// The minimum term length.
 pub const TERM_MIN_LENGTH: i32 = 64 * 1024;
-/// The longest term.
+/// The maximum term length.
 pub const TERM_MAX_LENGTH: i32 = 1024 * 1024 * 1024;
-/// The longest message, whatever the term length.
+/// The maximum message length for any term length.
 pub const MAX_MESSAGE_LENGTH: i32 = 16 * 1024 * 1024;
 
-/// Time between SETUP frames while they are asked for.
+/// The interval between SETUP frames while a sender needs to send them.
 pub const SETUP_INTERVAL_NS: i64 = 100_000_000;
-/// Time between heartbeats of an idle sender.
+/// The time between heartbeats of an idle sender.
 pub const HEARTBEAT_INTERVAL_NS: i64 = 100_000_000;
-/// How long a receiver waits for the SETUP it asked for.
+/// How long a receiver waits for a SETUP frame that it requested.
 pub const PENDING_SETUP_TIMEOUT_NS: i64 = 1_000_000_000;
-/// Silence after which a destination or connection counts as gone.
+/// The inactivity timeout of a destination or connection.
 pub const DESTINATION_TIMEOUT_NS: i64 = 5_000_000_000;
 /// A receiver drains an ended stream for this many status message timeouts.
 pub const EOS_STATUS_MESSAGE_MULTIPLE: i64 = 5;
-/// Upper bound of `max-resend`; the lower one is 1.
+/// The maximum value of the `max-resend` parameter. The minimum is 1.
 pub const MAX_RESEND_MAX: u32 = 256;
 /// The longest text of an ERR frame.
 pub const MAX_ERROR_TEXT_LENGTH: usize = 1_023;
@@ -44,7 +44,7 @@ const _: () = assert!(MAX_ERROR_FRAME_LENGTH == 40 + MAX_ERROR_TEXT_LENGTH);
 const _: () = assert!(MAX_UDP_PAYLOAD_LENGTH % FRAME_ALIGNMENT == 0);
 const _: () = assert!(DEFAULT_MTU_LENGTH % FRAME_ALIGNMENT == 0);
 
-/// The longest message that fits terms of `term_length`: an eighth of the term, at most 16 MiB.
+/// Returns the maximum message length for `term_length`: an eighth of the term, at most 16 MiB.
 #[must_use]
 pub const fn max_message_length(term_length: i32) -> i32 {
     let eighth = term_length / 8;
@@ -55,13 +55,13 @@ pub const fn max_message_length(term_length: i32) -> i32 {
     }
 }
 
-/// Is this a length a term can have: a power of two from 64 KiB to 1 GiB?
+/// Returns whether `length` is a valid term length: a power of two from 64 KiB to 1 GiB.
 #[must_use]
 pub const fn is_term_length(length: i32) -> bool {
     length >= TERM_MIN_LENGTH && length <= TERM_MAX_LENGTH && length & (length.wrapping_sub(1)) == 0
 }
 
-/// Can a frame start at this offset in a term of `term_length`: in `[0, term_length)`, a multiple of 32?
+/// Returns whether a frame can start at `offset`: a multiple of 32 in `[0, term_length)`.
 #[must_use]
 pub const fn is_frame_offset(offset: i32, term_length: i32) -> bool {
     offset >= 0 && offset < term_length && offset % FRAME_ALIGNMENT == 0

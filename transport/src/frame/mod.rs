@@ -6,12 +6,13 @@
 //! panic or use sockets.
 //!
 //! ```text
-//!    datagram ──► BaseHeader ──┬─► DataDatagram ──► walk(term_length) ──► TermSpan      data, padding, heartbeat
-//!                              ├─► Setup                                                sender → receiver
-//!                              ├─► StatusMessage, Nak ──► check(term_length)            receiver → sender
-//!                              ├─► ErrorFrame, ResponseSetup                            receiver → sender
-//!                              ├─► Rttm                                                 both
-//!                              └─► Resolution ──► entries()                             driver ↔ driver
+//!   datagram ──► BaseHeader
+//!     ├─► DataDatagram ──► walk(term_length) ──► TermSpan   data, padding, heartbeat
+//!     ├─► Setup                                             sender → receiver
+//!     ├─► StatusMessage, Nak ──► check(term_length)         receiver → sender
+//!     ├─► ErrorFrame, ResponseSetup                         receiver → sender
+//!     ├─► Rttm                                              both
+//!     └─► Resolution ──► entries()                          driver ↔ driver
 //! ```
 //!
 //! `decode` checks the rules that need no knowledge of the stream. The rules that depend on the
@@ -50,13 +51,14 @@ pub use rttm::Rttm;
 pub use setup::Setup;
 pub use status::{GroupTag, StatusMessage};
 
-/// A datagram that passed the checks of 03 §1.11.2 which need no stream. Borrows from the datagram; allocates nothing.
+/// A decoded datagram that has passed the stream-independent checks of 03 §1.11.2. It borrows from
+/// the datagram and does not allocate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Frame<'a> {
-    /// One or more data frames, a padding, or a heartbeat.
+    /// One or more data frames, a padding frame, or a heartbeat.
     Data(DataDatagram<'a>),
-    /// A gap a receiver wants filled.
+    /// A receiver's request to retransmit a gap.
     Nak(Nak),
     /// A receiver's position and window.
     StatusMessage(StatusMessage),
@@ -64,21 +66,23 @@ pub enum Frame<'a> {
     Error(ErrorFrame<'a>),
     /// A sender's announcement of its stream.
     Setup(Setup),
-    /// Round-trip measurement, question or answer.
+    /// The request or reply of a round-trip time measurement.
     Rttm(Rttm),
     /// Name-resolution gossip.
     Resolution(Resolution<'a>),
-    /// The session of a response publication.
+    /// The announcement of a response publication's session id.
     ResponseSetup(ResponseSetup),
 }
 
 impl<'a> Frame<'a> {
-    /// Reads one datagram.
+    /// Decodes one datagram.
     ///
-    /// Which types make sense where is the endpoint's business: a type that passes here but is not for it is ignored there.
+    /// All frame types are accepted here. Each endpoint ignores the types that are not meant for
+    /// it.
     ///
     /// # Errors
-    /// The broken rule; the datagram is to be counted in "Invalid packets" and dropped.
+    /// Returns the violated rule. The caller should drop the datagram and increment the "Invalid
+    /// packets" counter.
     #[inline]
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
         let base = BaseHeader::decode(packet)?;

@@ -29,29 +29,30 @@ const RANGE_LENGTH: usize = 24;
 
 const _: () = assert!(RANGE_LENGTH + 4 == Nak::LENGTH);
 
-/// A gap: `length` bytes from `term_offset` of term `term_id`.
+/// A NAK frame, which requests `length` bytes from `term_offset` in the term `term_id`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Nak {
-    /// Session of the publication.
+    /// The publication's session id.
     pub session_id: i32,
-    /// Stream of the publication.
+    /// The publication's stream id.
     pub stream_id: i32,
-    /// Term of the gap.
+    /// The id of the term that contains the gap.
     pub term_id: i32,
-    /// Where in the term the gap starts.
+    /// The term offset at which the gap starts.
     pub term_offset: i32,
-    /// Bytes of the gap; 0 asks for nothing.
+    /// The length of the gap in bytes. A length of 0 requests nothing.
     pub length: i32,
 }
 
 impl Nak {
-    /// Bytes of the frame.
+    /// The length of the frame in bytes.
     pub const LENGTH: usize = 28;
 
-    /// Reads a NAK. Offset and length are judged by [`check`](Self::check) against the publication it names.
+    /// Decodes a NAK. Call [`check`](Self::check) to validate its range against the publication.
     ///
     /// # Errors
-    /// Not a NAK, shorter than 28 bytes, or claiming more bytes than the packet has.
+    /// Fails if the packet is not a NAK, is shorter than 28 bytes, or its frame length exceeds the
+    /// packet.
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         Self::from_packet(BaseHeader::decode_as(packet, FrameType::Nak)?, packet)
     }
@@ -70,10 +71,11 @@ impl Nak {
         })
     }
 
-    /// Judges the range against the term length of the publication the NAK is for (03 §1.11.2 rule 4).
+    /// Validates the range against the publication's term length (03 §1.11.2 rule 4).
     ///
     /// # Errors
-    /// An offset outside the term or not on a frame boundary, a negative length, a range that reaches beyond the term.
+    /// Fails if the offset is unaligned or outside the term, if the length is negative, or if the
+    /// range extends beyond the term.
     pub fn check(&self, term_length: i32) -> Result<(), Invalid> {
         if !is_frame_offset(self.term_offset, term_length) {
             return Err(Invalid::because(
@@ -89,10 +91,10 @@ impl Nak {
         }
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has.
+    /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short, or no term length allows this range.
+    /// Fails if `out` is too short or the range is invalid for every term length.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         self.check(TERM_MAX_LENGTH)?;
         let frame = out

@@ -3,7 +3,7 @@
 //! ```text
 //!  +---------------------------------------------------------------+
 //!  |                     base header (type 0x07)                   |  0
-//!  +---------------------------------------------------------------+  8: entries, each padded to a multiple of 8
+//!  +---------------------------------------------------------------+  8: entries, aligned to 8
 //!
 //!  an entry (IPv4; with IPv6 the address has 16 bytes)
 //!  +---------------+---------------+-------------------------------+
@@ -40,7 +40,7 @@ const TYPE_NAME_TO_IP6: i8 = 2;
 const _: () = assert!(ADDRESS + 4 == NAME_LENGTH_V4 && NAME_LENGTH_V4 + 2 == ENTRY_HEADER_V4);
 const _: () = assert!(ADDRESS + 16 == NAME_LENGTH_V6 && NAME_LENGTH_V6 + 2 == ENTRY_HEADER_V6);
 
-/// The longest name Java takes, and so the longest that is written.
+/// The maximum name length that is encoded, which is the most that the Java driver accepts.
 const MAX_NAME_LENGTH: usize = 512;
 
 /// A resolution frame; its entries are checked as they are read.
@@ -50,15 +50,16 @@ pub struct Resolution<'a> {
 }
 
 impl<'a> Resolution<'a> {
-    /// Bytes before the entries.
+    /// The length in bytes of the header before the entries.
     pub const HEADER_LENGTH: usize = BaseHeader::LENGTH;
     /// The shortest frame: a header and an IPv4 entry without a name.
     pub const MIN_LENGTH: usize = 22;
 
-    /// Reads the frame.
+    /// Decodes a RES frame.
     ///
     /// # Errors
-    /// Not a resolution frame, shorter than 22 bytes, or claiming more bytes than the packet has.
+    /// Fails if the packet is not a RES frame, is shorter than 22 bytes, or its frame length
+    /// exceeds the packet.
     pub fn decode(packet: &'a [u8]) -> Result<Self, Invalid> {
         Self::from_packet(
             BaseHeader::decode_as(packet, FrameType::Resolution)?,
@@ -80,33 +81,33 @@ impl<'a> Resolution<'a> {
         }
     }
 
-    /// The entries, until the first that is broken.
+    /// Returns an iterator over the entries, which ends after the first invalid one.
     #[must_use]
     pub const fn entries(&self) -> Entries<'a> {
         Entries { rest: self.entries }
     }
 }
 
-/// One name and its address.
+/// An entry of a RES frame, which maps a name to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResolutionEntry<'a> {
-    /// Is this the sending driver's own name?
+    /// Whether this is the sending driver's own name.
     pub is_self: bool,
-    /// Port of the driver's resolver.
+    /// The UDP port of the named driver's resolver.
     pub udp_port: u16,
-    /// Time since the sending driver last heard of this name.
+    /// The time since the sending driver last received an update for this name.
     pub age_in_ms: i32,
-    /// Its address.
+    /// The address that the name resolves to.
     pub address: IpAddr,
-    /// The name. Not known to be UTF-8.
+    /// The name. It may not be valid UTF-8.
     pub name: &'a [u8],
 }
 
 impl ResolutionEntry<'_> {
-    /// The entry describes the driver that sends it.
+    /// Marks an entry that describes the sending driver.
     pub const FLAG_SELF: u8 = 0x80;
 
-    /// Bytes of the entry in a frame, padding included.
+    /// Returns the encoded length of the entry in bytes, including padding.
     #[must_use]
     pub const fn encoded_length(&self) -> usize {
         let header = match self.address {
@@ -118,7 +119,8 @@ impl ResolutionEntry<'_> {
             .next_multiple_of(ENTRY_ALIGNMENT)
     }
 
-    /// Writes the entry over the whole of `out`, which has [`encoded_length`](Self::encoded_length) bytes.
+    /// Encodes the entry into `out`, which must be [`encoded_length`](Self::encoded_length) bytes
+    /// long.
     fn put(&self, out: &mut [u8]) -> Result<(), Invalid> {
         if self.name.len() > MAX_NAME_LENGTH {
             return Err(Invalid::because(
@@ -161,22 +163,22 @@ impl ResolutionEntry<'_> {
     }
 }
 
-/// Why the rest of a resolution frame is dropped.
+/// An error in an entry, which causes the rest of the RES frame to be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntryFault {
-    /// The entry does not fit: counted in "Invalid packets".
+    /// The entry is malformed or truncated. The driver counts this in "Invalid packets".
     #[error(transparent)]
     Invalid(Invalid),
-    /// Another type of address: logged.
+    /// The entry has an unknown address type. The driver logs this.
     #[error("Invalid res type on entry: {res_type}; types are 1 (IPv4) and 2 (IPv6)")]
     UnknownType {
-        /// The type found.
+        /// The address type in the entry.
         res_type: i8,
     },
 }
 
-/// The entries of a resolution frame; ends after the first fault.
+/// An iterator over the entries of a RES frame. It ends after the first error.
 #[derive(Debug, Clone)]
 pub struct Entries<'a> {
     rest: &'a [u8],
@@ -265,10 +267,11 @@ impl<'a> ResolutionWriter<'a> {
         }
     }
 
-    /// Adds an entry; `Ok(false)` says that it does not fit any more and belongs in the next frame.
+    /// Adds an entry. Returns `Ok(false)` if the frame is full, so that the entry needs a new
+    /// frame.
     ///
     /// # Errors
-    /// A name longer than 512 bytes.
+    /// Fails if the name is longer than 512 bytes.
     pub fn add(&mut self, entry: &ResolutionEntry<'_>) -> Result<bool, Invalid> {
         let end = self.length.saturating_add(entry.encoded_length());
         let Some(place) = self.out.get_mut(self.length..end) else {
@@ -279,10 +282,10 @@ impl<'a> ResolutionWriter<'a> {
         Ok(true)
     }
 
-    /// Writes the header and says how many bytes the frame has.
+    /// Writes the header and returns the length of the frame in bytes.
     ///
     /// # Errors
-    /// No entry was added: an empty resolution frame is refused by every peer.
+    /// Fails if no entry was added, because every peer rejects an empty RES frame.
     pub fn finish(self) -> Result<usize, Invalid> {
         if self.length == Resolution::HEADER_LENGTH {
             return Err(Invalid::because(

@@ -22,25 +22,26 @@ const RESPONSE_SESSION_ID: usize = 16;
 
 const _: () = assert!(RESPONSE_SESSION_ID + 4 == ResponseSetup::LENGTH);
 
-/// The session a response publication will use.
+/// An `RSP_SETUP` frame, which announces the session id of a response publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResponseSetup {
-    /// Session of the publication that asked for responses.
+    /// The session id of the publication that requested responses.
     pub session_id: i32,
-    /// Stream of that publication.
+    /// The stream id of the publication that requested responses.
     pub stream_id: i32,
-    /// Session of the response publication.
+    /// The session id of the response publication.
     pub response_session_id: i32,
 }
 
 impl ResponseSetup {
-    /// Bytes of the frame.
+    /// The length of the frame in bytes.
     pub const LENGTH: usize = 20;
 
-    /// Reads the frame.
+    /// Decodes an `RSP_SETUP` frame.
     ///
     /// # Errors
-    /// Not this type, shorter than 20 bytes, or claiming more bytes than the packet has.
+    /// Fails if the packet has another type, is shorter than 20 bytes, or its frame length exceeds
+    /// the packet.
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         Self::from_packet(
             BaseHeader::decode_as(packet, FrameType::ResponseSetup)?,
@@ -60,10 +61,10 @@ impl ResponseSetup {
         })
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has.
+    /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short.
+    /// Fails if `out` is too short.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         let frame = out
             .first_chunk_mut::<{ Self::LENGTH }>()

@@ -33,33 +33,33 @@ const _: () = assert!(RECEIVER_ID + 8 == Rttm::LENGTH);
 /// A round-trip measurement frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rttm {
-    /// See [`Rttm::FLAG_REPLY`].
+    /// The frame's flags. See [`Rttm::FLAG_REPLY`].
     pub flags: u8,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// The asking side's clock when it asked, given back unchanged in the answer.
+    /// The requester's clock reading, which the reply echoes unchanged.
     pub echo_timestamp_ns: i64,
-    /// Time the answering side took.
+    /// The time that the responder took to reply.
     pub reception_delta_ns: i64,
-    /// The receiver that measures or is measured.
+    /// The id of the receiver that takes part in the measurement.
     pub receiver_id: i64,
 }
 
 impl Rttm {
-    /// Bytes of the frame.
+    /// The length of the frame in bytes.
     pub const LENGTH: usize = 40;
-    /// "Please answer": set on the question, not on the answer, whatever the name suggests.
+    /// Requests a reply. Despite its name, this flag is set on the request and not on the reply.
     pub const FLAG_REPLY: u8 = 0x80;
 
-    /// Does the sender of this frame want an answer?
+    /// Returns whether this frame requests a reply.
     #[must_use]
     pub const fn wants_answer(&self) -> bool {
         self.flags & Self::FLAG_REPLY != 0
     }
 
-    /// The answer to this question: the same stream, echo and receiver, no flags, no delay.
+    /// Returns the reply to this request: a copy with the flags and the reception delta set to 0.
     #[must_use]
     pub const fn answer(&self) -> Self {
         Self {
@@ -69,10 +69,11 @@ impl Rttm {
         }
     }
 
-    /// Reads the frame.
+    /// Decodes an RTTM frame.
     ///
     /// # Errors
-    /// Not this type, shorter than 40 bytes, or claiming more bytes than the packet has.
+    /// Fails if the packet has another type, is shorter than 40 bytes, or its frame length exceeds
+    /// the packet.
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         Self::from_packet(BaseHeader::decode_as(packet, FrameType::Rttm)?, packet)
     }
@@ -94,10 +95,10 @@ impl Rttm {
         })
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has.
+    /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short.
+    /// Fails if `out` is too short.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         let frame = out
             .first_chunk_mut::<{ Self::LENGTH }>()

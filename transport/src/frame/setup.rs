@@ -39,60 +39,62 @@ const TTL: usize = 36;
 
 const _: () = assert!(TTL + 4 == Setup::LENGTH);
 
-/// The shape of a stream and where its sender stands.
+/// A SETUP frame, which announces a stream's parameters and the sender's position.
 ///
-/// A decoded one keeps the rules of [`check`](Self::check), and only such a one can be encoded.
+/// Both decoding and encoding validate the frame with [`check`](Self::check).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
-    /// See [`Setup::FLAG_SEND_RESPONSE`] and [`Setup::FLAG_GROUP`].
+    /// The frame's flags. See [`Setup::FLAG_SEND_RESPONSE`] and [`Setup::FLAG_GROUP`].
     pub flags: u8,
-    /// Offset of the sender's position in the active term.
+    /// The offset of the sender's position in the active term.
     pub term_offset: i32,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Term the stream began with.
+    /// The id of the stream's first term.
     pub initial_term_id: i32,
-    /// Term of the sender's position.
+    /// The term id of the sender's position.
     pub active_term_id: i32,
-    /// Bytes of a term.
+    /// The term length in bytes.
     pub term_length: i32,
     /// The largest datagram the sender sends.
     pub mtu_length: i32,
-    /// The `ttl` of the channel, 0 when it has none.
+    /// The channel's `ttl` parameter, or 0 if it is not set.
     pub ttl: i32,
 }
 
 impl Setup {
-    /// Bytes of the frame.
+    /// The length of the frame in bytes.
     pub const LENGTH: usize = 40;
-    /// The publication wants a response channel.
+    /// Indicates that the publication requests a response channel.
     pub const FLAG_SEND_RESPONSE: u8 = 0x80;
-    /// The sender has group semantics: multicast, or several destinations.
+    /// Indicates that the sender has group semantics (multicast or multi-destination).
     pub const FLAG_GROUP: u8 = 0x40;
 
-    /// Does the publication want a response channel?
+    /// Returns whether the publication requests a response channel.
     #[must_use]
     pub const fn wants_response(&self) -> bool {
         self.flags & Self::FLAG_SEND_RESPONSE != 0
     }
 
-    /// Does the sender have group semantics?
+    /// Returns whether the sender has group semantics.
     #[must_use]
     pub const fn is_group(&self) -> bool {
         self.flags & Self::FLAG_GROUP != 0
     }
 
-    /// Reads a SETUP and checks it whole.
+    /// Decodes and fully validates a SETUP frame.
     ///
     /// # Errors
-    /// Not a SETUP, shorter than 40 bytes, or breaking a rule of [`check`](Self::check).
+    /// Fails if the packet is not a SETUP, is shorter than 40 bytes, or fails
+    /// [`check`](Self::check).
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         Self::from_packet(BaseHeader::decode_as(packet, FrameType::Setup)?, packet)
     }
 
-    /// The frame length is not compared with the packet: secure transports announce a larger one (03 §1.11.2 rule 1).
+    /// Decodes the fields after the base header. The frame length is not checked against the
+    /// packet, because secure transports announce a larger one (03 §1.11.2 rule 1).
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
             return Err(Invalid::because("a SETUP has at least 40 bytes"));
@@ -112,11 +114,11 @@ impl Setup {
         Ok(setup)
     }
 
-    /// Is this a stream that can exist (03 §1.11.2 rule 3)?
+    /// Validates the stream's parameters (03 §1.11.2 rule 3).
     ///
     /// # Errors
-    /// A term length that is no power of two from 64 KiB to 1 GiB, an offset outside the term or not on a frame boundary, an
-    /// MTU outside [32, 65504] or no multiple of 32.
+    /// Fails if the term length is not a power of two from 64 KiB to 1 GiB, if the offset is
+    /// unaligned or outside the term, or if the MTU is not a multiple of 32 from 32 to 65504.
     pub fn check(&self) -> Result<(), Invalid> {
         if !is_term_length(self.term_length) {
             return Err(Invalid::because(
@@ -137,10 +139,10 @@ impl Setup {
         Ok(())
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has.
+    /// Encodes the frame at the start of `out` and returns its length in bytes.
     ///
     /// # Errors
-    /// `out` is too short, or a field breaks a rule of [`check`](Self::check).
+    /// Fails if `out` is too short or the frame fails [`check`](Self::check).
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         self.check()?;
         let frame = out

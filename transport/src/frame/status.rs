@@ -17,7 +17,7 @@
 //!  |                         receiver_id i64                       | 28  (not aligned)
 //!  |                                                               |
 //!  +---------------------------------------------------------------+ 36
-//!  |                          group_tag i64                        | 36  (only if frame_length is 44)
+//!  |                          group_tag i64                        | 36  (if frame_length is 44)
 //!  |                                                               |
 //!  +---------------------------------------------------------------+ 44
 //! ```
@@ -40,64 +40,67 @@ const FRAME_LENGTH_TAGGED: i32 = 44;
 const _: () = assert!(RECEIVER_ID + 8 == StatusMessage::LENGTH);
 const _: () = assert!(GROUP_TAG + 8 == StatusMessage::LENGTH_WITH_GROUP_TAG);
 
-/// What the end of a status message says about the receiver's group.
+/// The optional group tag at the end of a status message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupTag {
-    /// 36 bytes: the receive endpoint has no group tag.
+    /// The frame has 36 bytes, so the receive endpoint has no group tag.
     Absent,
-    /// 44 bytes: its group tag.
+    /// The frame has 44 bytes and ends with this group tag.
     Present(i64),
-    /// Neither 36 nor 44 bytes: counts as untagged, and tagged flow control logs it. Such a message is never written.
+    /// The frame has neither 36 nor 44 bytes. It is treated as untagged, and tagged flow control
+    /// logs it. This variant cannot be encoded.
     OddLength,
 }
 
-/// How far a receiver has read, and how much it is ready to take.
+/// A status message, which reports a receiver's consumption position and window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StatusMessage {
-    /// See [`StatusMessage::FLAG_SEND_SETUP`] and [`StatusMessage::FLAG_EOS`].
+    /// The flags. See [`StatusMessage::FLAG_SEND_SETUP`] and [`StatusMessage::FLAG_EOS`].
     pub flags: u8,
-    /// Session of the stream.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Term of the receiver's position.
+    /// The term id of the receiver's position.
     pub consumption_term_id: i32,
-    /// Offset of the receiver's position in that term.
+    /// The term offset of the receiver's position.
     pub consumption_term_offset: i32,
-    /// Bytes the receiver takes beyond its position.
+    /// The number of bytes that the receiver accepts beyond its position.
     pub receiver_window: i32,
-    /// Identity of the receiver.
+    /// The receiver id.
     pub receiver_id: i64,
-    /// Group of the receiver.
+    /// The receiver's group tag.
     pub group_tag: GroupTag,
 }
 
 impl StatusMessage {
-    /// Bytes of the frame without a group tag.
+    /// The length in bytes of a frame without a group tag.
     pub const LENGTH: usize = 36;
-    /// Bytes of the frame with a group tag.
+    /// The length in bytes of a frame with a group tag.
     pub const LENGTH_WITH_GROUP_TAG: usize = 44;
-    /// Asks the sender for a SETUP; term id, offset and window are 0.
+    /// Requests a SETUP frame from the sender. The term id, offset and window are then 0.
     pub const FLAG_SEND_SETUP: u8 = 0x80;
-    /// The receiver is leaving the image.
+    /// Indicates that the receiver is leaving the stream.
     pub const FLAG_EOS: u8 = 0x40;
 
-    /// Does the receiver ask for a SETUP?
+    /// Returns whether the receiver requests a SETUP frame.
     #[must_use]
     pub const fn asks_for_setup(&self) -> bool {
         self.flags & Self::FLAG_SEND_SETUP != 0
     }
 
-    /// Is the receiver leaving the image?
+    /// Returns whether the receiver is leaving the stream.
     #[must_use]
     pub const fn is_end_of_stream(&self) -> bool {
         self.flags & Self::FLAG_EOS != 0
     }
 
-    /// Reads a status message. Offset and window are judged by [`check`](Self::check) against the publication it names.
+    /// Decodes a status message. Call [`check`](Self::check) to validate its offset and window
+    /// against the publication.
     ///
     /// # Errors
-    /// Not a status message, shorter than 36 bytes, or claiming more bytes than the packet has.
+    /// Fails if the packet has another type, is shorter than 36 bytes, or its frame length exceeds
+    /// the packet.
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         Self::from_packet(
             BaseHeader::decode_as(packet, FrameType::StatusMessage)?,
@@ -132,11 +135,12 @@ impl StatusMessage {
         })
     }
 
-    /// Judges position and window against the term length of the publication, or against the largest term there is when the
-    /// publication is not known (03 §1.11.2 rule 5).
+    /// Validates the offset and window against the publication's term length, or against the
+    /// maximum term length if the publication is unknown (03 §1.11.2 rule 5).
     ///
     /// # Errors
-    /// An offset outside the term or not on a frame boundary, a window that is negative or larger than half the term.
+    /// Fails if the offset is unaligned or outside the term, or if the window is negative or larger
+    /// than half the term.
     pub fn check(&self, term_length: Option<i32>) -> Result<(), Invalid> {
         let term_length = term_length.unwrap_or(TERM_MAX_LENGTH);
         if !is_frame_offset(self.consumption_term_offset, term_length) {
@@ -152,10 +156,12 @@ impl StatusMessage {
         Ok(())
     }
 
-    /// Writes the frame at the start of `out` and says how many bytes it has: 36, or 44 with a group tag.
+    /// Encodes the frame at the start of `out` and returns its length in bytes: 36, or 44 with a
+    /// group tag.
     ///
     /// # Errors
-    /// `out` is too short, the position or window fit no term, or the group tag is [`GroupTag::OddLength`].
+    /// Fails if `out` is too short, if the offset or window is invalid for every term length, or if
+    /// the group tag is [`GroupTag::OddLength`].
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         self.check(None)?;
         match self.group_tag {

@@ -2,7 +2,8 @@
 
 use time::OffsetDateTime;
 
-/// `yyyy-mm-dd hh:mm:ss.mmm+0000` (spec 04 §5.1) of milliseconds since the epoch. A number that is in no calendar stays a number.
+/// Formats epoch milliseconds as `yyyy-mm-dd hh:mm:ss.mmm+0000` (spec 04 §5.1). A value outside the
+/// range of dates is formatted as a number of milliseconds.
 pub fn text(epoch_ms: i64) -> String {
     let Ok(at) = OffsetDateTime::from_unix_timestamp(epoch_ms.div_euclid(1_000)) else {
         return format!("{epoch_ms} ms");

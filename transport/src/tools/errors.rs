@@ -9,17 +9,17 @@ use super::{
     stat::{StatError, driver_in},
 };
 
-/// How many errors the driver in a directory has recorded, and all of them, each with how often and when it was seen. The driver need not
-/// live any more.
+/// Returns the number of distinct errors of the driver in `aeron_dir`, and a report that lists each
+/// with its count and times. The driver does not have to be running.
 ///
 /// # Errors
-/// [`StatError`].
+/// Returns [`StatError`] if the driver's CnC file cannot be read.
 pub fn report(names: &RegionMapper, aeron_dir: &Path) -> Result<(usize, String), StatError> {
     let (_, cnc) = driver_in(names, aeron_dir)?;
     Ok(report_of(&ErrorLogReader::new(cnc.error_log().clone())))
 }
 
-/// The same for an error log.
+/// Returns the number of distinct errors in `log`, and a report that lists them.
 pub(crate) fn report_of(log: &ErrorLogReader) -> (usize, String) {
     let errors = DistinctError::all_of(log);
     (errors.len(), text(&errors))
@@ -29,18 +29,18 @@ pub(crate) fn report_of(log: &ErrorLogReader) -> (usize, String) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DistinctError {
-    /// How often it was seen.
+    /// The number of times that the error was observed.
     pub count: i32,
-    /// When it was seen first, epoch ms.
+    /// The time of the first observation, in epoch milliseconds.
     pub first_ms: i64,
-    /// When it was seen last, epoch ms.
+    /// The time of the last observation, in epoch milliseconds.
     pub last_ms: i64,
-    /// What it was.
+    /// The error message.
     pub text: String,
 }
 
 impl DistinctError {
-    /// All of a log, in the order in which they were first seen.
+    /// Returns all errors in `log`, in order of first observation.
     pub fn all_of(log: &ErrorLogReader) -> Vec<Self> {
         let mut errors = Vec::new();
         log.read(0, |seen| {
@@ -55,12 +55,12 @@ impl DistinctError {
     }
 }
 
-/// Errors as [`report`] has them.
+/// Formats `errors` in the same way as [`report`].
 pub fn text(errors: &[DistinctError]) -> String {
     let mut report = String::new();
     for seen in errors {
         let (first, last) = (date::text(seen.first_ms), date::text(seen.last_ms));
-        // Writing into a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(
             report,
             "***\n{} observations from {first} to {last} for:\n {}",

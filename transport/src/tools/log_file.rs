@@ -20,10 +20,11 @@ use crate::{
 };
 
 const HEADER: usize = DataHeader::LENGTH;
-/// As many bytes as are read at once; the shortest term.
+/// A block of zeros for skipping empty ranges. Its length is the read size and the minimum term
+/// length.
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
 
-/// A log buffer that is only looked at.
+/// A log buffer file that is open for read-only inspection.
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
@@ -34,21 +35,21 @@ pub struct LogFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoggedFrame {
-    /// Where it begins in its stream.
+    /// The stream position at which the frame starts.
     pub position: i64,
-    /// Its header; the length is the claimed one until it is committed.
+    /// The frame's header. For an uncommitted frame, the length is the claimed length.
     pub header: DataHeader,
-    /// Whether its publisher is done with it. Nobody reads beyond a frame that is only claimed.
+    /// Whether the publisher has committed the frame. Consumers stop at an uncommitted frame.
     pub is_committed: bool,
-    /// The first bytes of its payload.
+    /// The first bytes of the frame's payload.
     pub payload: Vec<u8>,
 }
 
 impl LogFile {
-    /// Opens one to read.
+    /// Opens a log buffer file for reading.
     ///
     /// # Errors
-    /// What the system says, or which rule of log buffers the file breaks.
+    /// Fails on an I/O error, or if the file is not a valid log buffer.
     pub fn open(path: &Path) -> io::Result<Self> {
         let refused = |fault: &str| {
             let needed =
@@ -67,25 +68,26 @@ impl LogFile {
         })
     }
 
-    /// What was settled when it was made.
+    /// Returns the metadata that was fixed when the log buffer was created.
     pub fn constants(&self) -> &Constants {
         self.log.constants()
     }
 
-    /// What its driver says of the stream.
+    /// Returns the stream status that the driver maintains in the log buffer's metadata.
     pub fn status(&self) -> &Status {
         self.log.status()
     }
 
-    /// The position behind the last claim; an image has none.
+    /// Returns the position after the last claim, or `None` for an image.
     pub fn producer_position(&self) -> Option<i64> {
         Some(self.log.tails().ok()?.producer_position())
     }
 
-    /// The first `count` frames from a position on, each with up to `bytes` of its payload. What was cleaned, lost or damaged is passed over.
+    /// Returns the first `count` frames at or after position `from`, each with up to `bytes` of its
+    /// payload. Cleaned, lost and corrupt ranges are skipped.
     ///
     /// # Errors
-    /// What the system says.
+    /// Fails if the file cannot be read.
     pub fn frames(&self, from: i64, count: usize, bytes: usize) -> io::Result<Vec<LoggedFrame>> {
         let mut file = BufReader::with_capacity(ZEROS.len(), File::open(&self.path)?);
         let term_length = self.constants().term_length as usize;
@@ -104,7 +106,8 @@ impl LogFile {
         Ok(frames)
     }
 
-    /// Goes over what is at an offset of a term: how many bytes that were, and the frame if they were one.
+    /// Reads the frame or skips the non-frame bytes at `offset` in a term. Returns the number of
+    /// bytes consumed, and the frame if there was one.
     fn next(
         &self,
         file: &mut BufReader<File>,
@@ -130,7 +133,8 @@ impl LogFile {
         Ok((aligned, Some(frame)))
     }
 
-    /// Cleaning may have ended inside a payload, so a header counts only where it names its own place and stream.
+    /// Decodes a frame header. Cleaning may have stopped inside a payload, so a header is accepted
+    /// only if its term offset, session id and stream id match its location.
     fn frame(&self, mut bytes: [u8; HEADER], offset: usize) -> Option<LoggedFrame> {
         let word = bytes.first_chunk_mut()?;
         let length = i32::from_le_bytes(*word);

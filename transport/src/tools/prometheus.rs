@@ -8,9 +8,10 @@ use super::{
 };
 use crate::counters::{COUNTER_TYPES, SystemCounter, type_id};
 
-/// All counters of a sample, and `aeron_up`. They are untyped: a counter does not say whether it only grows.
+/// Formats all counters in `sample`, plus the `aeron_up` gauge. The counters are exported as
+/// untyped, because Aeron does not record whether a counter is monotonic.
 pub fn text(sample: &Sample) -> String {
-    // The format wants all lines of a name together.
+    // The format requires all lines of a metric to be adjacent.
     let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for counter in &sample.counters {
         let (words, labels) = series(counter);
@@ -20,7 +21,7 @@ pub fn text(sample: &Sample) -> String {
     let up = u8::from(sample.life == Life::Alive);
     let mut text = format!("# TYPE aeron_up gauge\naeron_up {up}\n");
     for (name, lines) in families {
-        // Writing into a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "# TYPE {name} untyped");
         for line in lines {
             let _ = writeln!(text, "{name}{line}");
@@ -29,7 +30,8 @@ pub fn text(sample: &Sample) -> String {
     text
 }
 
-/// What it is named after, and its labels. Names come from types: a counter's own label has versions and thresholds in it.
+/// Returns the text from which a counter's metric name is derived, and its Prometheus labels. The
+/// name comes from the counter's type, because counter labels contain versions and thresholds.
 fn series(counter: &Reading) -> (&'static str, String) {
     let Reading { id, type_id, .. } = *counter;
     let system = SystemCounter::ALL.iter().find(|it| it.id() == id);
@@ -48,7 +50,7 @@ fn series(counter: &Reading) -> (&'static str, String) {
     };
     let known = COUNTER_TYPES.iter().find(|(known, _)| *known == type_id);
     let words = match type_id {
-        // Round trip and window share a type.
+        // The CUBIC round-trip time and window counters share a type id.
         type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-rtt") => "rcv-cc-cubic-rtt",
         type_id::PER_IMAGE if counter.label.starts_with("rcv-cc-cubic-wnd") => "rcv-cc-cubic-wnd",
         _ => known.map_or("counter", |(_, words)| words),
@@ -62,7 +64,8 @@ fn name(words: &str) -> String {
     format!("aeron_{}", words.to_ascii_lowercase())
 }
 
-/// The format has no escape for control characters other than the line feed.
+/// Escapes a label value. Most control characters are replaced with spaces, because the format has
+/// an escape only for the line feed.
 fn escaped(text: &str) -> String {
     printable::lines(text)
         .replace('\\', r"\\")

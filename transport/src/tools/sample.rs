@@ -7,11 +7,12 @@ use taranis_runtime::{clock::Now, mem::counters::Counter};
 
 use crate::counters::{KEY_LENGTH, StreamKey, SystemCounter, type_id};
 
-/// For how long a driver that lives may be silent: the default of its clients' time-out (spec 02 §1.5).
+/// The heartbeat age above which a driver is considered dead. It equals the clients' default driver
+/// timeout (spec 02 §1.5).
 const SILENCE_MS: i64 = 10_000;
-/// The same where its process is not seen: three heartbeats.
+/// The maximum heartbeat age if the driver's process is not visible: three heartbeat intervals.
 const UNSEEN_SILENCE_MS: i64 = 3_000;
-/// The types that have a [`StreamKey`].
+/// The counter types whose key is a [`StreamKey`].
 const OF_STREAMS: [i32; 12] = [
     type_id::PUBLISHER_LIMIT,
     type_id::SENDER_POSITION,
@@ -27,35 +28,36 @@ const OF_STREAMS: [i32; 12] = [
     type_id::RECEIVER_NAKS_SENT,
 ];
 
-/// What [`Stat::sample`](super::stat::Stat::sample) has read. Counters are read one after the other while they move.
+/// A copy of a driver's counters, taken by [`Stat::sample`](super::stat::Stat::sample). The
+/// counters are read one at a time while the driver updates them.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Sample {
-    /// When.
+    /// The time at which the sample was taken.
     pub at: Now,
-    /// The driver's process.
+    /// The driver's process id.
     pub pid: i64,
-    /// When the driver started, epoch ms.
+    /// The driver's start time, in epoch milliseconds.
     pub start_ms: i64,
-    /// Whether it runs.
+    /// Whether the driver is running.
     pub life: Life,
-    /// In the order of their ids.
+    /// The counters, ordered by id.
     pub counters: Vec<Reading>,
 }
 
 impl Sample {
-    /// The counters of a type.
+    /// Returns the counters with the given type id.
     pub fn of_type(&self, type_id: i32) -> impl Iterator<Item = &Reading> {
         self.counters.iter().filter(move |it| it.type_id == type_id)
     }
 
-    /// One of the driver's own; a driver that has closed may have none.
+    /// Returns a system counter. It may be missing if the driver has closed.
     pub fn system(&self, counter: SystemCounter) -> Option<&Reading> {
         self.of_type(type_id::SYSTEM)
             .find(|it| it.id == counter.id())
     }
 
-    /// The name that a client has given itself.
+    /// Returns a client's name, from the label of its heartbeat counter.
     pub fn client_name(&self, client_id: i64) -> Option<&str> {
         let mut heartbeats = self.of_type(type_id::CLIENT_HEARTBEAT);
         let heartbeat = heartbeats.find(|it| it.registration_id == client_id)?;
@@ -66,17 +68,17 @@ impl Sample {
     }
 }
 
-/// Whether a driver runs.
+/// The liveness of a driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Life {
-    /// Its heart beats.
+    /// The driver's heartbeat is recent.
     Alive,
-    /// It has ended in order.
+    /// The driver has shut down cleanly.
     Closed,
-    /// It was killed, or stands still.
+    /// The driver was killed or is stalled.
     Dead {
-        /// Since its last heartbeat.
+        /// The time since the driver's last heartbeat.
         silent_ms: i64,
     },
 }
@@ -108,25 +110,25 @@ impl fmt::Display for Life {
     }
 }
 
-/// One counter (spec 02 §7.1).
+/// A copy of one counter's value and metadata (spec 02 §7.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reading {
-    /// Its id, which another counter may get after it.
+    /// The counter id, which may be reused after the counter is freed.
     pub id: i32,
-    /// One of [`type_id`](mod@type_id), or an application's.
+    /// The type id: a constant in [`type_id`](mod@type_id), or an application-defined id.
     pub type_id: i32,
-    /// Its value.
+    /// The counter's value.
     pub value: i64,
-    /// What it was registered as.
+    /// The counter's registration id.
     pub registration_id: i64,
-    /// The client it belongs to.
+    /// The id of the client that owns the counter.
     pub owner_id: i64,
-    /// What it refers to.
+    /// The registration id of a related resource, such as the image of a subscriber position.
     pub reference_id: i64,
-    /// Its key.
+    /// The counter's key.
     pub key: [u8; KEY_LENGTH],
-    /// Its label.
+    /// The counter's label.
     pub label: String,
 }
 
@@ -144,12 +146,13 @@ impl Reading {
         }
     }
 
-    /// The stream that it is about, if any.
+    /// Returns the stream that the counter belongs to, if any.
     pub fn stream(&self) -> Option<StreamKey<'_>> {
         StreamKey::decode(&self.key).filter(|_| OF_STREAMS.contains(&self.type_id))
     }
 
-    /// That stream's channel; empty for other counters. From the label, which has room for more of it than the key.
+    /// Returns the channel of a stream counter, or an empty string for other counters. The channel
+    /// is taken from the label, which truncates it less than the key does.
     pub fn channel(&self) -> &str {
         let at = self.stream().and_then(|_| self.label.find(" aeron"));
         let rest = at.map_or("", |at| &self.label[at + 1..]);

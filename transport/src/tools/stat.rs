@@ -25,37 +25,37 @@ use super::{
 };
 use crate::cnc::{AttachError, CNC_FILE, Cnc, CncProbe, probe_cnc};
 
-/// Columns of a value, thousands separators included.
+/// The width of the value column, including thousands separators.
 const VALUE_WIDTH: usize = 26;
-/// Between two looks at a heartbeat that is in doubt.
+/// The polling interval while waiting for the driver's next heartbeat.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// Counters that can't be shown.
+/// The error for a driver whose counters cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StatError {
-    /// There is no driver in the directory, or one that is only starting.
+    /// The directory has no driver, or the driver is still starting.
     #[error("{}: {found}; needed is the directory of a driver that has started", path.display())]
     NoDriver {
-        /// The CnC file looked for.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// What there is instead.
+        /// A description of what was found instead.
         found: &'static str,
     },
-    /// The file is none that can be read here.
+    /// The CnC file is unreadable or incompatible.
     #[error(transparent)]
     Cnc(#[from] AttachError),
-    /// The counters in it are none.
+    /// The counter buffers in the CnC file are invalid.
     #[error("{}: {cause}", path.display())]
     Counters {
-        /// The CnC file.
+        /// The path of the CnC file.
         path: PathBuf,
-        /// Which rule they break.
+        /// The reason why the buffers are invalid.
         cause: BadCounters,
     },
 }
 
-/// A view on a driver's counters. Reads the driver's memory and changes nothing; the driver may end meanwhile.
+/// A read-only view of a driver's counters. It remains usable if the driver exits.
 #[derive(Debug)]
 pub struct Stat {
     cnc: Cnc,
@@ -63,10 +63,10 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Looks into a driver's directory once.
+    /// Opens the CnC file in a driver's directory, without waiting for the driver to start.
     ///
     /// # Errors
-    /// [`StatError`].
+    /// Returns [`StatError`] if the file is missing, incomplete or invalid.
     pub fn open(names: &RegionMapper, aeron_dir: &Path) -> Result<Self, StatError> {
         let (path, cnc) = driver_in(names, aeron_dir)?;
         let (values, metadata) = (cnc.counters_values(), cnc.counters_metadata());
@@ -75,7 +75,7 @@ impl Stat {
         Ok(Self { cnc, counters })
     }
 
-    /// All counters as they are now.
+    /// Returns a copy of the current counters.
     pub fn sample(&self, now: Now) -> Sample {
         Sample {
             at: now,
@@ -86,13 +86,14 @@ impl Stat {
         }
     }
 
-    /// What has gone wrong in the driver.
+    /// Returns the entries of the driver's error log.
     pub fn errors(&self) -> Vec<DistinctError> {
         DistinctError::all_of(&ErrorLogReader::new(self.cnc.error_log().clone()))
     }
 
-    /// Whether the driver lives. One whose process is not seen from here was killed a moment ago, or runs in another container: then this
-    /// waits for its next heartbeat, three seconds at most.
+    /// Returns whether the driver is alive. If its process is not visible, the driver either was
+    /// just killed or runs in another container. This method then waits up to three seconds for the
+    /// next heartbeat.
     pub fn await_life(&self) -> Life {
         let (began, beat_ms) = (Now::read(), self.cnc.driver_heartbeat_ms());
         loop {
@@ -101,7 +102,7 @@ impl Stat {
             if life != Life::Alive || self.is_seen() || self.cnc.driver_heartbeat_ms() != beat_ms {
                 return life;
             }
-            // A heartbeat from the future never grows old.
+            // Measure the wait itself, because a heartbeat timestamp in the future never expires.
             let waited = Life::after((now.mono_ns - began.mono_ns) / 1_000_000, false);
             if waited != Life::Alive {
                 return waited;
@@ -119,17 +120,18 @@ impl Stat {
         Life::after(now.epoch_ms().saturating_sub(beat_ms), self.is_seen())
     }
 
-    /// Not by its directory's lock: trying that would refuse a driver that starts in this moment.
+    /// Returns whether the driver's process is visible in `/proc`. Probing the directory lock
+    /// instead could make a driver that is starting at the same moment fail.
     fn is_seen(&self) -> bool {
         Path::new(&format!("/proc/{}", self.cnc.pid())).exists()
     }
 
-    /// All allocated counters: a heading, then one line each, `id: value - label`.
+    /// Formats all allocated counters as a heading followed by `id: value - label` lines.
     pub fn report(&self, now: Now) -> String {
         self.report_of(&self.sample(now))
     }
 
-    /// The same for the counters that were left in a sample.
+    /// Like `report`, but formats the counters in `sample`, which the caller may have filtered.
     pub fn report_of(&self, sample: &Sample) -> String {
         let now = sample.at;
         let id_width = self.counters.max_counter_id().to_string().len();
@@ -143,7 +145,7 @@ impl Stat {
             -1 => "closed".to_owned(),
             beat => format!("heartbeat age {}ms", now.epoch_ms().saturating_sub(beat)),
         };
-        // Writing into a string does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(
             report,
             "{date} - Aeron Stat (CnC v{version}), pid {pid}, {heartbeat}\n{}",
@@ -158,7 +160,7 @@ impl Stat {
     }
 }
 
-/// The CnC file of the driver in a directory, and its path.
+/// Opens the CnC file in a driver's directory and returns it with its path.
 pub(super) fn driver_in(
     names: &RegionMapper,
     aeron_dir: &Path,
@@ -172,7 +174,7 @@ pub(super) fn driver_in(
     Err(StatError::NoDriver { path, found })
 }
 
-/// The number with a comma between each three digits.
+/// Formats a number with commas as thousands separators.
 pub fn grouped(value: i64) -> String {
     let digits = value.unsigned_abs().to_string();
     let mut text = String::new();

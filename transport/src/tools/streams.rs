@@ -6,80 +6,83 @@ use std::{collections::BTreeMap, fmt};
 use super::sample::{Reading, Sample};
 use crate::counters::type_id;
 
-/// One log buffer: a publication or an image.
+/// The state of one publication or image, which corresponds to one log buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stream {
-    /// Where its bytes go.
+    /// Whether the stream is IPC, outbound or inbound.
     pub direction: Direction,
-    /// Of the publication or the image; its log buffer is named after it.
+    /// The registration id of the publication or image, which also names its log buffer file.
     pub registration_id: i64,
-    /// Session.
+    /// The session id.
     pub session_id: i32,
-    /// Stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// As its first publisher or subscriber gave it.
+    /// The channel URI that the first publisher or subscriber specified.
     pub channel: String,
-    /// What was offered, or the highest position that was received.
+    /// The publisher position, or for an image the highest position received.
     pub position: i64,
-    /// Up to where publishers may offer; an image has none.
+    /// The publisher limit, or `None` for an image.
     pub limit: Option<i64>,
-    /// NAKs that a publication got or an image sent; IPC has none.
+    /// The number of NAKs that a publication received or an image sent, or `None` for IPC.
     pub naks: Option<i64>,
-    /// All who have to come to its position.
+    /// The sender, receiver and subscribers that consume the stream.
     pub consumers: Vec<Consumer>,
 }
 
-/// Where the bytes of a stream go.
+/// The direction of a stream relative to the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// They stay with this driver.
+    /// An IPC publication.
     Ipc,
     /// A network publication.
     Out,
-    /// An image.
+    /// An image that is received from the network.
     In,
 }
 
-/// Somebody who works through a stream.
+/// The progress of one consumer of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Consumer {
-    /// Who.
+    /// The kind and identity of the consumer.
     pub party: Party,
-    /// How far it is.
+    /// The consumer's position.
     pub position: i64,
-    /// Bytes that wait for it. Those behind a gap wait for the receiver, not for subscribers.
+    /// The number of bytes still to be consumed. Bytes after a gap count towards the receiver's
+    /// backlog, not the subscribers'.
     pub backlog: i64,
 }
 
-/// Whom a stream can wait for.
+/// The kinds of consumer that can delay a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Party {
-    /// The driver's sender, which may send all there is.
+    /// The driver's sender, when flow control allows it to send all offered data.
     Sender,
-    /// The sender, where the window of its receivers ends before what was offered does.
+    /// The driver's sender, when the receivers' window ends before the publisher position.
     FlowControl,
-    /// The driver's receiver: it is behind where datagrams are lost.
+    /// The driver's receiver, which has a backlog when datagrams are lost.
     Receiver,
-    /// A subscription, a spy too.
+    /// A subscription, which may be a spy.
     Subscriber {
-        /// The subscription's.
+        /// The subscription's registration id.
         registration_id: i64,
-        /// Its client's name, or else that client's id in words.
+        /// The name of the owning client, or `client <id>` if it has no name.
         client: String,
-        /// Unless its channel says `tether=false`.
+        /// Whether the subscription is tethered, which is assumed unless its channel has
+        /// `tether=false`.
         is_tethered: bool,
     },
 }
 
 impl Stream {
-    /// All of a sample, by stream and session.
+    /// Returns all streams in `sample`, sorted by stream id and session id.
     pub fn all_of(sample: &Sample) -> Vec<Self> {
         let mut by_log: BTreeMap<i64, Vec<&Reading>> = BTreeMap::new();
         for counter in &sample.counters {
-            // Not by session and stream, which both ends have where a driver sends to itself, nor by channel, which each spells its own way.
+            // Group by registration id. Session and stream ids are ambiguous when a driver sends to
+            // itself, and each client may spell the channel differently.
             let log = match counter.stream() {
                 Some(_) if counter.type_id == type_id::SUBSCRIBER_POSITION => counter.reference_id,
                 Some(key) => key.registration_id,
@@ -95,7 +98,8 @@ impl Stream {
         streams
     }
 
-    /// `None` while a stream that comes or goes has only some of its counters.
+    /// Builds a stream from its counters. Returns `None` if required counters are missing because
+    /// the stream is being created or removed.
     fn of(sample: &Sample, counters: &[&Reading]) -> Option<Self> {
         let all = |type_id| counters.iter().filter(move |it| it.type_id == type_id);
         let value = |type_id| all(type_id).next().map(|it| it.value);
@@ -107,7 +111,7 @@ impl Stream {
             value(type_id::RECEIVER_POSITION),
         );
         let subscribers = all(type_id::SUBSCRIBER_POSITION);
-        // Drivers note a publisher's position only now and then: who consumes may be further.
+        // The driver updates the publisher position only periodically, so a consumer may be ahead.
         let read = subscribers.clone().map(|it| it.value);
         let position = read.chain(sent).chain(rebuilt).fold(head.value, i64::max);
         let sender = match value(type_id::SENDER_LIMIT) {
@@ -140,8 +144,8 @@ impl Stream {
         })
     }
 
-    /// Who holds it back: the last of those who have a backlog. An untethered subscriber is left behind sooner or later, and is named
-    /// only where nobody else is.
+    /// Returns the consumer with the lowest position among those with a backlog. An untethered
+    /// subscriber is eventually dropped, so it is returned only if no other consumer has a backlog.
     pub fn slowest(&self) -> Option<&Consumer> {
         let is_untethered = |party: &Party| {
             matches!(
@@ -156,12 +160,13 @@ impl Stream {
         behind.min_by_key(|it| (is_untethered(&it.party), it.position))
     }
 
-    /// Bytes that wait for the slowest.
+    /// Returns the backlog of the slowest consumer in bytes.
     pub fn backlog(&self) -> i64 {
         self.slowest().map_or(0, |slowest| slowest.backlog)
     }
 
-    /// Bytes that publishers may still offer: 0 under back pressure, and while nobody listens.
+    /// Returns the number of bytes that publishers may still offer. This is 0 under back pressure
+    /// or without subscribers, and `None` for an image.
     pub fn room(&self) -> Option<i64> {
         Some(self.limit?.saturating_sub(self.position).max(0))
     }

@@ -7,18 +7,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 const MAX_HOST_LENGTH: usize = 383;
 const MAX_PORT_LENGTH: usize = 7;
 
-/// The host of an address text.
+/// The host part of an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Host {
     /// A literal address.
     Address(IpAddr),
-    /// A literal IPv6 address with the link it is valid on.
+    /// A literal IPv6 address with a scope id.
     Scoped(Ipv6Addr, Scope),
-    /// A name for a resolver.
+    /// A hostname that must be resolved.
     Name(String),
 }
 
-/// The link of a link-local address.
+/// The scope of a link-local IPv6 address, which identifies a network interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Scope {
     /// The interface's index.
@@ -28,7 +28,7 @@ pub enum Scope {
 }
 
 impl Host {
-    /// The address, if no name has to be resolved. The name of a scope counts as a name.
+    /// Returns the socket address, or `None` if a hostname or a named scope must be resolved first.
     #[must_use]
     pub const fn literal(&self, port: u16) -> Option<SocketAddr> {
         match self {
@@ -40,7 +40,7 @@ impl Host {
         }
     }
 
-    /// Reads the text between brackets, or the text before the port.
+    /// Parses `host`, which is the text between the brackets or before the port.
     pub(super) fn parse(
         key: &'static str,
         host: &str,
@@ -80,22 +80,22 @@ impl Host {
     }
 }
 
-/// An endpoint or control address as written, taken apart.
+/// A parsed, unresolved `endpoint` or `control` address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
-    /// The whole text.
+    /// The original text.
     pub text: String,
     /// The host.
     pub host: Host,
-    /// The port; 0 asks for any.
+    /// The port, or 0 for a wildcard port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// Reads the value of `endpoint` or `control`.
+    /// Parses the value of the `endpoint` or `control` parameter.
     ///
     /// # Errors
-    /// [`UriError::Host`], [`UriError::Port`], [`UriError::PortRange`]
+    /// Returns [`UriError::Host`], [`UriError::Port`] or [`UriError::PortRange`].
     pub fn parse(key: &'static str, text: &str) -> Result<Self, UriError> {
         let (host, port, is_bracketed) = split(key, text)?;
         let Some(port) = port.filter(|port| !port.is_empty() && port.len() <= MAX_PORT_LENGTH)
@@ -111,14 +111,15 @@ impl HostPort {
         })
     }
 
-    /// The address, if no name has to be resolved.
+    /// Returns the socket address, or `None` if a name must be resolved first.
     #[must_use]
     pub const fn literal(&self) -> Option<SocketAddr> {
         self.host.literal(self.port)
     }
 }
 
-/// Takes apart host and port; the port is what follows a colon outside brackets.
+/// Splits an address at the colon outside brackets. Returns the host, the port and whether the host
+/// was bracketed.
 pub(super) fn split<'a>(
     key: &'static str,
     text: &'a str,
@@ -152,7 +153,8 @@ pub(super) fn parse_port(text: &str) -> Result<u16, UriError> {
     }
 }
 
-/// The address text up to its port, with port 0: for a replay or response that may use any port.
+/// Returns `endpoint` with its port replaced by 0, or `None` if it has no colon. This is for replay
+/// and response channels that may use any port.
 #[must_use]
 pub fn replace_port_with_wildcard(endpoint: &str) -> Option<String> {
     endpoint
@@ -160,7 +162,8 @@ pub fn replace_port_with_wildcard(endpoint: &str) -> Option<String> {
         .map(|(host, _)| format!("{host}:0"))
 }
 
-/// An address as labels and canonical forms write it: `a.b.c.d:port`, `[IPv6]:port` without a scope.
+/// Formats an address for labels and canonical forms, as `a.b.c.d:port` or as `[IPv6]:port` without
+/// a scope.
 pub(super) fn format_address(address: SocketAddr) -> String {
     match address {
         SocketAddr::V4(address) => address.to_string(),
@@ -168,7 +171,7 @@ pub(super) fn format_address(address: SocketAddr) -> String {
     }
 }
 
-/// The wildcard address of a family, port 0.
+/// Returns the IPv4 or IPv6 wildcard address with port 0.
 pub(super) const fn wildcard(is_ipv6: bool) -> SocketAddr {
     let address = if is_ipv6 {
         IpAddr::V6(Ipv6Addr::UNSPECIFIED)
@@ -178,12 +181,14 @@ pub(super) const fn wildcard(is_ipv6: bool) -> SocketAddr {
     SocketAddr::new(address, 0)
 }
 
-/// The control address of a multicast group: the data address with its last byte one higher (03 §6.1).
+/// Returns the control address of a multicast group, which is the data address with its last byte
+/// incremented (03 §6.1).
 ///
 /// # Errors
-/// [`UriError::MulticastEven`]: data addresses are odd, so that the two never meet.
+/// Returns [`UriError::MulticastEven`] if the last byte is even. Data addresses must be odd so that
+/// they never collide with control addresses.
 pub fn multicast_control_address(data: SocketAddr) -> Result<SocketAddr, UriError> {
-    // An odd last byte is at most 255, which wraps to 0 as in Aeron.
+    // A last byte of 255 wraps to 0, as in Aeron.
     let next = |last: &mut u8| {
         let is_odd = *last & 1 == 1;
         *last = last.wrapping_add(1);

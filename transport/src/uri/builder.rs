@@ -11,9 +11,10 @@ use crate::frame::limits::TERM_MAX_LENGTH;
 /// The smallest MTU a publication can have: a multiple of 32 above 32.
 const LEAST_MTU_LENGTH: i32 = 64;
 
-/// Makes a channel from typed values. Parameters are written in one order, whatever the order they were set in.
+/// Builds a channel URI from typed values. Known parameters are written in a fixed order,
+/// regardless of the order in which they were set.
 ///
-/// Values are checked by [`build`](Self::build), all at once, by the rules the driver applies.
+/// [`build`](Self::build) validates all values with the driver's rules.
 ///
 /// ```
 /// use taranis_transport::uri::{ChannelUriBuilder, Media};
@@ -34,7 +35,7 @@ pub struct ChannelUriBuilder {
 }
 
 impl ChannelUriBuilder {
-    /// A channel without parameters.
+    /// Creates a builder with no parameters.
     #[must_use]
     pub const fn new(media: Media) -> Self {
         Self {
@@ -44,7 +45,7 @@ impl ChannelUriBuilder {
         }
     }
 
-    /// Starts from a channel; keys nobody knows are kept.
+    /// Creates a builder from an existing channel. Unknown keys are preserved.
     #[must_use]
     pub fn from_channel(channel: &ChannelUri) -> Self {
         Self {
@@ -57,14 +58,14 @@ impl ChannelUriBuilder {
         }
     }
 
-    /// Reads another publication of the driver.
+    /// Makes the channel a spy, which reads a network publication of the same driver.
     #[must_use]
     pub const fn spy(mut self) -> Self {
         self.is_spy = true;
         self
     }
 
-    /// Sets any parameter, by a key of [`keys`] or another.
+    /// Sets a parameter. The key can be one of [`keys`] or any other string.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl Into<String>) -> Self {
         let value = value.into();
@@ -82,7 +83,8 @@ impl ChannelUriBuilder {
         self
     }
 
-    /// Sets a size in bytes, written `64k` where that is exact: `mtu`, `term-length`, `so-*`, `rcv-wnd`, `pub-wnd`.
+    /// Sets a size in bytes, such as `mtu`, `term-length`, `so-rcvbuf`, `rcv-wnd` or `pub-wnd`. The
+    /// value is written in the largest exact unit, for example `64k`.
     #[must_use]
     pub fn size(self, key: &str, bytes: u64) -> Self {
         self.set(key, format_size(bytes))
@@ -94,7 +96,7 @@ impl ChannelUriBuilder {
         self.set(key, format_duration_ns(duration_ns))
     }
 
-    /// Sets a switch: `reliable`, `sparse`, `eos`, `tether`, `rejoin`, `ssc`.
+    /// Sets a boolean parameter: `reliable`, `sparse`, `eos`, `tether`, `rejoin` or `ssc`.
     #[must_use]
     pub fn switch(self, key: &str, is_on: bool) -> Self {
         self.set(key, is_on.to_string())
@@ -106,7 +108,8 @@ impl ChannelUriBuilder {
         self.set(keys::CONTROL_MODE, mode.name())
     }
 
-    /// Sets `tags`: that of the endpoint, and that of the publication.
+    /// Sets `tags` to a channel tag, which identifies the endpoint, and an optional entity tag,
+    /// which identifies the publication.
     #[must_use]
     pub fn tags(self, channel: i64, entity: Option<i64>) -> Self {
         let tags = entity.map_or_else(
@@ -156,10 +159,11 @@ impl ChannelUriBuilder {
         }
     }
 
-    /// Writes the channel: known keys in Aeron's order, then the others as they were set.
+    /// Builds the channel. Known keys come first, in Aeron's order, followed by the others in the
+    /// order in which they were set.
     ///
     /// # Errors
-    /// A value that breaks a rule of the driver, or can't be written.
+    /// Fails if the driver would reject a value, or if a value cannot be represented in a URI.
     pub fn build(&self) -> Result<ChannelUri, UriError> {
         let mut channel = ChannelUri::new(self.media);
         channel.set_spy(self.is_spy);
@@ -179,9 +183,9 @@ impl ChannelUriBuilder {
     }
 }
 
-/// Checks every value, publication's and subscription's, as the driver would.
+/// Validates all publication and subscription parameters as the driver would.
 fn check_values(channel: &ChannelUri) -> Result<(), UriError> {
-    // The settings of the driver that will open the channel are not known here, so those must do that refuse least.
+    // The driver's settings are unknown here, so validate against the most permissive ones.
     let lenient = PublicationDefaults {
         term_length: TERM_MAX_LENGTH,
         ipc_term_length: TERM_MAX_LENGTH,

@@ -18,40 +18,41 @@ use super::keys;
 use super::params::ControlMode;
 use std::net::{IpAddr, SocketAddr};
 
-/// The texts of a UDP channel that stand for addresses, checked and taken apart, before any name is resolved.
+/// The parsed and validated addresses of a UDP channel, before hostnames are resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UdpNames {
-    /// The channel.
+    /// The channel URI.
     pub uri: ChannelUri,
-    /// Where to send to, or to bind.
+    /// The address that a publication sends to or a subscription binds.
     pub endpoint: Option<HostPort>,
-    /// Control address.
+    /// The control address.
     pub control: Option<HostPort>,
-    /// Local interface.
+    /// The local interface.
     pub interface: Option<InterfaceSpec>,
 }
 
-/// The addresses behind the names of a channel. Literal addresses need not be given.
+/// The resolved addresses of a channel's hostnames. Literal addresses can be left as `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Resolved {
-    /// Of `endpoint`.
+    /// The resolved address of `endpoint`.
     pub endpoint: Option<SocketAddr>,
-    /// Of `control`.
+    /// The resolved address of `control`.
     pub control: Option<SocketAddr>,
-    /// Of `interface`, where that is a host name.
+    /// The resolved address of `interface`, if that is a hostname.
     pub interface: Option<IpAddr>,
 }
 
-/// Is the channel one of a publication or subscription, or a destination of one?
+/// Whether a URI is the channel of a publication or subscription, or one of its destinations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChannelRole {
-    /// A channel of its own.
+    /// The channel of a publication or subscription.
     Channel,
     /// A destination; its canonical form needs no suffix.
     Destination,
 }
 
-/// The numbers that keep channels apart which must not share an endpoint: one per driver process, from 0.
+/// A generator of canonical form suffixes, which distinguish channels that must not share an
+/// endpoint. Each driver process has one, which counts from 0.
 #[derive(Debug, Default)]
 pub struct CanonicalSuffixes {
     next: i32,
@@ -65,10 +66,10 @@ impl CanonicalSuffixes {
     }
 }
 
-/// How the addresses of a channel come about.
+/// The kind of a UDP channel, which determines how its addresses are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChannelKind {
-    /// The endpoint is a group. A `control` beside it is ignored.
+    /// The endpoint is a multicast group. Any `control` parameter is ignored.
     Multicast,
     /// `control` is the local address.
     ExplicitControl,
@@ -76,38 +77,39 @@ pub enum ChannelKind {
     Unicast,
 }
 
-/// A UDP channel with its addresses.
+/// A UDP channel with resolved addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UdpChannel {
-    /// The channel as parsed.
+    /// The parsed channel URI.
     pub uri: ChannelUri,
-    /// How its addresses come about.
+    /// The kind of channel, which determines how the addresses were derived.
     pub kind: ChannelKind,
-    /// Where data goes; where a receiver binds.
+    /// The address that a sender sends data to and a receiver binds.
     pub remote_data: SocketAddr,
-    /// Where receivers of a group send to.
+    /// The address to which multicast receivers send control frames.
     pub remote_control: SocketAddr,
     /// The local address for data.
     pub local_data: SocketAddr,
     /// The local address for control.
     pub local_control: SocketAddr,
-    /// Index of the interface, 0 when none was chosen.
+    /// The interface index, or 0 if no interface was selected.
     pub interface_index: u32,
-    /// How destinations come and go.
+    /// The `control-mode` parameter, which determines how destinations are managed.
     pub control_mode: Option<ControlMode>,
-    /// Tag of the endpoint.
+    /// The channel tag, which identifies the endpoint.
     pub tag: Option<i64>,
-    /// Multicast hops of the channel, 0 for the driver's setting.
+    /// The multicast TTL, or 0 to use the driver's setting.
     pub ttl: u8,
-    /// Which channels share an endpoint: those with the same text here.
+    /// The canonical form. Channels with equal canonical forms can share an endpoint.
     pub canonical_form: String,
 }
 
 impl UdpNames {
-    /// Checks a channel as far as that goes without addresses.
+    /// Parses a channel's addresses and performs the checks that need no name resolution.
     ///
     /// # Errors
-    /// [`UriError::InvalidChannel`] if it is no UDP channel or says too little; the errors of its addresses and tag.
+    /// Returns [`UriError::InvalidChannel`] if the channel is not UDP or lacks a required
+    /// parameter, or the parse error of an invalid address.
     pub fn of(uri: &ChannelUri) -> Result<Self, UriError> {
         let refuse = |rule| {
             Err(UriError::InvalidChannel {
@@ -146,10 +148,10 @@ impl UdpNames {
         })
     }
 
-    /// Which interface the channel wants, now that its addresses are known.
+    /// Returns the query that selects the channel's local interface.
     ///
     /// # Errors
-    /// [`UriError::Unresolved`] if a name has no address yet.
+    /// Returns [`UriError::Unresolved`] if `resolved` lacks the address of a hostname.
     pub fn interface_query(&self, resolved: &Resolved) -> Result<InterfaceQuery, UriError> {
         let (endpoint, _) = self.addresses(resolved)?;
         InterfaceQuery::of(
@@ -160,21 +162,21 @@ impl UdpNames {
         )
     }
 
-    /// Has the channel's local address to be one of IPv6?
+    /// Returns whether the channel's local address must be IPv6.
     ///
     /// # Errors
-    /// [`UriError::Unresolved`] if the name of its endpoint or control has no address yet.
+    /// Returns [`UriError::Unresolved`] if `resolved` lacks the endpoint or control address.
     pub fn is_ipv6(&self, resolved: &Resolved) -> Result<bool, UriError> {
         let (endpoint, control) = self.addresses(resolved)?;
         let local = control.filter(|_| !endpoint.ip().is_multicast());
         Ok(local.unwrap_or(endpoint).is_ipv6())
     }
 
-    /// Puts the channel together.
+    /// Builds the channel from its resolved addresses and its local interface.
     ///
     /// # Errors
-    /// [`UriError::Unresolved`], [`UriError::MulticastEven`], [`UriError::ChannelTag`], a `ttl` that is no number,
-    /// timestamps that overlap, buffer lengths and transport security settings that can't be.
+    /// Returns [`UriError::Unresolved`], [`UriError::MulticastEven`] or [`UriError::ChannelTag`].
+    /// Also fails if timestamp offsets overlap, or if `ttl`, `ats` or a socket option is invalid.
     pub fn channel(
         self,
         resolved: &Resolved,
@@ -228,7 +230,8 @@ impl UdpNames {
         })
     }
 
-    /// The endpoint, or the wildcard address in its place, and the control address.
+    /// Returns the endpoint address (the wildcard address if there is none) and the control
+    /// address.
     fn addresses(&self, resolved: &Resolved) -> Result<(SocketAddr, Option<SocketAddr>), UriError> {
         let of = |name: &Option<HostPort>, given: Option<SocketAddr>, key| match name {
             None => Ok(None),
@@ -248,7 +251,8 @@ impl UdpNames {
         Ok((endpoint.unwrap_or_else(|| wildcard(is_ipv6)), control))
     }
 
-    /// Does the channel leave an address open, so that two of the same text are two endpoints?
+    /// Returns whether the channel has a wildcard port or no address. Two such channels get
+    /// separate endpoints even if their URIs are equal.
     fn shares_nothing(&self, endpoint: SocketAddr, control: Option<SocketAddr>) -> bool {
         (self.endpoint.is_none() && control.is_none())
             || (self.endpoint.is_some() && endpoint.port() == 0)
@@ -266,13 +270,13 @@ impl UdpNames {
 }
 
 impl UdpChannel {
-    /// Is the endpoint a group?
+    /// Returns whether the endpoint is a multicast group.
     #[must_use]
     pub fn is_multicast(&self) -> bool {
         self.kind == ChannelKind::Multicast
     }
 
-    /// Does the channel have destinations of its own (`control-mode` manual or dynamic)?
+    /// Returns whether `control-mode` is `manual` or `dynamic`.
     #[must_use]
     pub const fn is_multi_destination(&self) -> bool {
         matches!(
@@ -281,50 +285,52 @@ impl UdpChannel {
         )
     }
 
-    /// Multicast, or several destinations: flow control, NAKs and status messages then count with many receivers.
+    /// Returns whether the channel is multicast or multi-destination. Flow control, NAKs and status
+    /// messages must then allow for multiple receivers.
     #[must_use]
     pub fn has_group_semantics(&self) -> bool {
         self.is_multicast() || self.is_multi_destination()
     }
 
-    /// Is there an `endpoint`, and not the wildcard in its place?
+    /// Returns whether the URI has an `endpoint` parameter.
     #[must_use]
     pub fn has_explicit_endpoint(&self) -> bool {
         self.uri.contains(keys::ENDPOINT)
     }
 
-    /// Is `control` the local address? False beside a multicast endpoint.
+    /// Returns whether `control` is the local address. This is false for a multicast channel.
     #[must_use]
     pub fn has_explicit_control(&self) -> bool {
         self.kind == ChannelKind::ExplicitControl
     }
 
-    /// Does a sender's port come from the driver's range of wildcard ports?
+    /// Returns whether a sender's port is allocated from the driver's wildcard port range.
     #[must_use]
     pub fn wants_sender_port(&self) -> bool {
         self.has_explicit_control() && self.local_control.port() == 0
     }
 
-    /// Does a receiver's port come from the driver's range of wildcard ports?
+    /// Returns whether a receiver's port is allocated from the driver's wildcard port range.
     #[must_use]
     pub const fn wants_receiver_port(&self) -> bool {
         self.remote_data.port() == 0
     }
 
-    /// Does the channel say nothing of addresses, but only name a tag?
+    /// Returns whether both the local and remote addresses are wildcards, as in a tag-only channel.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         let is_open = |address: &SocketAddr| address.ip().is_unspecified() && address.port() == 0;
         is_open(&self.remote_data) && is_open(&self.local_data)
     }
 
-    /// Does this channel name the endpoint of `existing` by its tag (04 §1.5)?
+    /// Returns whether this channel refers to the endpoint of `existing` by its tag (04 §1.5).
     ///
-    /// `bound` are the local and remote address of that endpoint where they are no longer the channel's: a bound wildcard port,
-    /// a name resolved anew.
+    /// `bound` holds that endpoint's current local and remote addresses, if they have changed
+    /// because a wildcard port was bound or a hostname was re-resolved.
     ///
     /// # Errors
-    /// [`UriError::TagMismatch`]: the same tag, but another control mode or other addresses.
+    /// Returns [`UriError::TagMismatch`] if the tags match but the control mode or addresses
+    /// differ.
     pub fn matches_tag(
         &self,
         existing: &Self,
@@ -356,7 +362,8 @@ impl UdpChannel {
         mismatch("endpoint or control")
     }
 
-    /// Do both channels lead to one endpoint by their canonical form? Two different tags keep them apart.
+    /// Returns whether the two channels have the same canonical form and no conflicting tags, and
+    /// therefore share an endpoint.
     #[must_use]
     pub fn shares_endpoint_with(&self, existing: &Self) -> bool {
         let tags_differ =

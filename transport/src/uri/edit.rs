@@ -6,12 +6,13 @@ use super::grammar::ChannelUri;
 use super::keys;
 use crate::frame::limits::{FRAME_ALIGNMENT, is_term_length};
 
-/// Changes applications make to channels.
+/// Methods with which applications modify a channel.
 impl ChannelUri {
-    /// Sets `init-term-id`, `term-id`, `term-offset` and `term-length` so that a publication starts at `position`.
+    /// Sets `init-term-id`, `term-id`, `term-offset` and `term-length` so that a publication starts
+    /// at `position`.
     ///
     /// # Errors
-    /// [`UriError::Position`], [`UriError::TermLength`]
+    /// Returns [`UriError::Position`] or [`UriError::TermLength`] if that argument is invalid.
     pub fn set_initial_position(
         &mut self,
         position: i64,
@@ -28,7 +29,7 @@ impl ChannelUri {
             });
         }
         let terms = position >> term_length.trailing_zeros();
-        // Term ids wrap, so the low 32 bits of the count are what is added.
+        // Term ids wrap around, so only the low 32 bits of the term count are added.
         let count = i32::from_le_bytes(
             terms
                 .to_le_bytes()
@@ -50,16 +51,17 @@ impl ChannelUri {
     /// Sets `session-id`.
     ///
     /// # Errors
-    /// None that a number can cause.
+    /// Never fails in practice, because a number is always a valid parameter value.
     pub fn set_session_id(&mut self, session_id: i32) -> Result<(), UriError> {
         self.put(keys::SESSION_ID, &session_id.to_string())
             .map(drop)
     }
 
-    /// Gives `endpoint` the host and port of `resolved` where it is missing, or its port where that is 0.
+    /// Replaces port 0 in `endpoint` with the port of `resolved`. If there is no `endpoint`, sets
+    /// it to `resolved`.
     ///
     /// # Errors
-    /// [`UriError::Host`] if `resolved` has no port or port 0.
+    /// Returns [`UriError::Host`] if `resolved` has no port or port 0.
     pub fn replace_endpoint_wildcard_port(&mut self, resolved: &str) -> Result<(), UriError> {
         let host = || UriError::Host {
             key: keys::ENDPOINT,
@@ -79,10 +81,10 @@ impl ChannelUri {
         self.put(keys::ENDPOINT, &endpoint).map(drop)
     }
 
-    /// The channel of a destination: the same media and interface, this endpoint, nothing else.
+    /// Returns a destination URI that has only this channel's media and interface, and `endpoint`.
     ///
     /// # Errors
-    /// [`UriError::Unwritable`] if the endpoint can't be written.
+    /// Returns [`UriError::Unwritable`] if `endpoint` cannot be represented in a URI.
     pub fn destination(&self, endpoint: &str) -> Result<Self, UriError> {
         let mut destination = Self::new(self.media());
         destination.put(keys::ENDPOINT, endpoint)?;

@@ -2,174 +2,175 @@
 
 use super::quantity::NumberFault;
 
-/// A channel or one of its parameters that breaks a rule.
+/// The error for an invalid channel URI or parameter.
 ///
-/// The text begins as Aeron's does, because programs look for it, and goes on with value, limit and place.
+/// Each message starts with the same text as Aeron's, because programs match on it, and continues
+/// with the value, the limit and the location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UriError {
-    /// More than 4095 bytes.
+    /// The URI is longer than 4095 bytes.
     #[error("URI length ({length}) exceeds max supported length (4095): {head}")]
     TooLong {
-        /// Bytes of the channel.
+        /// The length of the URI in bytes.
         length: usize,
-        /// Its first 4095 bytes.
+        /// The first 4095 bytes of the URI.
         head: String,
     },
-    /// Not of the form `aeron:<media>?key=value|key=value`.
+    /// The URI does not have the form `aeron:<media>?key=value|key=value`.
     #[error("{rule} at index {index}: {uri}")]
     Grammar {
-        /// What is wrong.
+        /// A description of the problem.
         rule: &'static str,
-        /// Where, in bytes.
+        /// The byte offset of the error in the URI.
         index: usize,
-        /// The channel.
+        /// The channel URI.
         uri: String,
     },
-    /// A key or value that can't be written in a channel.
+    /// A key or value cannot be represented in a channel URI.
     #[error(
         "{key}={value} can't be written in a channel: neither may be empty or hold '|', nor a key '='"
     )]
     Unwritable {
-        /// The key.
+        /// The parameter key.
         key: String,
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// Something the channel as a whole must not be, with INVALID_CHANNEL.
+    /// The channel as a whole is invalid. The error code is `INVALID_CHANNEL`.
     #[error("{rule}: channel={uri}")]
     InvalidChannel {
-        /// The rule.
+        /// The rule that was violated.
         rule: &'static str,
-        /// The channel.
+        /// The channel URI.
         uri: String,
     },
-    /// Something the channel as a whole must not be, with GENERIC_ERROR.
+    /// The channel is not valid for its intended use. The error code is `GENERIC_ERROR`.
     #[error("{rule}: channel={uri}")]
     Refused {
-        /// The rule.
+        /// The rule that was violated.
         rule: &'static str,
-        /// The channel.
+        /// The channel URI.
         uri: String,
     },
-    /// A destination with a parameter that belongs to its channel.
+    /// A destination has a parameter that is only allowed on its parent channel.
     #[error("destinations must not contain the key: {key} channel={uri}")]
     DestinationKey {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The destination.
+        /// The destination's URI.
         uri: String,
     },
-    /// A channel tag that is no decimal number.
+    /// The channel tag is not a decimal number, or is −1.
     #[error("could not parse channel tag string: {value}: a tag is a decimal number other than -1")]
     ChannelTag {
-        /// The tag.
+        /// The rejected tag.
         value: String,
     },
-    /// An entity tag that is no decimal number.
+    /// The entity tag is not a decimal number, or is −1.
     #[error("Entity tag invalid: {value}: a tag is a decimal number other than -1")]
     EntityTag {
-        /// The tag.
+        /// The rejected tag.
         value: String,
     },
-    /// Neither `true` nor `false`.
+    /// A boolean parameter is neither `true` nor `false`.
     #[error("could not parse {key}={value} as bool from URI: true or false")]
     Bool {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// Not an integer of the key's size.
+    /// The value is not an integer of the required width.
     #[error("could not parse {key}={value} as {kind} in URI: {fault}")]
     Integer {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// `int32_t` or `int64_t`.
+        /// The required type, `int32_t` or `int64_t`.
         kind: &'static str,
-        /// What is wrong.
+        /// A description of the problem.
         fault: NumberFault,
     },
-    /// A `tag:` session id whose tag is no integer.
+    /// The tag in `session-id=tag:N` is not an integer.
     #[error("could not parse session-id={value} as int64_t in URI due to: {fault}")]
     SessionTag {
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// What is wrong.
+        /// A description of the problem.
         fault: NumberFault,
     },
-    /// A `tag:` session id of no publication.
+    /// The tag in `session-id=tag:N` does not refer to a network publication.
     #[error("session-id={value} must reference a network publication")]
     UnknownSessionTag {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// Not a size, duration or other quantity of the key.
+    /// The value is not a valid size, duration or number for its key.
     #[error("could not parse {key}={value} in URI: {allowed}")]
     Quantity {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// What the key takes.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// `nak-delay` is no duration.
+    /// `nak-delay` is not a valid duration.
     #[error("nak-delay is not parseable: {value}: digits and s, ms, us or ns")]
     NakDelay {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
     /// A timestamp offset that is neither a number nor `reserved`.
     #[error("Invalid {key}: {value}: an integer or reserved")]
     TimestampOffset {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// Two timestamps in the same bytes.
+    /// Two timestamp offsets overlap.
     #[error("{first} and {second} overlap: they are {distance} bytes apart, at least 8 are needed")]
     TimestampOverlap {
-        /// One key.
+        /// The key of the first offset.
         first: &'static str,
-        /// The other key.
+        /// The key of the second offset.
         second: &'static str,
-        /// Their distance.
+        /// The distance between the offsets in bytes.
         distance: u64,
     },
-    /// A term length no term can have.
+    /// The term length is invalid.
     #[error("{rule}: length={length}")]
     TermLength {
-        /// The rule.
+        /// The rule that was violated.
         rule: &'static str,
-        /// The length.
+        /// The rejected term length.
         length: u64,
     },
-    /// `max-resend` out of range.
+    /// `max-resend` is out of range.
     #[error("invalid max-resend={value}, must be > 0 and <= 256")]
     MaxResend {
-        /// The value.
+        /// The rejected value.
         value: u64,
     },
-    /// An MTU no publication can have.
+    /// The MTU is out of range or unaligned.
     #[error("{rule}: mtuLength={length}")]
     Mtu {
-        /// The rule.
+        /// The rule that was violated.
         rule: &'static str,
         /// The MTU.
         length: u64,
     },
-    /// An MTU above what a term of this length can hold in one message.
+    /// The MTU exceeds the maximum message length for the term length.
     #[error(
         "MTU greater than max message length for term length: mtu={mtu} maxMessageLength={limit} termLength={term_length}"
     )]
     MtuAboveMessage {
         /// The MTU.
         mtu: i32,
-        /// The longest message.
+        /// The maximum message length.
         limit: i32,
         /// The term length.
         term_length: i32,
@@ -177,7 +178,7 @@ pub enum UriError {
     /// A publication window below the MTU.
     #[error("pub-wnd={window} cannot be less than the mtu={mtu}")]
     WindowBelowMtu {
-        /// The window.
+        /// The rejected value in bytes.
         window: u64,
         /// The MTU.
         mtu: i32,
@@ -185,15 +186,15 @@ pub enum UriError {
     /// A publication window above half the term.
     #[error("pub-wnd={window} must not exceed half the term-length={term_length}")]
     WindowAboveHalfTerm {
-        /// The window.
+        /// The rejected value in bytes.
         window: u64,
         /// The term length.
         term_length: i32,
     },
-    /// A part of an initial position without the others.
+    /// Only some of `init-term-id`, `term-id` and `term-offset` are set.
     #[error("params: init-term-id term-id term-offset must be used as a complete set")]
     PositionIncomplete,
-    /// A term before the initial one.
+    /// `term-id` precedes `init-term-id`.
     #[error(
         "Param difference greater than 2^31 - 1: init-term-id={initial_term_id} term-id={term_id}"
     )]
@@ -203,21 +204,21 @@ pub enum UriError {
         /// The term id.
         term_id: i32,
     },
-    /// An offset beyond the term.
+    /// `term-offset` exceeds the term length.
     #[error("Param term-offset={term_offset} > term-length={term_length}")]
     OffsetBeyondTerm {
-        /// The offset.
+        /// The rejected value in bytes.
         term_offset: u64,
         /// The term length.
         term_length: i32,
     },
-    /// An offset where no frame can start.
+    /// `term-offset` is not a multiple of 32.
     #[error("Param term-offset={term_offset} must be multiple of FRAME_ALIGNMENT: 32")]
     OffsetUnaligned {
-        /// The offset.
+        /// The rejected value in bytes.
         term_offset: u64,
     },
-    /// A position that is negative or no multiple of 32.
+    /// The position is negative or not a multiple of 32.
     #[error("position not multiple of FRAME_ALIGNMENT: {position}: at least 0, a multiple of 32")]
     Position {
         /// The position.
@@ -228,79 +229,79 @@ pub enum UriError {
         "invalid response-correlation-id, must be a number greater than or equal to -1, or 'prototype': found {value}"
     )]
     ResponseCorrelationId {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
     /// A traffic class out of range.
     #[error("so-tos must be between 0 and 255 inclusive: {value}")]
     TrafficClass {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// A value above what the key allows.
+    /// The value exceeds the maximum for its key.
     #[error("{key}={value} is more than {max}")]
     TooLarge {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// The limit.
+        /// The maximum allowed value.
         max: u64,
     },
-    /// `fc` names no strategy.
+    /// The `fc` parameter has no strategy name.
     #[error("No flow control strategy name specified, URI: {uri}")]
     FlowControlNameMissing {
-        /// The channel.
+        /// The channel URI.
         uri: String,
     },
     /// `fc` names an unknown strategy.
     #[error("Invalid flow control strategy name: {name} from URI: {uri}: max, min or tagged")]
     FlowControlName {
-        /// The name.
+        /// The unknown strategy name.
         name: String,
-        /// The channel.
+        /// The channel URI.
         uri: String,
     },
-    /// An option of `fc` that is wrong.
+    /// An option of the `fc` parameter is invalid.
     #[error("{rule}, field: {field}, options: {options}")]
     FlowControlOption {
-        /// The rule.
+        /// The rule that was violated.
         rule: &'static str,
-        /// The option.
+        /// The invalid option.
         field: String,
-        /// All of `fc`.
+        /// The full value of the `fc` parameter.
         options: String,
     },
-    /// A number in `fc` with more digits than any number has.
+    /// A numeric option of the `fc` parameter is longer than 63 characters.
     #[error(
         "Flow control options - number field too long (found {found}, max 63), field: {field}, options: {options}"
     )]
     FlowControlNumber {
-        /// Characters found.
+        /// The number of characters found.
         found: usize,
-        /// The value.
+        /// The rejected value.
         field: String,
-        /// All of `fc`.
+        /// The full value of the `fc` parameter.
         options: String,
     },
     /// `cc` names an unknown strategy.
     #[error("cc={value}: congestion control is static or cubic")]
     CongestionControl {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// No address text.
+    /// The value is not a valid `host:port` address.
     #[error("host address invalid: {value}: {key} is host:port, with an IPv6 address in brackets")]
     Host {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// No port, or no number.
+    /// The port is missing or is not a number.
     #[error("port invalid: {value}: a number from 0 to 65535")]
     Port {
-        /// The port, or the whole text when there is none.
+        /// The port, or the whole address if the port is missing.
         value: String,
     },
     /// A port above 65535.
@@ -309,64 +310,65 @@ pub enum UriError {
         /// The port.
         value: String,
     },
-    /// An interface text that is no interface.
+    /// The `interface` parameter is malformed.
     #[error("could not parse interface='{value}': {rule}")]
     Interface {
-        /// The value.
+        /// The rejected value.
         value: String,
-        /// What is wrong.
+        /// A description of the problem.
         rule: &'static str,
     },
-    /// No interface with this name.
+    /// No network interface has the given name.
     #[error("unknown interface {name}")]
     UnknownInterface {
-        /// The name.
+        /// The interface name.
         name: String,
     },
-    /// An interface without an address of the family.
+    /// The interface has no address of the required family.
     #[error("no {family} addresses found on interface {name}")]
     NoAddressOnInterface {
-        /// `INET` or `INET6`.
+        /// The address family, `INET` or `INET6`.
         family: &'static str,
-        /// The name.
+        /// The interface name.
         name: String,
     },
-    /// No interface in this subnet.
+    /// No network interface is in the given subnet.
     #[error("could not find matching interface='{value}'")]
     NoMatchingInterface {
-        /// The value.
+        /// The rejected value.
         value: String,
     },
-    /// A multicast group whose control address would not be the next one.
+    /// The last byte of a multicast data address is even. Even addresses are used for control.
     #[error("Multicast data address must be odd: {address}")]
     MulticastEven {
         /// The address.
         address: std::net::IpAddr,
     },
-    /// A tag that names a channel of another kind or address.
+    /// The tag refers to an existing channel with a different control mode or address.
     #[error("matching tag {tag} has mismatched {what}: {requested} <> {existing}")]
     TagMismatch {
-        /// The tag.
+        /// The channel tag.
         tag: i64,
-        /// `control-mode`, or `endpoint or control`.
+        /// The part that differs: `control-mode`, or `endpoint or control`.
         what: &'static str,
-        /// The channel asked for.
+        /// The requested channel.
         requested: String,
-        /// The channel that has the tag.
+        /// The existing channel with that tag.
         existing: String,
     },
-    /// A name of the channel was not resolved before its addresses were asked for.
+    /// A hostname in the channel has not been resolved.
     #[error("Unresolved - {key}={value}")]
     Unresolved {
-        /// The key.
+        /// The parameter key.
         key: &'static str,
-        /// The text.
+        /// The unresolved address.
         value: String,
     },
 }
 
 impl UriError {
-    /// The error code a client gets: INVALID_CHANNEL (1), UNKNOWN_HOST (9) or GENERIC_ERROR (11).
+    /// Returns the error code that is sent to the client: `INVALID_CHANNEL` (1), `UNKNOWN_HOST` (9)
+    /// or `GENERIC_ERROR` (11).
     #[must_use]
     pub const fn code(&self) -> i32 {
         match self {

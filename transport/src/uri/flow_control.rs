@@ -12,45 +12,46 @@ use super::quantity::parse_duration_ns;
 
 const MAX_NUMBER_LENGTH: usize = 63;
 
-/// Whom a multicast or multi-destination sender waits for. What is `None` comes from the driver's settings.
+/// The flow control strategy of a multicast or multi-destination sender. Options that are `None`
+/// default to the driver's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FlowControl {
-    /// The fastest receiver.
+    /// The sender is limited by the fastest receiver.
     Max {
-        /// Retransmission limit in receiver windows.
+        /// The maximum length of a retransmission, as a multiple of the receiver window.
         retransmit_window_multiple: Option<u32>,
     },
-    /// All receivers.
+    /// The sender is limited by the slowest receiver.
     Min(GroupOptions),
-    /// All receivers with the group tag.
+    /// The sender is limited by the slowest receiver that has the group tag.
     Tagged {
-        /// The tag.
+        /// The group tag.
         group_tag: Option<i64>,
-        /// The rest.
+        /// The options that are shared with the `min` strategy.
         options: GroupOptions,
     },
 }
 
-/// What `min` and `tagged` have in common.
+/// The options of both the `min` and `tagged` strategies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupOptions {
-    /// Receivers needed for the publication to count as connected.
+    /// The number of receivers required for the publication to be connected.
     pub group_min_size: Option<i32>,
-    /// Silence after which a receiver is no longer waited for.
+    /// The inactivity timeout after which a receiver no longer limits the sender.
     pub receiver_timeout_ns: Option<i64>,
-    /// Retransmission limit in receiver windows.
+    /// The maximum length of a retransmission, as a multiple of the receiver window.
     pub retransmit_window_multiple: Option<u32>,
 }
 
 impl FlowControl {
-    /// Reads the value of `fc`.
+    /// Parses the value of the `fc` parameter.
     ///
-    /// `g:` of `min` may name a tag, as in Aeron: `min` waits for everybody, whatever the tag.
+    /// As in Aeron, the `g:` option of `min` may include a tag, which is ignored.
     ///
     /// # Errors
-    /// [`UriError::FlowControlName`], [`UriError::FlowControlNameMissing`], [`UriError::FlowControlOption`],
-    /// [`UriError::FlowControlNumber`]
+    /// Returns [`UriError::FlowControlName`], [`UriError::FlowControlNameMissing`],
+    /// [`UriError::FlowControlOption`] or [`UriError::FlowControlNumber`].
     pub fn parse(text: &str, channel: &ChannelUri) -> Result<Self, UriError> {
         let mut fields = text.split(',');
         let name = fields.next().unwrap_or_default();
@@ -98,7 +99,7 @@ impl FlowControl {
 }
 
 impl FlowControl {
-    /// Retransmission limit in receiver windows, where `rrwm` gives one.
+    /// Returns the `rrwm` option: the maximum length of a retransmission, in receiver windows.
     #[must_use]
     pub const fn retransmit_window_multiple(self) -> Option<u32> {
         match self {
@@ -121,7 +122,7 @@ impl FlowControl {
     }
 }
 
-/// One option, with all of them for errors.
+/// One option of the `fc` parameter, with the full parameter value for error messages.
 #[derive(Clone, Copy)]
 struct Field<'a> {
     field: &'a str,
@@ -160,7 +161,7 @@ impl Field<'_> {
             .ok_or_else(|| self.refuse("Flow control options - invalid timeout"))
     }
 
-    /// A tag, a minimum size after a slash, or both; the value is not empty.
+    /// Parses the non-empty value of the `g:` option: `tag`, `/size` or `tag/size`.
     fn group(self, value: &str) -> Result<(Option<i64>, Option<i32>), UriError> {
         self.check_length(value)?;
         let (tag, size) = match value.split_once('/') {

@@ -6,15 +6,16 @@ use super::params::ControlMode;
 use std::fmt;
 use std::str::FromStr;
 
-/// The longest channel, in bytes, without a spy prefix.
+/// The maximum length of a channel URI in bytes, excluding any spy prefix.
 pub const MAX_URI_LENGTH: usize = 4095;
 
-/// What a channel that reads another publication of the same driver starts with.
+/// The prefix of a spy channel, which reads a network publication of the same driver.
 pub const SPY_PREFIX: &str = "aeron-spy:";
 
 const SCHEME: &str = "aeron:";
 
-/// Keys of which the last one counts; of all others the first does, as in Aeron's C driver.
+/// The keys for which the last duplicate wins. For all other keys the first wins, as in Aeron's C
+/// driver.
 const LAST_WINS: [&str; 6] = [
     keys::ENDPOINT,
     keys::INTERFACE,
@@ -24,17 +25,17 @@ const LAST_WINS: [&str; 6] = [
     keys::TAGS,
 ];
 
-/// What carries a channel.
+/// The transport of a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Media {
-    /// Datagrams.
+    /// UDP datagrams.
     Udp,
-    /// Memory of this machine.
+    /// Shared memory on the local machine.
     Ipc,
 }
 
 impl Media {
-    /// `udp` or `ipc`.
+    /// Returns the name used in URIs, `udp` or `ipc`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -44,9 +45,10 @@ impl Media {
     }
 }
 
-/// A channel: media and parameters, in the order they were written.
+/// A parsed channel URI, with its media and its parameters in their original order.
 ///
-/// No key occurs twice and no key or value is empty. Of a key given twice only the one that counts is kept.
+/// Keys are unique, and no key or value is empty. If the text repeats a key, only the effective
+/// value is kept.
 ///
 /// ```
 /// use taranis_transport::uri::ChannelUri;
@@ -64,13 +66,13 @@ pub struct ChannelUri {
     params: Vec<(String, String)>,
 }
 
-/// Something in a channel that is taken but means nothing, and so may be a slip.
+/// A warning about a part of a channel URI that is accepted but ignored, and may be a mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Remark<'a> {
-    /// A key no Aeron knows.
+    /// A parameter key that Aeron does not define.
     UnknownKey(&'a str),
-    /// A control mode no Aeron knows.
+    /// A `control-mode` value that Aeron does not define.
     UnknownControlMode(&'a str),
 }
 
@@ -89,7 +91,7 @@ impl fmt::Display for Remark<'_> {
 }
 
 impl ChannelUri {
-    /// A channel without parameters.
+    /// Creates a channel with no parameters.
     #[must_use]
     pub const fn new(media: Media) -> Self {
         Self {
@@ -99,10 +101,11 @@ impl ChannelUri {
         }
     }
 
-    /// Reads a channel. `aeron:udp` alone is a channel, if not one a driver can open: applications complete it.
+    /// Parses a channel URI. A bare `aeron:udp` is accepted so that applications can complete it,
+    /// although a driver cannot open it.
     ///
     /// # Errors
-    /// [`UriError::TooLong`] or [`UriError::Grammar`].
+    /// Returns [`UriError::TooLong`] or [`UriError::Grammar`].
     pub fn parse(text: &str) -> Result<Self, UriError> {
         let (is_spy, uri, start) = match text.strip_prefix(SPY_PREFIX) {
             Some(uri) => (true, uri, SPY_PREFIX.len()),
@@ -152,10 +155,11 @@ impl ChannelUri {
         Ok(channel)
     }
 
-    /// Reads a channel from bytes, as commands carry it.
+    /// Parses a channel URI from the bytes of a command.
     ///
     /// # Errors
-    /// As [`parse`](Self::parse), and [`UriError::Grammar`] where the bytes are no UTF-8.
+    /// Fails like [`parse`](Self::parse), and with [`UriError::Grammar`] if the bytes are not
+    /// UTF-8.
     pub fn parse_bytes(bytes: &[u8]) -> Result<Self, UriError> {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::parse(text),
@@ -200,7 +204,7 @@ impl ChannelUri {
         Ok(())
     }
 
-    /// Adds a parameter, or decides which of two counts.
+    /// Adds a parsed parameter. A duplicate replaces the earlier value only for `LAST_WINS` keys.
     fn add(&mut self, key: &str, value: &str) {
         match self.params.iter_mut().find(|(known, _)| known == key) {
             Some((_, kept)) if LAST_WINS.contains(&key) => value.clone_into(kept),
@@ -209,10 +213,10 @@ impl ChannelUri {
         }
     }
 
-    /// Sets a parameter and gives back the value it had. A new one is written last.
+    /// Sets a parameter and returns its previous value. A new parameter is appended.
     ///
     /// # Errors
-    /// [`UriError::Unwritable`] if key or value could not be read back.
+    /// Returns [`UriError::Unwritable`] if the key or value cannot be represented in a URI.
     pub fn put(&mut self, key: &str, value: &str) -> Result<Option<String>, UriError> {
         let unwritable = |text: &str| text.is_empty() || text.contains(['|', '\0']);
         if unwritable(key) || key.contains('=') || unwritable(value) {
@@ -230,18 +234,18 @@ impl ChannelUri {
         }
     }
 
-    /// Removes a parameter and gives back its value.
+    /// Removes a parameter and returns its value.
     pub fn remove(&mut self, key: &str) -> Option<String> {
         let index = self.params.iter().position(|(known, _)| known == key)?;
         Some(self.params.remove(index).1)
     }
 
-    /// Makes this a spy, or not one.
+    /// Sets whether the channel has the `aeron-spy:` prefix.
     pub const fn set_spy(&mut self, is_spy: bool) {
         self.is_spy = is_spy;
     }
 
-    /// The value of a parameter, by its whole key.
+    /// Returns the value of the parameter whose key is exactly `key`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.params
@@ -250,44 +254,45 @@ impl ChannelUri {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Is the parameter there?
+    /// Returns whether the parameter is present.
     #[must_use]
     pub fn contains(&self, key: &str) -> bool {
         self.get(key).is_some()
     }
 
-    /// All parameters, in order.
+    /// Returns all parameters in order, as key-value pairs.
     pub fn params(&self) -> impl Iterator<Item = (&str, &str)> {
         self.params
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// What carries the channel.
+    /// Returns the channel's transport.
     #[must_use]
     pub const fn media(&self) -> Media {
         self.media
     }
 
-    /// Does the channel read another publication of the driver (`aeron-spy:`)?
+    /// Returns whether the channel has the `aeron-spy:` prefix.
     #[must_use]
     pub const fn is_spy(&self) -> bool {
         self.is_spy
     }
 
-    /// Is this `aeron:udp`?
+    /// Returns whether the media is `udp`.
     #[must_use]
     pub fn is_udp(&self) -> bool {
         self.media == Media::Udp
     }
 
-    /// Is this `aeron:ipc`?
+    /// Returns whether the media is `ipc`.
     #[must_use]
     pub fn is_ipc(&self) -> bool {
         self.media == Media::Ipc
     }
 
-    /// What in the channel is ignored and may be a slip: worth one warning when the channel is first used.
+    /// Returns the ignored parts of the channel, which may be mistakes. Callers should log them
+    /// once, when the channel is first used.
     pub fn remarks(&self) -> impl Iterator<Item = Remark<'_>> {
         self.params().filter_map(|(key, value)| {
             if !keys::ALL.contains(&key) {
@@ -322,7 +327,7 @@ impl fmt::Display for ChannelUri {
     }
 }
 
-/// The text being read, for errors.
+/// The URI text being parsed, which error messages quote.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     text: &'a str,

@@ -13,36 +13,37 @@ const MAX_PREFIX_LENGTH: usize = 6;
 const MAX_NAME_LENGTH: usize = 15;
 const MAX_NAMED_PORT_LENGTH: usize = 5;
 
-/// An interface as written, taken apart.
+/// The parsed value of the `interface` parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterfaceSpec {
-    /// The whole text.
+    /// The original text.
     pub text: String,
-    /// What is looked for.
+    /// The address or name that selects the interface.
     pub wanted: Wanted,
-    /// The local port; 0 asks for any.
+    /// The local port, or 0 for a wildcard port.
     pub port: u16,
 }
 
-/// What an interface is looked for by.
+/// The way in which the `interface` parameter selects a network interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wanted {
-    /// Its address, or that of its subnet.
+    /// Selects the interface by address or subnet.
     Address {
-        /// The address or a name for it.
+        /// The address or hostname.
         host: Host,
-        /// Bits that have to agree; all of them when not written.
+        /// The subnet prefix length. If it is `None`, the whole address must match.
         prefix_length: Option<u8>,
     },
-    /// Its name.
+    /// Selects the interface by name.
     Name(String),
 }
 
 impl InterfaceSpec {
-    /// Reads the value of `interface`.
+    /// Parses the value of the `interface` parameter.
     ///
     /// # Errors
-    /// [`UriError::Interface`], [`UriError::Host`], [`UriError::Port`], [`UriError::PortRange`]
+    /// Returns [`UriError::Interface`], [`UriError::Host`], [`UriError::Port`] or
+    /// [`UriError::PortRange`].
     pub fn parse(text: &str) -> Result<Self, UriError> {
         match text.strip_prefix('{') {
             Some(named) => Self::parse_named(text, named),
@@ -123,7 +124,7 @@ impl InterfaceSpec {
         })
     }
 
-    /// The address, if this is one and no name has to be resolved.
+    /// Returns the socket address, or `None` if the interface is given by a name of any kind.
     #[must_use]
     pub const fn literal(&self) -> Option<SocketAddr> {
         match &self.wanted {
@@ -136,31 +137,31 @@ impl InterfaceSpec {
 /// The interface a channel's sockets use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalInterface {
-    /// Its address, with the port asked for.
+    /// The interface's address, with the requested port.
     pub address: SocketAddr,
-    /// Its index, 0 when none was chosen.
+    /// The interface index, or 0 if no interface was selected.
     pub index: u32,
 }
 
-/// Which interface is wanted, once addresses are known.
+/// The criteria for selecting a local interface, after hostnames have been resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InterfaceQuery {
-    /// Any: bind this wildcard address. No list of interfaces is needed.
+    /// Binds this wildcard address, without listing the interfaces.
     Any(SocketAddr),
-    /// The best one whose address agrees with this one in the first bits.
+    /// Selects the best interface in a subnet.
     Subnet {
         /// The address, with the port to use.
         address: SocketAddr,
-        /// Bits that have to agree.
+        /// The number of leading address bits that must match.
         prefix_length: u8,
-        /// The text, for errors.
+        /// The original text, for error messages.
         text: String,
     },
-    /// The one of this name.
+    /// Selects the interface with the given name.
     Named {
-        /// The name.
+        /// The interface name.
         name: String,
-        /// Has its address to be IPv6?
+        /// Whether the interface's address must be IPv6.
         is_ipv6: bool,
         /// The port to use.
         port: u16,
@@ -168,8 +169,9 @@ pub enum InterfaceQuery {
 }
 
 impl InterfaceQuery {
-    /// The query of a channel of one family. `resolved` is the address of the interface, if it is written as a name.
-    /// An interface of the other family can't join a group, and none matches.
+    /// Builds the query for a channel. `resolved` is the interface's address if `spec` has a
+    /// hostname. A multicast channel matches no interface of the other address family, because such
+    /// an interface cannot join the group.
     pub(super) fn of(
         spec: Option<&InterfaceSpec>,
         resolved: Option<IpAddr>,
@@ -224,12 +226,14 @@ impl InterfaceQuery {
         })
     }
 
-    /// Chooses among the addresses of the interfaces that are up, in the order the system lists them.
+    /// Selects an address from `up`, which lists the active interfaces in the system's order.
     ///
-    /// Loopback is taken only while nothing else was found; of the others that can multicast the longest netmask wins.
+    /// In a subnet, a loopback interface is selected only if no earlier interface matched. Among
+    /// multicast-capable interfaces, the one with the longest netmask wins.
     ///
     /// # Errors
-    /// [`UriError::NoMatchingInterface`], [`UriError::UnknownInterface`], [`UriError::NoAddressOnInterface`]
+    /// Returns [`UriError::NoMatchingInterface`], [`UriError::UnknownInterface`] or
+    /// [`UriError::NoAddressOnInterface`].
     pub fn choose(&self, up: &[InterfaceAddress]) -> Result<LocalInterface, UriError> {
         match self {
             Self::Any(address) => Ok(LocalInterface {
@@ -282,7 +286,7 @@ impl InterfaceQuery {
     }
 }
 
-/// The chosen address; a link-local one names its link, or it could not be bound.
+/// Converts the selected address. A link-local address needs its scope id in order to be bound.
 const fn local(chosen: &InterfaceAddress, port: u16) -> LocalInterface {
     let address = match chosen.address {
         IpAddr::V6(address) if address.is_unicast_link_local() => {
@@ -296,7 +300,7 @@ const fn local(chosen: &InterfaceAddress, port: u16) -> LocalInterface {
     }
 }
 
-/// Do two addresses of one family agree in their first bits?
+/// Returns whether two addresses have the same family and the same first `prefix_length` bits.
 fn agree(one: IpAddr, other: IpAddr, prefix_length: u8) -> bool {
     let (difference, width) = match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => {

@@ -4,92 +4,92 @@ macro_rules! keys {
     ($($(#[$doc:meta])* $name:ident = $text:literal;)*) => {
         $($(#[$doc])* pub const $name: &str = $text;)*
 
-        /// Every key there is, in the order a builder writes them.
+        /// All known keys, in the order in which `ChannelUriBuilder` writes them.
         pub const ALL: &[&str] = &[$($name),*];
     };
 }
 
 keys! {
-    /// Channel and entity tag.
+    /// The channel tag and the optional entity tag, separated by a comma.
     TAGS = "tags";
-    /// Where to send to, or to bind.
+    /// The address that a publication sends to or a subscription binds.
     ENDPOINT = "endpoint";
-    /// Local interface.
+    /// The local interface.
     INTERFACE = "interface";
-    /// Control address of a multi-destination channel.
+    /// The control address of a multi-destination channel.
     CONTROL = "control";
-    /// How destinations come and go.
+    /// How destinations are managed: `manual`, `dynamic` or `response`.
     CONTROL_MODE = "control-mode";
-    /// Largest datagram.
+    /// The maximum datagram length.
     MTU = "mtu";
-    /// Bytes of a term.
+    /// The term length in bytes.
     TERM_LENGTH = "term-length";
-    /// First term of the stream.
+    /// The id of the stream's first term.
     INIT_TERM_ID = "init-term-id";
-    /// Term to start at.
+    /// The term id at which the publication starts.
     TERM_ID = "term-id";
-    /// Offset to start at.
+    /// The term offset at which the publication starts.
     TERM_OFFSET = "term-offset";
-    /// Session of the publication.
+    /// The session id of a publication, or the only session that a subscription receives.
     SESSION_ID = "session-id";
-    /// Multicast hops.
+    /// The multicast time to live, in hops.
     TTL = "ttl";
-    /// Fill gaps by retransmission.
+    /// Whether lost data is recovered by retransmission.
     RELIABLE = "reliable";
-    /// How long a closed publication stays.
+    /// How long the driver keeps a closed publication.
     LINGER = "linger";
-    /// A name for people.
+    /// A human-readable name for the channel.
     ALIAS = "alias";
-    /// Congestion control.
+    /// The congestion control strategy.
     CC = "cc";
-    /// Flow control.
+    /// The flow control strategy.
     FC = "fc";
-    /// Group tag of the receiver.
+    /// The group tag of the receiver.
     GTAG = "gtag";
-    /// Sparse term files.
+    /// Whether log buffer files are sparse.
     SPARSE = "sparse";
-    /// Send end-of-stream.
+    /// Whether the publication signals the end of the stream.
     EOS = "eos";
-    /// May this subscription hold back the stream?
+    /// Whether the subscription is tethered, so that it can back-pressure the stream.
     TETHER = "tether";
-    /// Group semantics of the receiver.
+    /// Whether the receiver uses group (multicast) semantics.
     GROUP = "group";
-    /// May an image come back after it went?
+    /// Whether the subscription rejoins a stream after its image became unavailable.
     REJOIN = "rejoin";
-    /// Do spies count as receivers?
+    /// Whether spies simulate a connection, by counting as receivers.
     SSC = "ssc";
-    /// Send buffer of the socket.
+    /// The send buffer of the socket.
     SO_SNDBUF = "so-sndbuf";
-    /// Receive buffer of the socket.
+    /// The receive buffer of the socket.
     SO_RCVBUF = "so-rcvbuf";
-    /// Traffic class of the socket (since 1.54.0).
+    /// The traffic class of the socket (since 1.54.0).
     SO_TOS = "so-tos";
-    /// Initial window of the receiver.
+    /// The initial window of the receiver.
     RCV_WND = "rcv-wnd";
-    /// Where the media stamps received frames.
+    /// The offset at which the media's receive timestamp is written into a frame.
     MEDIA_RCV_TS_OFFSET = "media-rcv-ts-offset";
-    /// Where the channel stamps received frames.
+    /// The offset at which the channel's receive timestamp is written into a frame.
     CHANNEL_RCV_TS_OFFSET = "channel-rcv-ts-offset";
-    /// Where the channel stamps sent frames.
+    /// The offset at which the channel's send timestamp is written into a frame.
     CHANNEL_SND_TS_OFFSET = "channel-snd-ts-offset";
-    /// Known to clients alone.
+    /// The endpoint for responses. Only clients interpret it.
     RESPONSE_ENDPOINT = "response-endpoint";
-    /// What a publication responds to.
+    /// The id of the image or subscription that a publication is paired with for responses.
     RESPONSE_CORRELATION_ID = "response-correlation-id";
-    /// Wait before a NAK.
+    /// The delay before a NAK is sent.
     NAK_DELAY = "nak-delay";
-    /// Patience with an untethered subscription.
+    /// How long an untethered subscription may lag before its image becomes unavailable.
     UNTETHERED_WINDOW_LIMIT_TIMEOUT = "untethered-window-limit-timeout";
-    /// Time before an untethered subscription rests.
+    /// How long an untethered subscription lingers before it rests.
     UNTETHERED_LINGER_TIMEOUT = "untethered-linger-timeout";
-    /// Rest of an untethered subscription.
+    /// How long an untethered subscription rests before it rejoins.
     UNTETHERED_RESTING_TIMEOUT = "untethered-resting-timeout";
-    /// Retransmissions at a time.
+    /// The maximum number of concurrent retransmissions.
     MAX_RESEND = "max-resend";
-    /// Stream, as a hint.
+    /// The stream id, as a hint.
     STREAM_ID = "stream-id";
-    /// Window of the publication.
+    /// The length of the publication window.
     PUB_WND = "pub-wnd";
-    /// Transport security.
+    /// Whether Aeron Transport Security (ATS) is enabled.
     ATS = "ats";
 }

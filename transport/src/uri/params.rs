@@ -9,19 +9,19 @@ use super::quantity::{NumberFault, parse_duration_ns, parse_integer, parse_size}
 const SIZE: &str = "digits and k, m or g";
 const DURATION: &str = "digits and s, ms, us or ns";
 
-/// How the destinations of a channel come and go.
+/// The `control-mode` parameter, which determines how a channel's destinations are managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ControlMode {
-    /// The application adds and removes them.
+    /// The application adds and removes destinations.
     Manual,
-    /// Receivers make themselves known.
+    /// Receivers add themselves by sending status messages to the control address.
     Dynamic,
-    /// The publication answers a subscription.
+    /// The channel is a response channel.
     Response,
 }
 
 impl ControlMode {
-    /// The mode of this name.
+    /// Returns the mode with the given name, if there is one.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
@@ -32,7 +32,7 @@ impl ControlMode {
         }
     }
 
-    /// Its name in a channel.
+    /// Returns the mode's name in a URI.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -43,43 +43,43 @@ impl ControlMode {
     }
 }
 
-/// The session a channel asks for.
+/// The value of the `session-id` parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionId {
-    /// This one.
+    /// An explicit session id.
     Id(i32),
-    /// That of the publication with this entity tag.
+    /// The session id of the publication with this entity tag.
     Tag(i64),
 }
 
-/// `group`: forced one way or the other, or taken from the channel.
+/// The value of the `group` parameter, which forces or infers group semantics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Inferable {
-    /// As if multicast.
+    /// Use group semantics, as for multicast.
     ForceTrue,
-    /// As if unicast.
+    /// Use unicast semantics.
     ForceFalse,
-    /// As the channel is.
+    /// Infer the semantics from the channel.
     Infer,
 }
 
-/// What a publication responds to.
+/// The value of the `response-correlation-id` parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResponseCorrelation {
-    /// Nothing (−1).
+    /// No correlation id (−1).
     None,
-    /// A publication made to be copied (−2 inside the driver, `prototype` in a channel).
+    /// A prototype publication (`prototype` in a URI, −2 inside the driver).
     Prototype,
-    /// An image or a subscription.
+    /// The id of an image or a subscription.
     Id(i64),
 }
 
-/// Where in a frame's payload a timestamp goes.
+/// The location in a frame at which a timestamp is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampOffset {
-    /// Into the reserved value of the header (`reserved`, −8).
+    /// The header's reserved value field (`reserved` or −8 in a URI).
     Reserved,
-    /// So many bytes into the payload.
+    /// A byte offset into the payload.
     Payload(u32),
 }
 
@@ -99,21 +99,21 @@ impl TimestampOffset {
     }
 }
 
-/// How a receiver's window follows the network.
+/// The congestion control strategy, which sizes the receiver window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CongestionControl {
     /// A fixed window.
     Static,
-    /// CUBIC.
+    /// A window that follows the CUBIC algorithm.
     Cubic,
 }
 
-/// Values of any key.
+/// Typed accessors that work with any key. They return `None` if the parameter is absent.
 impl ChannelUri {
-    /// `true` or `false`.
+    /// Returns a parameter as a boolean.
     ///
     /// # Errors
-    /// [`UriError::Bool`]
+    /// Returns [`UriError::Bool`] if the value is neither `true` nor `false`.
     pub fn bool(&self, key: &'static str) -> Result<Option<bool>, UriError> {
         match self.get(key) {
             None => Ok(None),
@@ -126,18 +126,18 @@ impl ChannelUri {
         }
     }
 
-    /// Bytes.
+    /// Returns a parameter as a size in bytes.
     ///
     /// # Errors
-    /// [`UriError::Quantity`]
+    /// Returns [`UriError::Quantity`] if the value is not a size.
     pub fn size(&self, key: &'static str) -> Result<Option<u64>, UriError> {
         self.quantity(key, SIZE, parse_size)
     }
 
-    /// Bytes of something whose length is an `i32`: buffers, windows.
+    /// Returns a parameter as an `i32` size in bytes, as used for buffers and windows.
     ///
     /// # Errors
-    /// [`UriError::Quantity`], [`UriError::TooLarge`] above 2147483647.
+    /// Returns [`UriError::Quantity`], or [`UriError::TooLarge`] for a size above 2147483647.
     pub fn length(&self, key: &'static str) -> Result<Option<i32>, UriError> {
         let Some(size) = self.size(key)? else {
             return Ok(None);
@@ -151,18 +151,19 @@ impl ChannelUri {
             })
     }
 
-    /// Nanoseconds.
+    /// Returns a parameter as a duration in nanoseconds.
     ///
     /// # Errors
-    /// [`UriError::Quantity`]
+    /// Returns [`UriError::Quantity`] if the value is not a duration.
     pub fn duration_ns(&self, key: &'static str) -> Result<Option<i64>, UriError> {
         self.quantity(key, DURATION, parse_duration_ns)
     }
 
-    /// An integer of 32 bits: decimal, `0x…` or octal with a leading `0`.
+    /// Returns a parameter as an `i32`. It may be decimal, hexadecimal (`0x`) or octal (leading
+    /// `0`).
     ///
     /// # Errors
-    /// [`UriError::Integer`]
+    /// Returns [`UriError::Integer`] if the value is malformed or out of range.
     pub fn int32(&self, key: &'static str) -> Result<Option<i32>, UriError> {
         let Some(value) = self.get(key) else {
             return Ok(None);
@@ -178,10 +179,10 @@ impl ChannelUri {
             })
     }
 
-    /// An integer of 64 bits.
+    /// Returns a parameter as an `i64`.
     ///
     /// # Errors
-    /// [`UriError::Integer`]
+    /// Returns [`UriError::Integer`] if the value is malformed or out of range.
     pub fn int64(&self, key: &'static str) -> Result<Option<i64>, UriError> {
         let Some(value) = self.get(key) else {
             return Ok(None);
@@ -216,16 +217,17 @@ impl ChannelUri {
     }
 }
 
-/// Values of particular keys.
+/// Accessors for specific parameters.
 impl ChannelUri {
-    /// `control-mode`; a mode nobody knows counts as none, as in Aeron (see [`remarks`](Self::remarks)).
+    /// Returns the `control-mode`. As in Aeron, an unknown mode is treated as absent (see
+    /// [`remarks`](Self::remarks)).
     #[must_use]
     pub fn control_mode(&self) -> Option<ControlMode> {
         self.get(keys::CONTROL_MODE)
             .and_then(ControlMode::from_name)
     }
 
-    /// The first half of `tags`, as written.
+    /// Returns the unparsed channel tag, which is the part of `tags` before the comma.
     #[must_use]
     pub fn channel_tag_text(&self) -> Option<&str> {
         let tags = self.get(keys::TAGS)?;
@@ -233,7 +235,7 @@ impl ChannelUri {
         Some(tag).filter(|tag| !tag.is_empty())
     }
 
-    /// The second half of `tags`, as written.
+    /// Returns the unparsed entity tag, which is the part of `tags` after the comma.
     #[must_use]
     pub fn entity_tag_text(&self) -> Option<&str> {
         self.get(keys::TAGS)?
@@ -242,10 +244,10 @@ impl ChannelUri {
             .filter(|tag| !tag.is_empty())
     }
 
-    /// The tag of the channel's endpoint.
+    /// Returns the channel tag, which identifies the endpoint.
     ///
     /// # Errors
-    /// [`UriError::ChannelTag`]
+    /// Returns [`UriError::ChannelTag`] if the tag is invalid.
     pub fn channel_tag(&self) -> Result<Option<i64>, UriError> {
         let Some(text) = self.channel_tag_text() else {
             return Ok(None);
@@ -257,10 +259,10 @@ impl ChannelUri {
             })
     }
 
-    /// The tag of the publication.
+    /// Returns the entity tag, which identifies the publication.
     ///
     /// # Errors
-    /// [`UriError::EntityTag`]
+    /// Returns [`UriError::EntityTag`] if the tag is invalid.
     pub fn entity_tag(&self) -> Result<Option<i64>, UriError> {
         let Some(text) = self.entity_tag_text() else {
             return Ok(None);
@@ -272,10 +274,10 @@ impl ChannelUri {
             })
     }
 
-    /// `session-id`: a number, or `tag:` and the entity tag of a publication.
+    /// Returns `session-id`, which is a number or `tag:` followed by a publication's entity tag.
     ///
     /// # Errors
-    /// [`UriError::Integer`], [`UriError::SessionTag`]
+    /// Returns [`UriError::Integer`] or [`UriError::SessionTag`].
     pub fn session_id(&self) -> Result<Option<SessionId>, UriError> {
         let Some(value) = self.get(keys::SESSION_ID) else {
             return Ok(None);
@@ -291,10 +293,10 @@ impl ChannelUri {
         }
     }
 
-    /// `ttl`, 0 when absent; above 255 it is 255, as in Aeron.
+    /// Returns `ttl`, or 0 if it is absent. As in Aeron, values above 255 are clamped to 255.
     ///
     /// # Errors
-    /// [`UriError::Quantity`] if it is no number.
+    /// Returns [`UriError::Quantity`] if the value is not a non-negative number.
     pub fn ttl(&self) -> Result<u8, UriError> {
         let parse = |text: &str| match parse_integer(text) {
             Ok(number) => u64::try_from(number).ok(),
@@ -305,10 +307,10 @@ impl ChannelUri {
         Ok(ttl.map_or(0, |ttl| u8::try_from(ttl).unwrap_or(u8::MAX)))
     }
 
-    /// `so-tos`: the traffic class of the channel's sockets.
+    /// Returns `so-tos`, the traffic class of the channel's sockets.
     ///
     /// # Errors
-    /// [`UriError::TrafficClass`], [`UriError::Integer`]
+    /// Returns [`UriError::TrafficClass`] or [`UriError::Integer`].
     pub fn traffic_class(&self) -> Result<Option<u8>, UriError> {
         let Some(value) = self.int32(keys::SO_TOS)? else {
             return Ok(None);
@@ -320,7 +322,7 @@ impl ChannelUri {
             })
     }
 
-    /// `group`: `true`, `infer`, or anything else for no.
+    /// Returns `group`. Any value other than `true` or `infer` means false.
     #[must_use]
     pub fn group(&self) -> Option<Inferable> {
         self.get(keys::GROUP).map(|value| match value {
@@ -330,10 +332,10 @@ impl ChannelUri {
         })
     }
 
-    /// `nak-delay` in nanoseconds.
+    /// Returns `nak-delay` in nanoseconds.
     ///
     /// # Errors
-    /// [`UriError::NakDelay`]
+    /// Returns [`UriError::NakDelay`] if the value is not a duration.
     pub fn nak_delay_ns(&self) -> Result<Option<i64>, UriError> {
         let Some(value) = self.get(keys::NAK_DELAY) else {
             return Ok(None);
@@ -345,10 +347,10 @@ impl ChannelUri {
             })
     }
 
-    /// `response-correlation-id`: a number from −1, or `prototype`.
+    /// Returns `response-correlation-id`.
     ///
     /// # Errors
-    /// [`UriError::ResponseCorrelationId`]
+    /// Returns [`UriError::ResponseCorrelationId`] unless the value is `prototype` or at least −1.
     pub fn response_correlation(&self) -> Result<ResponseCorrelation, UriError> {
         match self.get(keys::RESPONSE_CORRELATION_ID) {
             None => Ok(ResponseCorrelation::None),
@@ -363,10 +365,11 @@ impl ChannelUri {
         }
     }
 
-    /// `cc`.
+    /// Returns the congestion control strategy (`cc`).
     ///
     /// # Errors
-    /// [`UriError::CongestionControl`]; Aeron takes such a channel and then makes no image for it.
+    /// Returns [`UriError::CongestionControl`] for an unknown strategy. Aeron accepts such a
+    /// channel but never creates an image for it.
     pub fn congestion_control(&self) -> Result<Option<CongestionControl>, UriError> {
         match self.get(keys::CC) {
             None => Ok(None),
@@ -378,28 +381,30 @@ impl ChannelUri {
         }
     }
 
-    /// `fc`. It counts only where the channel has group semantics.
+    /// Returns the flow control strategy (`fc`), which applies only to channels with group
+    /// semantics.
     ///
     /// # Errors
-    /// Those of [`FlowControl::parse`].
+    /// Returns the errors of [`FlowControl::parse`].
     pub fn flow_control(&self) -> Result<Option<FlowControl>, UriError> {
         self.get(keys::FC)
             .map(|options| FlowControl::parse(options, self))
             .transpose()
     }
 
-    /// `gtag`: the group tag of a receiver.
+    /// Returns the receiver's group tag (`gtag`).
     ///
     /// # Errors
-    /// [`UriError::Integer`]
+    /// Returns [`UriError::Integer`] if the value is not an integer.
     pub fn group_tag(&self) -> Result<Option<i64>, UriError> {
         self.int64(keys::GTAG)
     }
 
-    /// One of the three timestamp offsets; negative ones other than −8 switch it off.
+    /// Returns the timestamp offset under `key`. A negative offset other than −8 disables the
+    /// timestamp.
     ///
     /// # Errors
-    /// [`UriError::TimestampOffset`]
+    /// Returns [`UriError::TimestampOffset`] if the value is neither an `i32` nor `reserved`.
     pub fn timestamp_offset(&self, key: &'static str) -> Result<Option<TimestampOffset>, UriError> {
         match self.get(key).filter(|_| self.is_udp()) {
             None => Ok(None),
@@ -415,10 +420,10 @@ impl ChannelUri {
         }
     }
 
-    /// Checks that no two of the three timestamps lie in the same bytes.
+    /// Checks that the three timestamp offsets do not overlap.
     ///
     /// # Errors
-    /// [`UriError::TimestampOverlap`], [`UriError::TimestampOffset`]
+    /// Returns [`UriError::TimestampOverlap`] or [`UriError::TimestampOffset`].
     pub fn check_timestamps(&self) -> Result<(), UriError> {
         let pairs = [
             (keys::MEDIA_RCV_TS_OFFSET, keys::CHANNEL_RCV_TS_OFFSET),
@@ -444,15 +449,15 @@ impl ChannelUri {
     }
 }
 
-/// Questions about the whole channel.
+/// Properties of the channel as a whole.
 impl ChannelUri {
-    /// Is the channel's publication or subscription part of a response pair? On IPC only subscriptions are.
+    /// Returns whether `control-mode` is `response`. On IPC, the mode affects only subscriptions.
     #[must_use]
     pub fn has_control_mode_response(&self) -> bool {
         self.control_mode() == Some(ControlMode::Response)
     }
 
-    /// For the media's own default: `ipc` or `udp`.
+    /// Returns `udp` or `ipc`, depending on the channel's media.
     pub(super) fn by_media<T>(&self, udp: T, ipc: T) -> T {
         match self.media() {
             Media::Udp => udp,
@@ -461,7 +466,7 @@ impl ChannelUri {
     }
 }
 
-/// A tag: decimal, and not the −1 that stands for none.
+/// Parses a decimal tag. The value −1 is rejected because it means "no tag".
 fn parse_tag(text: &str) -> Option<i64> {
     text.parse().ok().filter(|&tag| tag != -1)
 }

@@ -10,28 +10,29 @@ use crate::frame::limits::{
     MAX_UDP_PAYLOAD_LENGTH, TERM_MAX_LENGTH, TERM_MIN_LENGTH, max_message_length,
 };
 
-/// The driver's settings a publication falls back to; the defaults are Aeron's (04 §4.2).
+/// The driver's default publication parameters. `Default` gives Aeron's values (04 §4.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublicationDefaults {
-    /// `AERON_TERM_BUFFER_LENGTH`
+    /// The term length for UDP (`AERON_TERM_BUFFER_LENGTH`).
     pub term_length: i32,
-    /// `AERON_IPC_TERM_BUFFER_LENGTH`
+    /// The term length for IPC (`AERON_IPC_TERM_BUFFER_LENGTH`).
     pub ipc_term_length: i32,
-    /// `AERON_MTU_LENGTH`
+    /// The MTU for UDP (`AERON_MTU_LENGTH`).
     pub mtu_length: i32,
-    /// `AERON_IPC_MTU_LENGTH`
+    /// The MTU for IPC (`AERON_IPC_MTU_LENGTH`).
     pub ipc_mtu_length: i32,
-    /// `AERON_PUBLICATION_TERM_WINDOW_LENGTH`; 0 stands for half the term.
+    /// The window for UDP (`AERON_PUBLICATION_TERM_WINDOW_LENGTH`), or 0 for half the term.
     pub window_length: i32,
-    /// `AERON_IPC_PUBLICATION_TERM_WINDOW_LENGTH`; 0 stands for half the term, or all of a short one.
+    /// The window for IPC (`AERON_IPC_PUBLICATION_TERM_WINDOW_LENGTH`). With 0, the window is half
+    /// the term, or all of a short term.
     pub ipc_window_length: i32,
-    /// `AERON_PUBLICATION_LINGER_TIMEOUT`
+    /// How long a closed publication lingers (`AERON_PUBLICATION_LINGER_TIMEOUT`).
     pub linger_timeout_ns: i64,
-    /// `AERON_TERM_BUFFER_SPARSE_FILE`
+    /// Whether log buffer files are sparse (`AERON_TERM_BUFFER_SPARSE_FILE`).
     pub is_sparse: bool,
-    /// `AERON_SPIES_SIMULATE_CONNECTION`
+    /// Whether spies count as receivers (`AERON_SPIES_SIMULATE_CONNECTION`).
     pub spies_simulate_connection: bool,
-    /// `AERON_UNTETHERED_*`
+    /// The timeouts for untethered subscriptions (`AERON_UNTETHERED_*`).
     pub untethered: UntetheredTimeouts,
 }
 
@@ -55,11 +56,11 @@ impl Default for PublicationDefaults {
 /// How long an untethered subscription may lag, linger and rest, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UntetheredTimeouts {
-    /// Lag allowed below the window limit.
+    /// How long a subscription may stay behind the window limit.
     pub window_limit_ns: i64,
-    /// Time in the lingering state; `None` in settings stands for the window limit's.
+    /// The time in the lingering state. In settings, `None` means the same as `window_limit_ns`.
     pub linger_ns: Option<i64>,
-    /// Time in the resting state.
+    /// The time in the resting state.
     pub resting_ns: i64,
 }
 
@@ -74,7 +75,7 @@ impl Default for UntetheredTimeouts {
 }
 
 impl UntetheredTimeouts {
-    /// The channel's timeouts over these. The linger time is there afterwards.
+    /// Returns these timeouts with the channel's overrides applied. `linger_ns` is always `Some`.
     pub(super) fn or_of(self, uri: &ChannelUri) -> Result<Self, UriError> {
         let window_limit_ns = uri
             .duration_ns(keys::UNTETHERED_WINDOW_LIMIT_TIMEOUT)?
@@ -93,23 +94,24 @@ impl UntetheredTimeouts {
     }
 }
 
-/// What a `session-id=tag:N` takes over from the network publication with entity tag N.
+/// The values that `session-id=tag:N` inherits from the network publication with entity tag N.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TaggedPublication {
-    /// Its session.
+    /// The tagged publication's session id.
     pub session_id: i32,
-    /// Its MTU.
+    /// The tagged publication's MTU.
     pub mtu_length: i32,
-    /// Its term length.
+    /// The tagged publication's term length.
     pub term_length: i32,
 }
 
-/// A value, and whether the channel gives it: only what is given is compared with a publication that exists already.
+/// A parameter value that is either explicit or a default. Only explicit values must match those of
+/// an existing publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setting<T> {
-    /// The value in force.
+    /// The effective value.
     pub value: T,
-    /// Does the channel say so?
+    /// Whether the channel URI specifies the value.
     pub is_explicit: bool,
 }
 
@@ -128,61 +130,63 @@ impl<T> Setting<T> {
     }
 }
 
-/// Where a publication starts when it does not start anew.
+/// The explicit position at which a publication starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InitialPosition {
-    /// First term of the stream.
+    /// The id of the stream's first term.
     pub initial_term_id: i32,
-    /// Term to start in; at most 2^31 − 1 terms after the first.
+    /// The id of the starting term, which is at most 2^31 − 1 terms after the first.
     pub term_id: i32,
-    /// Offset in it: at most the term length, a multiple of 32.
+    /// The offset in the starting term. It is a multiple of 32 and at most the term length.
     pub term_offset: i32,
 }
 
-/// Everything a publication is made with, checked.
+/// The validated parameters with which a publication is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "four switches of Aeron's that have nothing to do with each other"
 )]
 pub struct PublicationParams {
-    /// The session asked for.
+    /// The requested session id, if any.
     pub session_id: Option<i32>,
-    /// The publication's own tag.
+    /// The entity tag that identifies the publication.
     pub entity_tag: Option<i64>,
-    /// Stay after close.
+    /// How long the driver keeps the publication after it is closed.
     pub linger_timeout_ns: i64,
-    /// Bytes of a term.
+    /// The term length in bytes.
     pub term_length: Setting<i32>,
-    /// Largest datagram.
+    /// The maximum datagram length.
     pub mtu_length: Setting<i32>,
-    /// Bytes the publisher may be ahead of its slowest consumer: from the MTU to half the term.
+    /// How many bytes the publisher may be ahead of its slowest consumer, from the MTU to half the
+    /// term.
     pub window_length: Setting<i32>,
-    /// Retransmissions at a time, where the channel says.
+    /// The maximum number of concurrent retransmissions, if the channel specifies it.
     pub max_resend: Option<u32>,
-    /// Where to start.
+    /// The initial position, if the channel specifies one.
     pub position: Option<InitialPosition>,
-    /// Sparse term files.
+    /// Whether the log buffer file is sparse.
     pub is_sparse: bool,
-    /// Tell receivers of the end of the stream.
+    /// Whether the end of the stream is signalled to receivers.
     pub signals_eos: bool,
-    /// Do spies count as receivers?
+    /// Whether spies count as connected receivers.
     pub spies_simulate_connection: bool,
-    /// Is this the publication of a response channel?
+    /// Whether this is the publication of a response channel.
     pub is_response: bool,
-    /// What it responds to.
+    /// The value of the `response-correlation-id` parameter.
     pub response_correlation: ResponseCorrelation,
-    /// Patience with untethered subscriptions and spies.
+    /// The timeouts for untethered subscriptions and spies.
     pub untethered: UntetheredTimeouts,
 }
 
 impl PublicationParams {
-    /// Evaluates a channel in Aeron's order, because the first error is the one reported.
+    /// Reads and validates a channel's publication parameters. They are checked in Aeron's order,
+    /// because only the first error is reported.
     ///
-    /// `tagged` finds the network publication with an entity tag.
+    /// `tagged` looks up a network publication by its entity tag.
     ///
     /// # Errors
-    /// The first parameter that is wrong.
+    /// Returns the error of the first invalid parameter.
     pub fn evaluate(
         uri: &ChannelUri,
         defaults: &PublicationDefaults,
@@ -239,7 +243,7 @@ impl PublicationParams {
     }
 }
 
-/// The session of the channel, with the publication a tag leads to.
+/// The channel's `session-id` parameter, with a tag resolved to its publication.
 enum Session {
     Any,
     Id(i32),
@@ -308,7 +312,8 @@ fn mtu_length(uri: &ChannelUri) -> Result<Option<i32>, UriError> {
     Err(UriError::Mtu { rule, length })
 }
 
-/// As in Aeron's Java driver: a frame that is longer than the longest message has no place in the log's arithmetic.
+/// Rejects an MTU above the maximum message length, as Aeron's Java driver does. The log buffer's
+/// arithmetic assumes that no frame is longer than that.
 const fn check_mtu_against_message(mtu: i32, term_length: i32) -> Result<(), UriError> {
     let limit = max_message_length(term_length);
     if mtu > limit {

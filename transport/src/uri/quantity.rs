@@ -8,39 +8,41 @@ use taranis_runtime::config::{Bytes, Nanos, parse_bytes};
 
 pub use taranis_runtime::config::parse_duration as parse_duration_ns;
 
-/// The bytes of a size: digits with an optional `k`, `m` or `g` of either case. At most `i64::MAX`, as in Aeron.
+/// Parses a size in bytes: digits with an optional case-insensitive `k`, `m` or `g` suffix. As in
+/// Aeron, the maximum is `i64::MAX`.
 #[must_use]
 pub fn parse_size(text: &str) -> Option<u64> {
     parse_bytes(text).filter(|&size| i64::try_from(size).is_ok())
 }
 
-/// A size in the largest unit that divides it: `64k`, `1g`, `1408`.
+/// Formats a size in the largest unit that divides it, such as `64k`, `1g` or `1408`.
 #[must_use]
 pub fn format_size(bytes: u64) -> String {
     Bytes(bytes).to_string()
 }
 
-/// A duration in the largest unit that divides it: `5s`, `250ms`, `321us`, `15ns`.
+/// Formats a duration in the largest unit that divides it, such as `5s`, `250ms` or `15ns`.
 #[must_use]
 pub fn format_duration_ns(duration_ns: i64) -> String {
     Nanos(duration_ns).to_string()
 }
 
-/// Why a text is no number.
+/// The error for text that cannot be parsed as an integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NumberFault {
-    /// Not digits from end to end.
+    /// The text is empty or contains a character that is not a digit.
     #[error("Invalid argument")]
     Invalid,
-    /// Digits, but too many.
+    /// The number is out of range.
     #[error("Numerical result out of range")]
     OutOfRange,
 }
 
-/// An integer with an optional sign, decimal, hexadecimal (`0x`) or octal (a leading `0`), as C's base 0.
+/// Parses an optionally signed decimal, hexadecimal (`0x`) or octal (leading `0`) integer, like C's
+/// `strtoll` with base 0.
 ///
 /// # Errors
-/// Other characters, or a value beyond 64 bits.
+/// Fails if the text has any other characters or the value does not fit in an `i64`.
 pub fn parse_integer(text: &str) -> Result<i64, NumberFault> {
     let (negative, magnitude) = match text.as_bytes().first() {
         Some(b'-') => (true, text.get(1..).unwrap_or_default()),

@@ -6,7 +6,7 @@ use super::grammar::ChannelUri;
 use super::keys;
 use super::params::ControlMode;
 
-/// Keys that belong to the channel of a destination, not to the destination.
+/// The keys that are allowed on a channel but not on its destinations.
 const NOT_FOR_DESTINATIONS: [&str; 6] = [
     keys::MTU,
     keys::RCV_WND,
@@ -16,10 +16,10 @@ const NOT_FOR_DESTINATIONS: [&str; 6] = [
     keys::RESPONSE_CORRELATION_ID,
 ];
 
-/// Can a publication send on this channel?
+/// Checks that a channel is valid for a publication.
 ///
 /// # Errors
-/// [`UriError::Refused`] with the reason.
+/// Returns [`UriError::Refused`] with the reason.
 pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
     if channel.has_explicit_endpoint()
@@ -46,10 +46,10 @@ pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
     Ok(())
 }
 
-/// Can a publication whose tag leads to no endpoint make one of its own?
+/// Checks that a publication can create a new endpoint when its tag matches no existing one.
 ///
 /// # Errors
-/// [`UriError::Refused`] if the channel says no more than the tag.
+/// Returns [`UriError::Refused`] if the channel has a tag but no address or manual control mode.
 pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> {
     let says_where = channel.has_explicit_endpoint()
         || channel.has_explicit_control()
@@ -63,10 +63,10 @@ pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> 
     Ok(())
 }
 
-/// Can a subscription receive on this channel?
+/// Checks that a channel is valid for a subscription.
 ///
 /// # Errors
-/// [`UriError::Refused`] with the reason.
+/// Returns [`UriError::Refused`] with the reason.
 pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
     check_security(&channel.uri)?;
     if channel.has_explicit_control() && channel.local_control.port() == 0 {
@@ -75,10 +75,10 @@ pub fn check_subscription(channel: &UdpChannel) -> Result<(), UriError> {
     Ok(())
 }
 
-/// Can this be a destination, of a publication or of a subscription?
+/// Checks that a URI is valid as a destination of a publication or subscription.
 ///
 /// # Errors
-/// [`UriError::DestinationKey`], [`UriError::InvalidChannel`]
+/// Returns [`UriError::DestinationKey`] or [`UriError::InvalidChannel`].
 pub fn check_destination(uri: &ChannelUri) -> Result<(), UriError> {
     if let Some(key) = NOT_FOR_DESTINATIONS
         .into_iter()
@@ -98,11 +98,11 @@ pub fn check_destination(uri: &ChannelUri) -> Result<(), UriError> {
     Ok(())
 }
 
-/// Can this be a destination of a publication?
+/// Checks that a URI is valid as a destination of a publication.
 ///
 /// # Errors
-/// Those of [`check_destination`]; [`UriError::InvalidChannel`] for a spy, [`UriError::Refused`] without an endpoint or with
-/// port 0.
+/// Returns the errors of [`check_destination`], [`UriError::InvalidChannel`] for a spy, and
+/// [`UriError::Refused`] if the endpoint is missing or has port 0.
 pub fn check_send_destination(uri: &ChannelUri) -> Result<(), UriError> {
     if uri.is_spy() {
         return Err(UriError::InvalidChannel {

@@ -7,26 +7,26 @@ use super::keys;
 use super::params::{ControlMode, Inferable};
 use super::publication::UntetheredTimeouts;
 
-/// The driver's settings a subscription falls back to; the defaults are Aeron's (04 §4.2).
+/// The driver's default subscription parameters. `Default` gives Aeron's values (04 §4.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "four settings of Aeron's that have nothing to do with each other"
 )]
 pub struct SubscriptionDefaults {
-    /// `AERON_RELIABLE_STREAM`
+    /// Whether lost data is retransmitted (`AERON_RELIABLE_STREAM`).
     pub is_reliable: bool,
-    /// `AERON_TERM_BUFFER_SPARSE_FILE`
+    /// Whether log buffer files are sparse (`AERON_TERM_BUFFER_SPARSE_FILE`).
     pub is_sparse: bool,
-    /// `AERON_TETHER_SUBSCRIPTIONS`
+    /// Whether subscriptions are tethered (`AERON_TETHER_SUBSCRIPTIONS`).
     pub is_tether: bool,
-    /// `AERON_REJOIN_STREAM`
+    /// Whether subscriptions rejoin a stream (`AERON_REJOIN_STREAM`).
     pub is_rejoin: bool,
-    /// `AERON_RECEIVER_GROUP_CONSIDERATION`
+    /// Whether receivers use group semantics (`AERON_RECEIVER_GROUP_CONSIDERATION`).
     pub group: Inferable,
-    /// `AERON_RCV_INITIAL_WINDOW_LENGTH`
+    /// The initial receiver window in bytes (`AERON_RCV_INITIAL_WINDOW_LENGTH`).
     pub initial_window_length: i32,
-    /// `AERON_UNTETHERED_*`
+    /// The timeouts for untethered subscriptions (`AERON_UNTETHERED_*`).
     pub untethered: UntetheredTimeouts,
 }
 
@@ -44,40 +44,42 @@ impl Default for SubscriptionDefaults {
     }
 }
 
-/// Everything a subscription is made with, checked.
+/// The validated parameters with which a subscription is created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "five switches of Aeron's that have nothing to do with each other"
 )]
 pub struct SubscriptionParams {
-    /// Are gaps retransmitted, or filled with padding?
+    /// Whether gaps are recovered by retransmission. Otherwise, they are filled with padding.
     pub is_reliable: bool,
-    /// Sparse term files of images.
+    /// Whether the log buffer files of images are sparse.
     pub is_sparse: bool,
-    /// May the subscription hold the stream back?
+    /// Whether the subscription is tethered, so that it can back-pressure the stream.
     pub is_tether: bool,
-    /// May an untethered subscription come back?
+    /// Whether the subscription rejoins a stream after its image became unavailable.
     pub is_rejoin: bool,
-    /// Is this the subscription of a response channel?
+    /// Whether this is the subscription of a response channel.
     pub is_response: bool,
-    /// Group semantics.
+    /// Whether the receiver uses group (multicast) semantics.
     pub group: Inferable,
-    /// The only session to take.
+    /// The only session id to receive, or `None` for all sessions.
     pub session_id: Option<i32>,
-    /// Window before anything is known of the network.
+    /// The initial receiver window in bytes.
     pub initial_window_length: i32,
-    /// Patience with this subscription if untethered.
+    /// The timeouts that apply if the subscription is untethered.
     pub untethered: UntetheredTimeouts,
 }
 
 impl SubscriptionParams {
-    /// Evaluates a channel in Aeron's order, because the first error is the one reported.
+    /// Reads and validates a channel's subscription parameters. They are checked in Aeron's order,
+    /// because only the first error is reported.
     ///
-    /// A `tag:` session id is for publications: here it is refused as no number.
+    /// `session-id=tag:N` is valid only for publications, and is rejected here as an invalid
+    /// integer.
     ///
     /// # Errors
-    /// The first parameter that is wrong.
+    /// Returns the error of the first invalid parameter.
     pub fn evaluate(uri: &ChannelUri, defaults: &SubscriptionDefaults) -> Result<Self, UriError> {
         Ok(Self {
             is_reliable: uri.bool(keys::RELIABLE)?.unwrap_or(defaults.is_reliable),

@@ -1,9 +1,10 @@
-//! Truncate, extend, flip: every decoder at every length of every valid frame, and with any bytes at all.
+//! Runs every frame decoder on truncated, extended and bit-flipped frames, and on arbitrary bytes.
 
 use crate::samples::{TERM_LENGTH, control_frames, data_datagrams};
 use taranis_transport::frame::{Frame, ResolutionWriter};
 
-/// Reads a datagram to its end, as an endpoint would; whatever passes must be written back as the same value.
+/// Decodes a whole datagram as an endpoint would, and returns whether it is valid. A valid frame
+/// must round-trip through its encoder.
 fn exercise(bytes: &[u8]) -> bool {
     let Ok(frame) = Frame::decode(bytes) else {
         return false;
@@ -72,7 +73,8 @@ fn bytes_after_a_control_frame_change_nothing() {
     }
 }
 
-/// A cut data datagram is taken only where it ends with a frame, and nothing may follow the last frame.
+/// A truncated data datagram is valid only if it ends at a frame boundary. No bytes may follow the
+/// last frame.
 #[test]
 fn a_data_datagram_ends_with_a_frame() {
     for (name, bytes) in data_datagrams() {
@@ -92,7 +94,8 @@ fn a_data_datagram_ends_with_a_frame() {
         for extra in 1..=64 {
             let mut longer = bytes.clone();
             longer.resize(bytes.len() + extra, 0);
-            // What lies behind a padding's header is padding, as far as the padding reaches.
+            // Bytes after a padding header are accepted as padding, up to the padding frame's
+            // length.
             let inside_padding = name.contains("padding") && extra % 32 == 0;
             assert_eq!(
                 exercise(&longer),

@@ -1,4 +1,5 @@
-//! The walk over a datagram's frames (03 §1.11.2 rule 2; hostile frames as in the field).
+//! Tests the validation of the frames in a data datagram, including malformed frames seen in
+//! practice (03 §1.11.2 rule 2).
 
 use crate::samples::{HEARTBEAT, TERM_LENGTH, datagram, written};
 use taranis_transport::frame::{DataDatagram, Frame, Heartbeat, Invalid, StreamState, TermSpan};
@@ -168,7 +169,7 @@ fn frames_that_lie_whole_in_the_datagram_are_listed() {
     assert_eq!(frames, [(0, 33, 1), (64, 64, 32)]);
 }
 
-/// The walk against an obvious one that marks every byte of a small term.
+/// Compares `walk` with a simple reference implementation that marks every byte of a small term.
 #[test]
 fn the_walk_agrees_with_a_slow_one() {
     let mut rng = fastrand::Rng::with_seed(7);

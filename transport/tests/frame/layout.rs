@@ -1,4 +1,4 @@
-//! Frames to the byte, written out by hand from the tables of 03 §1.
+//! Checks each frame's encoding against literal bytes taken from the tables in 03 §1.
 
 use crate::samples::{
     HEARTBEAT, NAK, RESPONSE, RTTM, SETUP, STATUS, datagram, error, resolution, written,
@@ -13,7 +13,7 @@ fn joined(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
 }
 
-/// 03 §1.4
+/// The SETUP layout (03 §1.4).
 #[test]
 fn a_setup_has_forty_bytes_in_this_order() {
     let expected = joined(&[
@@ -30,7 +30,7 @@ fn a_setup_has_forty_bytes_in_this_order() {
     assert_eq!(written(64, |out| SETUP.encode(out).unwrap()), expected);
 }
 
-/// 03 §1.5
+/// The status message layout (03 §1.5).
 #[test]
 fn a_status_message_has_an_unaligned_receiver_id_and_maybe_a_group_tag() {
     let body = joined(&[
@@ -55,7 +55,7 @@ fn a_status_message_has_an_unaligned_receiver_id_and_maybe_a_group_tag() {
     assert_eq!(written(64, |out| message.encode(out).unwrap()), tagged);
 }
 
-/// 03 §1.6
+/// The NAK layout (03 §1.6).
 #[test]
 fn a_nak_has_twenty_eight_bytes() {
     let expected = joined(&[
@@ -69,7 +69,7 @@ fn a_nak_has_twenty_eight_bytes() {
     assert_eq!(written(64, |out| NAK.encode(out).unwrap()), expected);
 }
 
-/// 03 §1.7
+/// The ERR layout (03 §1.7).
 #[test]
 fn an_error_frame_is_as_long_as_its_text() {
     let expected = joined(&[
@@ -88,7 +88,7 @@ fn an_error_frame_is_as_long_as_its_text() {
     );
 }
 
-/// 03 §1.8
+/// The RTTM layout (03 §1.8).
 #[test]
 fn a_round_trip_measurement_has_forty_bytes() {
     let expected = joined(&[
@@ -108,7 +108,7 @@ fn a_round_trip_measurement_has_forty_bytes() {
     );
 }
 
-/// 03 §1.9
+/// The `RSP_SETUP` layout (03 §1.9).
 #[test]
 fn a_response_setup_has_twenty_bytes() {
     let expected = joined(&[
@@ -120,7 +120,7 @@ fn a_response_setup_has_twenty_bytes() {
     assert_eq!(written(64, |out| RESPONSE.encode(out).unwrap()), expected);
 }
 
-/// 03 §1.3
+/// The heartbeat layout (03 §1.3).
 #[test]
 fn a_heartbeat_is_a_data_header_of_length_zero() {
     for (state, flags) in [
@@ -145,7 +145,7 @@ fn a_heartbeat_is_a_data_header_of_length_zero() {
     }
 }
 
-/// 03 §1.3
+/// The DATA and PAD layout (03 §1.3).
 #[test]
 fn data_and_padding_share_a_header() {
     let expected = joined(&[
@@ -166,7 +166,8 @@ fn data_and_padding_share_a_header() {
     assert_eq!(datagram(64, &[(34, false), (96, true)]), expected);
 }
 
-/// 03 §1.10: entries are padded to eight bytes; the port is little-endian, the address in network order.
+/// The RES layout (03 §1.10). Entries are padded to eight bytes. The port is little-endian, and the
+/// address is in network byte order.
 #[test]
 fn resolution_entries_are_padded_to_eight_bytes() {
     let expected = joined(&[

@@ -1,4 +1,5 @@
-//! What is on the wire (03 §1): layouts to the byte, and which datagrams are refused.
+//! Tests the UDP wire format (03 §1): the exact frame layouts and the rejection of invalid
+//! datagrams.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Name-resolution gossip (03 §1.10, §8.3).
+//! Tests the RES frame, which carries name resolution gossip (03 §1.10, §8.3).
 
 use crate::samples::resolution;
 use taranis_transport::frame::{EntryFault, Resolution, ResolutionEntry, ResolutionWriter};

@@ -1,4 +1,4 @@
-//! Which frames are refused (03 §1.11.2), and that nothing is written that a peer would refuse.
+//! Tests that invalid frames are rejected by both the decoders and the encoders (03 §1.11.2).
 
 use crate::samples::{NAK, SETUP, STATUS, TERM_LENGTH, error, written};
 use taranis_transport::frame::limits::{is_term_length, max_message_length};
@@ -10,7 +10,7 @@ fn patched(bytes: &[u8], at: usize, value: &[u8]) -> Vec<u8> {
     copy
 }
 
-/// 03 §1.11.2 rule 1
+/// The checks on the base header (03 §1.11.2 rule 1).
 #[test]
 fn any_packet_has_eight_bytes_version_zero_a_known_type_and_no_negative_length() {
     let nak = written(28, |out| NAK.encode(out).unwrap());
@@ -33,7 +33,8 @@ fn any_packet_has_eight_bytes_version_zero_a_known_type_and_no_negative_length()
     }
 }
 
-/// 03 §1.11.2 rule 1: a frame may be shorter than its packet, not longer; a SETUP's length is not looked at.
+/// A frame may be shorter than its packet but not longer. The frame length of a SETUP is not
+/// checked (03 §1.11.2 rule 1).
 #[test]
 fn a_control_frame_claims_no_more_than_its_packet() {
     for (name, bytes) in crate::samples::control_frames() {
@@ -43,7 +44,7 @@ fn a_control_frame_claims_no_more_than_its_packet() {
     }
 }
 
-/// 03 §1.11.2 rule 3
+/// The checks on a SETUP frame (03 §1.11.2 rule 3).
 #[test]
 fn a_setup_describes_a_stream_that_can_exist() {
     let good = [
@@ -126,7 +127,7 @@ fn a_setup_describes_a_stream_that_can_exist() {
     }
 }
 
-/// 03 §1.11.2 rule 4
+/// The checks on a NAK (03 §1.11.2 rule 4).
 #[test]
 fn a_nak_names_a_range_inside_one_term() {
     for (term_offset, length, good) in [
@@ -154,7 +155,7 @@ fn a_nak_names_a_range_inside_one_term() {
     assert!(Nak { length: -1, ..NAK }.encode(&mut [0; 28]).is_err());
 }
 
-/// 03 §1.11.2 rule 5
+/// The checks on a status message (03 §1.11.2 rule 5).
 #[test]
 fn a_status_message_lies_in_the_term_and_offers_at_most_half_of_it() {
     for (offset, window, good) in [
@@ -193,7 +194,7 @@ fn a_status_message_lies_in_the_term_and_offers_at_most_half_of_it() {
     );
 }
 
-/// 03 §1.5: any other length counts as untagged and is reported, not refused.
+/// A status message with an unexpected frame length is accepted as untagged and flagged (03 §1.5).
 #[test]
 fn a_status_message_of_odd_length_is_untagged() {
     let mut bytes = written(36, |out| STATUS.encode(out).unwrap());
@@ -213,7 +214,7 @@ fn a_status_message_of_odd_length_is_untagged() {
     );
 }
 
-/// 03 §1.11.2 rule 6
+/// The checks on an ERR frame (03 §1.11.2 rule 6).
 #[test]
 fn an_error_text_has_at_most_1023_bytes_and_ends_in_its_frame() {
     let long = [b'x'; 1024];
@@ -253,7 +254,7 @@ fn a_frame_is_not_written_into_less_room_than_it_needs() {
     assert!(error(b"abc", None).encode(&mut [0; 42]).is_err());
 }
 
-/// 03 §0
+/// The protocol's length limits (03 §0).
 #[test]
 fn term_and_message_lengths_have_these_limits() {
     assert!(is_term_length(65_536) && is_term_length(1 << 30));

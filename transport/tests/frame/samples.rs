@@ -1,4 +1,4 @@
-//! One valid frame of every form, as bytes.
+//! Valid sample frames of every kind, as values and as encoded bytes.
 
 use taranis_transport::frame::{
     DataHeader, ErrorFrame, GroupTag, Heartbeat, Nak, ResolutionEntry, ResolutionWriter,
@@ -79,7 +79,7 @@ pub(crate) fn written(length: usize, write: impl FnOnce(&mut [u8]) -> usize) -> 
     bytes
 }
 
-/// A datagram of frames as they lie in a term: `(frame_length, is_padding)` from `term_offset` on.
+/// Builds a datagram of consecutive `(frame_length, is_padding)` frames starting at `term_offset`.
 pub(crate) fn datagram(term_offset: i32, frames: &[(i32, bool)]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut at = term_offset;
@@ -136,7 +136,7 @@ pub(crate) fn resolution() -> Vec<u8> {
     })
 }
 
-/// Every control frame with its name.
+/// Returns a name and an encoded sample for each kind of control frame.
 pub(crate) fn control_frames() -> Vec<(&'static str, Vec<u8>)> {
     let tagged = StatusMessage {
         group_tag: GroupTag::Present(77),
@@ -164,7 +164,7 @@ pub(crate) fn control_frames() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// Every form of data datagram with its name.
+/// Returns a name and an encoded sample for each kind of data datagram.
 pub(crate) fn data_datagrams() -> Vec<(&'static str, Vec<u8>)> {
     vec![
         (

@@ -1,4 +1,4 @@
-//! Any text is refused or read without panic, and what is read is written back as the same channel.
+//! Tests that the URI parser never panics on arbitrary text, and that parsed channels round-trip.
 
 use taranis_transport::uri::{
     CanonicalSuffixes, ChannelRole, ChannelUri, HostPort, InterfaceSpec, PublicationDefaults,

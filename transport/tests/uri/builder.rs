@@ -1,4 +1,4 @@
-//! Making channels (05 §5.4).
+//! Tests `ChannelUriBuilder` (05 §5.4).
 
 use taranis_transport::uri::{
     ChannelUri, ChannelUriBuilder, ControlMode, Inferable, Media, ResponseCorrelation, SessionId,
@@ -96,7 +96,7 @@ fn a_value_the_driver_would_refuse_is_not_built() {
     }
 }
 
-/// The settings of the driver are not known here: what some driver would take is built.
+/// The builder does not know the driver's settings, so it accepts any value that some driver would.
 #[test]
 fn a_value_some_driver_would_take_is_built() {
     for (key, value) in [

@@ -1,4 +1,4 @@
-//! Addresses of a channel, canonical form, tags (03 §6.1; 04 §1.5 to §1.7).
+//! Tests the addresses, canonical form and tags of UDP channels (03 §6.1; 04 §1.5 to §1.7).
 
 use std::net::SocketAddr;
 use taranis_transport::uri::{
@@ -16,7 +16,7 @@ pub(crate) fn channel(params: &str) -> Result<UdpChannel, UriError> {
     )
 }
 
-/// Resolves `localhost` and chooses eth0 for every search.
+/// Builds a UDP channel, resolving `localhost` and selecting eth0 for every interface query.
 fn with(
     params: &str,
     role: ChannelRole,
@@ -119,7 +119,8 @@ fn a_control_address_is_the_local_one() {
     assert!(channel.is_multi_destination() && channel.has_group_semantics());
 }
 
-/// A publication to an IPv6 control address without an endpoint failed once: the missing endpoint was an IPv4 wildcard.
+/// Regression test: a publication with an IPv6 control address and no endpoint failed, because the
+/// endpoint defaulted to the IPv4 wildcard address.
 #[test]
 fn a_missing_endpoint_takes_the_family_of_the_control_address() {
     let channel = channel("control=[::1]:24001|control-mode=dynamic").unwrap();

@@ -1,4 +1,4 @@
-//! The text of a channel (04 §1.1; malformed strings as met in the field).
+//! Tests the channel URI syntax (04 §1.1), including malformed URIs seen in practice.
 
 use taranis_transport::uri::{ChannelUri, FlowControl, MAX_URI_LENGTH, Media, Remark, UriError};
 
@@ -116,7 +116,7 @@ fn a_channel_without_parameters_is_a_channel() {
     assert!(parse("aeron:ipc").is_ipc() && !parse("aeron:udp").is_ipc());
 }
 
-/// 04 §1.1: in Aeron 1.52 `fcx=1` answered for `fc`.
+/// Keys must match exactly. Aeron 1.52 treated `fcx=1` as the `fc` parameter (04 §1.1).
 #[test]
 fn a_parameter_is_found_by_its_whole_key() {
     let channel = parse("aeron:udp?endpoint=127.0.0.1:40123|fcx=min");
@@ -149,7 +149,8 @@ fn what_is_ignored_is_remarked() {
     assert_eq!(channel.control_mode(), None);
 }
 
-/// 04 §1.1: of the keys the drivers keep apart the last counts, of all others the first.
+/// For a duplicate address, `ttl`, `control-mode` or `tags` key, the last value wins. For all other
+/// keys, the first wins (04 §1.1).
 #[test]
 fn of_a_key_given_twice_one_counts() {
     let channel = parse("aeron:udp?endpoint=a:1|mtu=1408|endpoint=b:2|mtu=8k");

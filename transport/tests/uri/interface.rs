@@ -1,4 +1,4 @@
-//! Addresses, interfaces, and the choice of one (04 §1.6, 03 §6.3).
+//! Tests the parsing of addresses and interfaces, and interface selection (04 §1.6, 03 §6.3).
 
 use std::net::IpAddr;
 use taranis_transport::uri::{
@@ -27,7 +27,8 @@ fn addresses_are_taken_apart() {
     assert_eq!(host_port("host:0").unwrap().port, 0);
 }
 
-/// Link-local addresses need their link: by index it is part of the address, by name it waits to be looked up.
+/// A link-local address needs a scope. A numeric scope is part of the address, whereas a named
+/// scope must be resolved.
 #[test]
 fn a_scope_belongs_to_an_ipv6_address() {
     let named = host_port("[fe80::1%veth0]:24325").unwrap();

@@ -1,4 +1,5 @@
-//! Channel URIs (04 §1, 05 §5, 03 §6.1): what is taken, what is refused and why, and which channels share an endpoint.
+//! Tests channel URIs (04 §1, 05 §5, 03 §6.1): which are accepted, which errors the others produce,
+//! and which channels share an endpoint.
 #![expect(
     clippy::unwrap_used,
     reason = "a test fails by panicking, in its helpers too"

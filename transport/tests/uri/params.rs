@@ -1,4 +1,4 @@
-//! Parameters by type (04 §1.2, §1.3, §1.5; 05 §5.2).
+//! Tests the typed accessors for channel parameters (04 §1.2, §1.3, §1.5; 05 §5.2).
 
 use taranis_transport::uri::{
     ChannelUri, CongestionControl, ControlMode, Inferable, ResponseCorrelation, SessionId,

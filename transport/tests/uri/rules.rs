@@ -1,4 +1,4 @@
-//! Channels by command (04 §1.8).
+//! Tests which channels are valid for publications, subscriptions and destinations (04 §1.8).
 
 use crate::canonical::channel;
 use taranis_transport::uri::{

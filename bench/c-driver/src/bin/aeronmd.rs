@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
         _ => return Err("usage: aeronmd [--dir DIR]".into()),
     }
-    // As Aeron's own program does, so that the variables for cores are respected.
+    // Apply the CPU affinity variables, as Aeron's own `aeronmd` does.
     context.apply_cgroup_cpuset_affinity()?;
     context.set_thread_affinity_on_start();
     let driver = AeronDriver::new(&context).map_err(AeronCError::capture_errmsg)?;

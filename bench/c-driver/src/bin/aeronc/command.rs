@@ -6,24 +6,24 @@ use core_affinity::CoreId;
 
 use crate::Failure;
 
-/// The two measurements.
+/// The kind of benchmark to run.
 #[derive(Clone, Copy)]
 pub(crate) enum Program {
     Throughput,
     RoundTrip,
 }
 
-/// One measurement.
+/// A parsed command, which describes one measurement.
 pub(crate) struct Command {
     pub(crate) program: Program,
     pub(crate) channel: String,
-    /// Shortest and longest message.
+    /// The minimum and maximum message length in bytes.
     sizes: (usize, usize),
     pub(crate) warmup: Duration,
     pub(crate) steady: Duration,
-    /// Messages per second; without it, one is due when the one before is back.
+    /// The send rate in messages per second. If `None`, each message follows the previous reply.
     pub(crate) rate: Option<u64>,
-    /// The stream there; that back is the next one.
+    /// The outbound stream id. Replies use `stream + 1`.
     pub(crate) stream: i32,
     cores: Option<[usize; 2]>,
 }
@@ -67,7 +67,7 @@ impl Command {
         Ok(command)
     }
 
-    /// Bytes of the message with that number: spread over the range, the same in every run.
+    /// Returns the length of message `number`. Lengths are pseudo-random but the same in every run.
     #[inline]
     pub(crate) fn size(&self, number: u64) -> usize {
         let (least, most) = self.sizes;
@@ -79,12 +79,12 @@ impl Command {
         least + (mixed % spread) as usize
     }
 
-    /// Room for the longest message.
+    /// Returns a buffer of the maximum message length.
     pub(crate) fn message(&self) -> Vec<u8> {
         vec![7; self.sizes.1]
     }
 
-    /// Binds the calling thread to the first or the second of the cores, if there are any.
+    /// Pins the calling thread to the first or second configured core, if cores are configured.
     pub(crate) fn pin(&self, which: usize) -> Result<(), Failure> {
         match self.cores {
             Some(cores) if !core_affinity::set_for_current(CoreId { id: cores[which] }) => {

@@ -10,7 +10,7 @@ use crate::{
     streams::{Streams, offer, poll},
 };
 
-/// Messages between two looks at the clock.
+/// The number of messages sent between two clock reads.
 const BURST: u64 = 64;
 
 pub(crate) fn measure(dir: &str, command: &Command) -> Result<String, Failure> {
@@ -20,7 +20,7 @@ pub(crate) fn measure(dir: &str, command: &Command) -> Result<String, Failure> {
         move || {
             command.pin(0)?;
             let streams = Streams::connect(dir)?;
-            // Without one the other thread failed, and says why.
+            // If no channel arrives, the receiving thread has failed and reports the error.
             let Ok(channel) = channel.recv() else {
                 return Ok(String::new());
             };

@@ -65,7 +65,7 @@ fn run(dir: &str, line: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs both at once; the failure of either is that of both.
+/// Runs `near` and `far` concurrently and concatenates their output. Fails if either fails.
 fn both(
     near: impl FnOnce() -> Result<String, Failure> + Send,
     far: impl FnOnce() -> Result<String, Failure> + Send,

@@ -11,7 +11,7 @@ use crate::{
     trips::Trips,
 };
 
-/// The due time of the message that ends a run.
+/// The sentinel timestamp that marks the last message of a run.
 const LAST: u64 = u64::MAX;
 
 pub(crate) fn measure(dir: &str, command: &Command) -> Result<String, Failure> {

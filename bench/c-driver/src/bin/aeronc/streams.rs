@@ -10,13 +10,13 @@ use rusteron_client::{Aeron, AeronExclusivePublication, AeronSubscription, Handl
 
 use crate::Failure;
 
-/// Fragments per poll.
+/// The maximum number of fragments per poll.
 const FRAGMENTS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 const URI_MAX: usize = 1_024;
 
-/// A client.
+/// A client that creates the publications and subscriptions of one thread.
 pub(crate) struct Streams(Aeron);
 
 impl Streams {
@@ -24,7 +24,7 @@ impl Streams {
         Ok(Self(Aeron::connect_dir(dir)?))
     }
 
-    /// A subscription, and its channel with the port that it got.
+    /// Adds a subscription and returns it with its channel, in which a wildcard port is resolved.
     pub(crate) fn subscribe(
         &self,
         channel: &str,
@@ -41,7 +41,7 @@ impl Streams {
         Ok((subscription, channel))
     }
 
-    /// A publication that somebody listens to.
+    /// Adds an exclusive publication and waits until it is connected.
     pub(crate) fn publish(
         &self,
         channel: &str,
@@ -65,7 +65,7 @@ fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, F
     Err(format!("no {what} within {TIMEOUT:?}").into())
 }
 
-/// Whether it was taken; what never will be is an error.
+/// Offers a message. Returns `false` if the offer can be retried, and an error if it cannot.
 #[inline]
 pub(crate) fn offer(
     publication: &AeronExclusivePublication,
@@ -78,7 +78,7 @@ pub(crate) fn offer(
     }
 }
 
-/// Takes what has come; returns how many fragments.
+/// Polls the subscription and returns the number of fragments received.
 #[inline]
 pub(crate) fn poll(
     subscription: &AeronSubscription,

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-/// Values below this are exact; above, each doubling has half as many steps.
+/// Values below this limit are recorded exactly. Each doubling above it has `STEPS / 2` buckets.
 const STEPS: u64 = 2_048;
 
-/// Counts by time.
+/// A histogram of round-trip times in nanoseconds, with one count per bucket.
 pub(crate) struct Trips(Vec<u64>);
 
 impl Trips {
@@ -32,7 +32,7 @@ fn slot(ns: u64) -> usize {
     (STEPS / 2 * shift + (ns >> shift)) as usize
 }
 
-/// The least time of a slot.
+/// Returns the lowest time in a bucket.
 fn time(slot: u64) -> u64 {
     if slot < STEPS {
         return slot;
