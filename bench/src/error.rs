@@ -47,7 +47,7 @@ pub enum BenchError {
         length: usize,
     },
     /// The measurement made no progress before a timeout.
-    #[error("{side}: nothing moved for {seconds} s")]
+    #[error("{side}: no progress for {seconds} s")]
     Stalled {
         /// The thread or operation that stalled.
         side: &'static str,
@@ -55,16 +55,16 @@ pub enum BenchError {
         seconds: u64,
     },
     /// The message with this sequence number arrived with corrupted content.
-    #[error("message {0} arrived with other bytes than were sent")]
+    #[error("message {0} arrived with corrupted content")]
     Changed(u64),
     /// Another message arrived in place of the one with this sequence number.
-    #[error("something else came before message {0}")]
+    #[error("another message arrived before message {0}")]
     Disordered(u64),
     /// A child process failed.
     #[error(transparent)]
     Peer(#[from] PeerError),
     /// The output of a child process could not be parsed.
-    #[error("{who}: {line:?} is no answer")]
+    #[error("{who}: unexpected output {line:?}")]
     Answer {
         /// The name of the child process.
         who: String,
@@ -75,7 +75,7 @@ pub enum BenchError {
     #[error("interrupted by {0}")]
     Interrupted(&'static str),
     /// A measuring thread was stopped because of a failure that is reported elsewhere.
-    #[error("the measurement was given up")]
+    #[error("the measurement was aborted")]
     GivenUp,
     /// The embedded driver stopped.
     #[error("the media driver ended: {by}: {why}")]

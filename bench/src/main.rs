@@ -146,7 +146,7 @@ const ONE_WAY: u64 = 5_000_000;
 const ONE_WAY_QUICK: u64 = 20_000;
 
 fn cores(text: &str) -> Result<[Core; 2], String> {
-    let allowed = || "allowed are the numbers of two cores, as 2,3".to_owned();
+    let allowed = || "expected two different core numbers, such as 2,3".to_owned();
     let (near, far) = text.split_once(',').ok_or_else(allowed)?;
     let core = |text: &str| text.trim().parse().map(Core).map_err(|_| allowed());
     let [near, far] = [core(near)?, core(far)?];
@@ -278,7 +278,7 @@ fn measure(
     if report.holds() {
         return Ok(ExitCode::SUCCESS);
     }
-    CLI.complain("the steady phase allocated on the way from publication to subscription");
+    CLI.complain("the sending or receiving thread allocated memory after the warm-up");
     Ok(ExitCode::FAILURE)
 }
 

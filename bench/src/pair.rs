@@ -93,7 +93,7 @@ impl Pair<'_> {
                 watched = (self.watch)();
             }
             if watched.is_err() {
-                together.request("bench", "what is watched does not hold");
+                together.request("bench", "the health check failed");
             }
         }
         watched

@@ -174,7 +174,7 @@ impl Report {
             let (columns, beside) = (measurement.columns(), run.beside(measurement));
             let _ = writeln!(text, "  {name:NAME_WIDTH$}{columns}{beside}");
         }
-        text.push_str(&picture::text("  How many took how long", self.curves()));
+        text.push_str(&picture::text("  Latency distribution", self.curves()));
         let Allocated { near, far, others } = self.allocated;
         let _ = writeln!(
             text,
@@ -210,7 +210,7 @@ impl Report {
             ..
         } = &self.settings;
         let (what, pace) = match (program, rate) {
-            (Program::Throughput, _) => ("Throughput", "as fast as they go".to_owned()),
+            (Program::Throughput, _) => ("Throughput", "at the maximum rate".to_owned()),
             (Program::RoundTrip, None) => ("Round trips", "one after another".to_owned()),
             (Program::RoundTrip, Some(rate)) => {
                 let rate = grouped(*rate);

@@ -105,7 +105,7 @@ impl Settings {
             .filter(|_| IDLE_NAMES.contains(&name))
             .ok_or_else(|| {
                 let allowed = IDLE_NAMES.join(", ");
-                BenchError::Settings(format!("--idle {name}: allowed is {allowed}"))
+                BenchError::Settings(format!("--idle {name}: expected one of {allowed}"))
             })
     }
 
@@ -139,14 +139,14 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<(), BenchError> {
         let refused = |text: &str| Err(BenchError::Settings(text.to_owned()));
         if self.program == Program::Throughput && self.rate.is_some() {
-            return refused("--rate: allowed for rtt; throughput sends as fast as it can");
+            return refused("--rate: only valid for rtt; throughput sends as fast as it can");
         }
         if self.program == Program::Throughput && self.hgrm.is_some() {
-            return refused("--hgrm: allowed for rtt; throughput measures no times of messages");
+            return refused("--hgrm: only valid for rtt; throughput does not measure latency");
         }
         if !(MESSAGE_MIN..=MESSAGE_MAX).contains(&self.size) {
             return refused(&format!(
-                "--size {}: allowed is {MESSAGE_MIN} to {MESSAGE_MAX}",
+                "--size {}: expected {MESSAGE_MIN} to {MESSAGE_MAX}",
                 self.size
             ));
         }

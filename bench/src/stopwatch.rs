@@ -10,7 +10,7 @@ impl Stopwatch {
     /// Creates a stopwatch that starts now.
     #[expect(
         clippy::disallowed_methods,
-        reason = "what is measured here is the world outside agents; a cycle's clocks would be read twice per message"
+        reason = "benchmarks run outside agents, and reading a duty cycle's clocks would cost two reads per message"
     )]
     pub(crate) fn new() -> Self {
         Self(Instant::now())

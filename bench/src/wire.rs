@@ -109,7 +109,7 @@ mod tests {
         changed[31] ^= 1;
         assert_eq!(order.take(&changed), None);
         let fault = order.check().unwrap_err().to_string();
-        assert_eq!(fault, "message 0 arrived with other bytes than were sent");
+        assert_eq!(fault, "message 0 arrived with corrupted content");
         let mut order = Order::new(32);
         assert_eq!(order.take(&message.write(1, 0)[..31]), None);
         assert!(order.check().is_err_and(|fault| {

@@ -6,7 +6,10 @@
 //! pre-faulting, the first measurement after a pause would pay this cost and the next one would
 //! not.
 
-#![expect(clippy::disallowed_types, reason = "a file of no use to anybody")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "a scratch file that only pre-faults memory"
+)]
 
 use std::{
     fs::{self, File},

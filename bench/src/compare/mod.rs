@@ -120,7 +120,7 @@ impl Comparison {
         {
             let allowed = names.join(", ");
             return Err(BenchError::Settings(format!(
-                "{name}: allowed is {allowed}"
+                "{name}: expected one of {allowed}"
             )));
         }
         let machine = usage::machine();
@@ -148,8 +148,8 @@ impl Comparison {
     pub fn to_text(&self) -> String {
         let draw = |outcome: &Outcome| picture::text(outcome.title, outcome.curves());
         format!(
-            "\n{}\n{}{}{}\nMedians of {} measurements each, alternating, on {}. In bold: how many times that taranis has, or takes.\n\
-             Drivers on one thread each, clients on two that are pinned and yield, system calls without yields.\n",
+            "\n{}\n{}{}{}\nMedians of {} measurements each, alternating, on {}. Bold figures are Taranis divided by that column.\n\
+             Each driver has one thread. Each client has two pinned threads that yield when idle. System call counts exclude yields.\n",
             table::figures(&self.outcomes),
             table::costs(&self.outcomes),
             profile::table(&self.profiles),
@@ -213,7 +213,7 @@ impl Session<'_> {
         }
         if stage == Stage::Drivers && !self.programs.has_c() {
             (self.tell)(
-                "without Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
+                "skipping Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
             );
         }
         let mut contenders = start(&self.programs)?;

@@ -14,7 +14,7 @@ const TRIES: usize = 2_000;
 /// Returns `count` distinct UDP ports that are currently free on the loopback interface.
 #[expect(
     clippy::disallowed_types,
-    reason = "ports are looked for before there is anybody who could"
+    reason = "ports are probed before any driver exists"
 )]
 pub(super) fn free_ports(count: usize) -> Result<Vec<u16>, BenchError> {
     let mut rng = Rng::new();

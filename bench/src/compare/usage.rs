@@ -12,7 +12,7 @@ pub(super) fn machine() -> String {
     let cores = pin::present_cores().len();
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or_default();
-    format!("{cores} cores with a load of {load} before")
+    format!("{cores} cores with an initial load average of {load}")
 }
 
 /// The `perf` filter that excludes `sched_yield`, which clients call whenever they are idle.

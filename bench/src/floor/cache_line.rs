@@ -8,7 +8,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the floor is the bare line, without a handle that would take lines of its own"
+    reason = "the baseline uses raw atomics, because a handle would occupy extra cache lines"
 )]
 
 use std::{

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the floor is the bare socket, without the product's way to it"
+    reason = "the baseline uses raw sockets instead of the Taranis I/O layer"
 )]
 
 use std::{io, net::UdpSocket};

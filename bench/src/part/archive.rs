@@ -121,7 +121,7 @@ impl Keeper<'_> {
             self.archive
                 .find_last_matching_recording(0, "aeron:ipc", RECORDED, session_id)?;
         let recording_id = found
-            .ok_or_else(|| BenchError::Settings("the archive forgot its recording".to_owned()))?;
+            .ok_or_else(|| BenchError::Settings("the archive has no such recording".to_owned()))?;
         let start_ns = self.clock.ns();
         while self
             .archive

@@ -4,7 +4,7 @@
 #![expect(
     clippy::disallowed_types,
     clippy::disallowed_methods,
-    reason = "the floor is the bare socket and thread, without the product's way to them"
+    reason = "the baseline uses raw sockets and threads instead of the Taranis runtime"
 )]
 
 use std::{io, net::UdpSocket, os::fd::AsFd, thread, time::Duration};

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the floor is the bare file, without the product's way to it"
+    reason = "the baseline uses raw files instead of the Taranis I/O layer"
 )]
 
 use std::{

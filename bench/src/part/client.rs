@@ -49,7 +49,7 @@ fn measure(dir: &Path, command: &Command) -> Result<String, BenchError> {
         Program::Hops => bare::hops(command.plan),
         Program::Flushes => bare_file::flushes(dir, command.plan),
         Program::Outage | Program::Replay => {
-            let refused = "outage and replay: this client knows neither cluster nor archive";
+            let refused = "outage and replay: this client has no cluster or archive";
             Err(BenchError::Settings(refused.to_owned()))
         }
         Program::Invoked => invoked::round_trips(&pair, dir, command),

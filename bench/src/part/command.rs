@@ -102,7 +102,7 @@ impl Timed {
 
 impl Command {
     pub(super) fn parse(line: &str) -> Result<Self, BenchError> {
-        let refused = || BenchError::Settings(format!("{line:?} is no command"));
+        let refused = || BenchError::Settings(format!("invalid command {line:?}"));
         let mut words = line.split_whitespace();
         let name = words.next().ok_or_else(refused)?;
         let (_, program) = PROGRAMS

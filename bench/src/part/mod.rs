@@ -67,7 +67,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
 
 fn unknown(part: &str, arguments: &[&str]) -> BenchError {
     BenchError::Settings(format!(
-        "part {part} {}: there is none",
+        "part {part} {}: unknown part or invalid arguments",
         arguments.join(" ")
     ))
 }

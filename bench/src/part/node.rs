@@ -69,7 +69,7 @@ fn settings(
     membership: &Membership,
 ) -> Result<NodeSettings, BenchError> {
     let members = &membership.members;
-    let refused = || BenchError::Settings(format!("{members}: no list of members"));
+    let refused = || BenchError::Settings(format!("{members}: invalid member list"));
     let mut settings = super::settings()?;
     settings.process.threading_mode = ThreadingMode::Auto;
     settings.driver.dir = Some(aeron_dir.to_owned());

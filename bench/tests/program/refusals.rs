@@ -16,7 +16,7 @@ fn refused(arguments: &[&str], expected: &str) {
 #[test]
 fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
     refused(&[], "[subcommands: rtt, throughput, compare");
-    refused(&["compare", "udp"], "udp: allowed is udp-1344, ");
+    refused(&["compare", "udp"], "udp: expected one of udp-1344, ");
     refused(&["rtt", "--chanel", "udp"], "\ntry: --channel\n");
     refused(&["rtt", "--channel", "tcp"], "[possible values: ipc, udp]");
     refused(&["rtt", "--idle", "nap"], "busy-spin");
@@ -25,7 +25,7 @@ fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
     refused(&["rtt", "--warmup", "0"], "allowed is 1 to 1,000,000,000");
     refused(
         &["rtt", "--cores", "1,1"],
-        "allowed are the numbers of two cores, as 2,3",
+        "expected two different core numbers, such as 2,3",
     );
     refused(
         &["rtt", "--cores", "0,9999"],

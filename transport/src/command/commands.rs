@@ -37,7 +37,7 @@ pub struct Command<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(
     missing_docs,
-    reason = "the fields are the protocol's own, told apart by the spec's tables"
+    reason = "the fields mirror the protocol and are described in the spec's tables"
 )]
 pub enum CommandBody<'a> {
     /// Adds a publication that can be shared. The response is `PublicationReady`.

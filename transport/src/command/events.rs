@@ -27,7 +27,7 @@ const PUBLICATION_ERROR_MIN: usize = 72;
 #[non_exhaustive]
 #[expect(
     missing_docs,
-    reason = "the fields are the protocol's own, told apart by the spec's tables"
+    reason = "the fields mirror the protocol and are described in the spec's tables"
 )]
 pub enum Event<'a> {
     /// A command was rejected. With [`ErrorCode::ChannelEndpointError`], `correlation_id` holds the

@@ -90,12 +90,12 @@ impl DataHeader {
             | FrameType::Resolution
             | FrameType::ResponseSetup => {
                 return Err(Invalid::because(
-                    "a data datagram holds data and padding frames only",
+                    "a data datagram must hold data and padding frames only",
                 ));
             }
         };
         let Some(header) = frame.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a data frame has at least 32 bytes"));
+            return Err(Invalid::because("a data frame must have at least 32 bytes"));
         };
         Ok(Self {
             frame_length: base.frame_length,
@@ -119,12 +119,12 @@ impl DataHeader {
             && !(FRAME_ALIGNMENT..=TERM_MAX_LENGTH).contains(&self.frame_length)
         {
             return Err(Invalid::because(
-                "a data frame's length is 0 or from 32 to 1073741824",
+                "a data frame's length must be 0 or from 32 to 1073741824",
             ));
         }
         if !is_frame_offset(self.term_offset, TERM_MAX_LENGTH) {
             return Err(Invalid::because(
-                "a data frame starts at a multiple of 32 inside the term",
+                "a data frame must start at a multiple of 32 inside the term",
             ));
         }
         let header = out
@@ -243,7 +243,7 @@ impl<'a> DataDatagram<'a> {
         let header = DataHeader::decode(packet)?;
         if !packet.len().is_multiple_of(DATA_HEADER_LENGTH) {
             return Err(Invalid::because(
-                "a data datagram's length is a multiple of 32",
+                "a data datagram's length must be a multiple of 32",
             ));
         }
         Ok(Self {
@@ -299,7 +299,7 @@ impl<'a> DataDatagram<'a> {
         let term_offset = self.header.term_offset;
         if !is_frame_offset(term_offset, term_length) {
             return Err(Invalid::because(
-                "a data datagram starts at a multiple of 32 inside the term",
+                "a data datagram must start at a multiple of 32 inside the term",
             ));
         }
         if self.is_heartbeat() {
@@ -335,7 +335,7 @@ impl<'a> DataDatagram<'a> {
         }
         if at > self.bytes.len() && !ends_in_padding {
             return Err(Invalid::because(
-                "the last data frame ends inside its datagram",
+                "the last data frame must end inside its datagram",
             ));
         }
         Ok(TermSpan {
@@ -370,11 +370,13 @@ fn is_like(frame: &[u8], other: &[u8], term_offset: i32) -> bool {
 #[inline]
 fn place(header: &DataHeader, expected: i32, term_length: i32) -> Result<(usize, i32), Invalid> {
     if header.frame_length < FRAME_ALIGNMENT {
-        return Err(Invalid::because("a data frame's length is at least 32"));
+        return Err(Invalid::because(
+            "a data frame's length must be at least 32",
+        ));
     }
     if header.term_offset != expected {
         return Err(Invalid::because(
-            "a data frame lies where the one before it ended",
+            "a data frame must start where the previous one ended",
         ));
     }
     let end = aligned(header.frame_length)
@@ -383,7 +385,7 @@ fn place(header: &DataHeader, expected: i32, term_length: i32) -> Result<(usize,
         Some((length, end)) if end <= term_length => {
             Ok((usize::try_from(length).unwrap_or(usize::MAX), end))
         }
-        _ => Err(Invalid::because("a data frame ends inside its term")),
+        _ => Err(Invalid::because("a data frame must end inside its term")),
     }
 }
 

@@ -70,7 +70,9 @@ impl<'a> ErrorFrame<'a> {
     pub(super) fn from_packet(base: BaseHeader, packet: &'a [u8]) -> Result<Self, Invalid> {
         let Some((header, rest)) = packet.split_first_chunk::<{ ErrorFrame::HEADER_LENGTH }>()
         else {
-            return Err(Invalid::because("an error frame has at least 40 bytes"));
+            return Err(Invalid::because(
+                "an error frame must have at least 40 bytes",
+            ));
         };
         base.within(packet)?;
         let text = usize::try_from(i32_at::<ERROR_LENGTH, _>(header))
@@ -78,11 +80,11 @@ impl<'a> ErrorFrame<'a> {
             .filter(|&length| length <= MAX_ERROR_TEXT_LENGTH)
             .and_then(|length| rest.get(..length))
             .ok_or(Invalid::because(
-                "an error text has 0 to 1023 bytes, all of them in the packet",
+                "an error text must have 0 to 1023 bytes, all of them in the packet",
             ))?;
         let needed = Self::HEADER_LENGTH.saturating_add(text.len());
         if usize::try_from(base.frame_length).is_ok_and(|length| length < needed) {
-            return Err(Invalid::because("an error text ends inside its frame"));
+            return Err(Invalid::because("an error text must end inside its frame"));
         }
         Ok(Self {
             session_id: i32_at::<SESSION_ID, _>(header),
@@ -101,13 +103,17 @@ impl<'a> ErrorFrame<'a> {
     /// Fails if `out` is too short or the text is longer than 1023 bytes.
     pub fn encode(&self, out: &mut [u8]) -> Result<usize, Invalid> {
         if self.text.len() > MAX_ERROR_TEXT_LENGTH {
-            return Err(Invalid::because("an error text has at most 1023 bytes"));
+            return Err(Invalid::because(
+                "an error text must have at most 1023 bytes",
+            ));
         }
         let length = Self::HEADER_LENGTH.saturating_add(self.text.len());
         let (Ok(frame_length), Ok(error_length)) =
             (i32::try_from(length), i32::try_from(self.text.len()))
         else {
-            return Err(Invalid::because("an error text has at most 1023 bytes"));
+            return Err(Invalid::because(
+                "an error text must have at most 1023 bytes",
+            ));
         };
         let (header, rest) = out
             .split_first_chunk_mut::<{ ErrorFrame::HEADER_LENGTH }>()

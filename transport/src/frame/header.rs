@@ -125,17 +125,17 @@ impl BaseHeader {
     #[inline]
     pub fn decode(packet: &[u8]) -> Result<Self, Invalid> {
         let Some(head) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a packet has at least 8 bytes"));
+            return Err(Invalid::because("a packet must have at least 8 bytes"));
         };
         if i8_at::<VERSION, _>(head) != FRAME_VERSION {
-            return Err(Invalid::because("the frame version is 0"));
+            return Err(Invalid::because("the frame version must be 0"));
         }
         let frame_length = i32_at::<FRAME_LENGTH, _>(head);
         if frame_length < 0 {
-            return Err(Invalid::because("a frame length is not negative"));
+            return Err(Invalid::because("a frame length must not be negative"));
         }
         let Some(frame_type) = FrameType::from_id(i16_at::<TYPE, _>(head)) else {
-            return Err(Invalid::because("the frame type is none of those in use"));
+            return Err(Invalid::because("the frame type is unknown"));
         };
         Ok(Self {
             frame_length,
@@ -150,7 +150,7 @@ impl BaseHeader {
         if base.frame_type == wanted {
             Ok(base)
         } else {
-            Err(Invalid::because("the frame is of another type"))
+            Err(Invalid::because("the frame has an unexpected type"))
         }
     }
 
@@ -169,7 +169,7 @@ impl BaseHeader {
         match usize::try_from(self.frame_length) {
             Ok(length) if length <= packet.len() => Ok(()),
             _ => Err(Invalid::because(
-                "a frame does not claim more bytes than its packet has",
+                "a frame must not be longer than its packet",
             )),
         }
     }

@@ -59,7 +59,7 @@ impl Nak {
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a NAK has at least 28 bytes"));
+            return Err(Invalid::because("a NAK must have at least 28 bytes"));
         };
         base.within(packet)?;
         Ok(Self {
@@ -79,15 +79,15 @@ impl Nak {
     pub fn check(&self, term_length: i32) -> Result<(), Invalid> {
         if !is_frame_offset(self.term_offset, term_length) {
             return Err(Invalid::because(
-                "a NAK starts at a multiple of 32 inside the term",
+                "a NAK must start at a multiple of 32 inside the term",
             ));
         }
         if self.length < 0 {
-            return Err(Invalid::because("a NAK's length is not negative"));
+            return Err(Invalid::because("a NAK's length must not be negative"));
         }
         match self.term_offset.checked_add(self.length) {
             Some(end) if end <= term_length => Ok(()),
-            _ => Err(Invalid::because("a NAK does not reach beyond the term")),
+            _ => Err(Invalid::because("a NAK must not reach beyond the term")),
         }
     }
 

@@ -69,14 +69,16 @@ impl<'a> Resolution<'a> {
 
     pub(super) fn from_packet(base: BaseHeader, packet: &'a [u8]) -> Result<Self, Invalid> {
         if packet.len() < Self::MIN_LENGTH {
-            return Err(Invalid::because("a resolution frame has at least 22 bytes"));
+            return Err(Invalid::because(
+                "a resolution frame must have at least 22 bytes",
+            ));
         }
         base.within(packet)?;
         let end = usize::try_from(base.frame_length).unwrap_or(0);
         match packet.get(Self::HEADER_LENGTH..end) {
             Some(entries) => Ok(Self { entries }),
             None => Err(Invalid::because(
-                "a resolution frame's length covers its header",
+                "a resolution frame's length must cover its header",
             )),
         }
     }
@@ -124,7 +126,7 @@ impl ResolutionEntry<'_> {
     fn put(&self, out: &mut [u8]) -> Result<(), Invalid> {
         if self.name.len() > MAX_NAME_LENGTH {
             return Err(Invalid::because(
-                "a resolution entry's name has at most 512 bytes",
+                "a resolution entry's name must have at most 512 bytes",
             ));
         }
         let name_length = i16::try_from(self.name.len()).unwrap_or(i16::MAX);
@@ -186,8 +188,9 @@ pub struct Entries<'a> {
 
 impl<'a> Entries<'a> {
     fn read(rest: &'a [u8]) -> Result<(ResolutionEntry<'a>, &'a [u8]), EntryFault> {
-        const TRUNCATED: EntryFault =
-            EntryFault::Invalid(Invalid::because("a resolution entry ends inside its frame"));
+        const TRUNCATED: EntryFault = EntryFault::Invalid(Invalid::because(
+            "a resolution entry must end inside its frame",
+        ));
         let fixed = rest.first_chunk::<ENTRY_HEADER_V4>().ok_or(TRUNCATED)?;
         let (address, name_length, header_length) = match i8_at::<RES_TYPE, _>(fixed) {
             TYPE_NAME_TO_IP4 => {
@@ -211,7 +214,7 @@ impl<'a> Entries<'a> {
         };
         let Ok(name_length) = usize::try_from(name_length) else {
             return Err(EntryFault::Invalid(Invalid::because(
-                "a resolution entry's name length is not negative",
+                "a resolution entry's name length must not be negative",
             )));
         };
         let name = rest
@@ -289,11 +292,11 @@ impl<'a> ResolutionWriter<'a> {
     pub fn finish(self) -> Result<usize, Invalid> {
         if self.length == Resolution::HEADER_LENGTH {
             return Err(Invalid::because(
-                "a resolution frame has at least one entry",
+                "a resolution frame must have at least one entry",
             ));
         }
         let Ok(frame_length) = i32::try_from(self.length) else {
-            return Err(Invalid::because("a resolution frame fits a datagram"));
+            return Err(Invalid::because("a resolution frame must fit a datagram"));
         };
         let header = self
             .out

@@ -51,7 +51,9 @@ impl ResponseSetup {
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a response setup has at least 20 bytes"));
+            return Err(Invalid::because(
+                "a response setup must have at least 20 bytes",
+            ));
         };
         base.within(packet)?;
         Ok(Self {

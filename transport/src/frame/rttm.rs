@@ -81,7 +81,7 @@ impl Rttm {
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
             return Err(Invalid::because(
-                "a round-trip measurement has at least 40 bytes",
+                "a round-trip measurement must have at least 40 bytes",
             ));
         };
         base.within(packet)?;

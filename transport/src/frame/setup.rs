@@ -97,7 +97,7 @@ impl Setup {
     /// packet, because secure transports announce a larger one (03 §1.11.2 rule 1).
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a SETUP has at least 40 bytes"));
+            return Err(Invalid::because("a SETUP must have at least 40 bytes"));
         };
         let setup = Self {
             flags: base.flags,
@@ -122,18 +122,18 @@ impl Setup {
     pub fn check(&self) -> Result<(), Invalid> {
         if !is_term_length(self.term_length) {
             return Err(Invalid::because(
-                "a SETUP's term length is a power of two from 65536 to 1073741824",
+                "a SETUP's term length must be a power of two from 65536 to 1073741824",
             ));
         }
         if !is_frame_offset(self.term_offset, self.term_length) {
             return Err(Invalid::because(
-                "a SETUP's term offset is a multiple of 32 inside the term",
+                "a SETUP's term offset must be a multiple of 32 inside the term",
             ));
         }
         let fits = (MIN_SETUP_MTU_LENGTH..=MAX_UDP_PAYLOAD_LENGTH).contains(&self.mtu_length);
         if !fits || self.mtu_length % FRAME_ALIGNMENT != 0 {
             return Err(Invalid::because(
-                "a SETUP's MTU is a multiple of 32 from 32 to 65504",
+                "a SETUP's MTU must be a multiple of 32 from 32 to 65504",
             ));
         }
         Ok(())

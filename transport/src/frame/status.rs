@@ -110,7 +110,9 @@ impl StatusMessage {
 
     pub(super) fn from_packet(base: BaseHeader, packet: &[u8]) -> Result<Self, Invalid> {
         let Some(frame) = packet.first_chunk::<{ Self::LENGTH }>() else {
-            return Err(Invalid::because("a status message has at least 36 bytes"));
+            return Err(Invalid::because(
+                "a status message must have at least 36 bytes",
+            ));
         };
         base.within(packet)?;
         let group_tag = match (
@@ -145,12 +147,12 @@ impl StatusMessage {
         let term_length = term_length.unwrap_or(TERM_MAX_LENGTH);
         if !is_frame_offset(self.consumption_term_offset, term_length) {
             return Err(Invalid::because(
-                "a status message's offset is a multiple of 32 inside the term",
+                "a status message's offset must be a multiple of 32 inside the term",
             ));
         }
         if self.receiver_window < 0 || self.receiver_window > term_length / 2 {
             return Err(Invalid::because(
-                "a status message's window is from 0 to half the term length",
+                "a status message's window must be from 0 to half the term length",
             ));
         }
         Ok(())
@@ -181,7 +183,7 @@ impl StatusMessage {
                 Ok(Self::LENGTH_WITH_GROUP_TAG)
             }
             GroupTag::OddLength => Err(Invalid::because(
-                "a status message is written with 36 or 44 bytes",
+                "a status message must be written with 36 or 44 bytes",
             )),
         }
     }

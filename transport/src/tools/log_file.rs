@@ -3,7 +3,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "terms are read from the file: looking at the holes of a mapping would fill them, and with them /dev/shm"
+    reason = "terms are read from the file, because reading the holes of a mapping would allocate them in /dev/shm"
 )]
 
 use std::{
@@ -52,13 +52,13 @@ impl LogFile {
     /// Fails on an I/O error, or if the file is not a valid log buffer.
     pub fn open(path: &Path) -> io::Result<Self> {
         let refused = |fault: &str| {
-            let needed =
-                "needed is a log buffer, from publications/ or images/ in a driver's directory";
-            io::Error::new(io::ErrorKind::InvalidData, format!("{fault}; {needed}"))
+            let expected =
+                "expected a log buffer from publications/ or images/ in a driver's directory";
+            io::Error::new(io::ErrorKind::InvalidData, format!("{fault}; {expected}"))
         };
         let found = fs::metadata(path)?;
         if !found.is_file() || found.len() == 0 {
-            return Err(refused("it is empty, or no file"));
+            return Err(refused("the path is an empty file or not a regular file"));
         }
         let region = RegionMapper::of_files_to_read().open(path)?;
         let log = LogBuffer::attach(region).map_err(|error| refused(&error.to_string()))?;

@@ -35,7 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 #[non_exhaustive]
 pub enum StatError {
     /// The directory has no driver, or the driver is still starting.
-    #[error("{}: {found}; needed is the directory of a driver that has started", path.display())]
+    #[error("{}: {found}; expected the directory of a driver that has started", path.display())]
     NoDriver {
         /// The path of the CnC file.
         path: PathBuf,

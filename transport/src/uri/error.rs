@@ -29,7 +29,7 @@ pub enum UriError {
     },
     /// A key or value cannot be represented in a channel URI.
     #[error(
-        "{key}={value} can't be written in a channel: neither may be empty or hold '|', nor a key '='"
+        "{key}={value} is not valid in a channel: keys and values must be non-empty and must not contain '|' or NUL, and keys must not contain '='"
     )]
     Unwritable {
         /// The parameter key.
@@ -62,13 +62,13 @@ pub enum UriError {
         uri: String,
     },
     /// The channel tag is not a decimal number, or is −1.
-    #[error("could not parse channel tag string: {value}: a tag is a decimal number other than -1")]
+    #[error("could not parse channel tag string: {value}: expected a decimal number other than -1")]
     ChannelTag {
         /// The rejected tag.
         value: String,
     },
     /// The entity tag is not a decimal number, or is −1.
-    #[error("Entity tag invalid: {value}: a tag is a decimal number other than -1")]
+    #[error("Entity tag invalid: {value}: expected a decimal number other than -1")]
     EntityTag {
         /// The rejected tag.
         value: String,
@@ -118,7 +118,9 @@ pub enum UriError {
         allowed: &'static str,
     },
     /// `nak-delay` is not a valid duration.
-    #[error("nak-delay is not parseable: {value}: digits and s, ms, us or ns")]
+    #[error(
+        "nak-delay is not parseable: {value}: expected an integer with an optional unit s, ms, us or ns"
+    )]
     NakDelay {
         /// The rejected value.
         value: String,
@@ -285,7 +287,7 @@ pub enum UriError {
         options: String,
     },
     /// `cc` names an unknown strategy.
-    #[error("cc={value}: congestion control is static or cubic")]
+    #[error("cc={value}: congestion control must be static or cubic")]
     CongestionControl {
         /// The rejected value.
         value: String,

@@ -169,7 +169,8 @@ impl ChannelUri {
                         .get(..MAX_URI_LENGTH.min(bytes.len()))
                         .unwrap_or_default(),
                 );
-                Err(Source { text: &lossy }.refuse("a channel is UTF-8", fault.valid_up_to()))
+                Err(Source { text: &lossy }
+                    .refuse("channel is not valid UTF-8", fault.valid_up_to()))
             }
         }
     }
@@ -186,8 +187,8 @@ impl ChannelUri {
             let is_last = end == source.text.len();
             let Some((key, value)) = param.split_once('=') else {
                 let rule = match (param.is_empty(), is_last) {
-                    (true, true) => "no more input found, a parameter follows '|'",
-                    (false, true) => "no more input found, a key is followed by '='",
+                    (true, true) => "no more input found, expected a parameter after '|'",
+                    (false, true) => "no more input found, expected '=' after the key",
                     (_, false) => "invalid end of key",
                 };
                 return Err(source.refuse(rule, end));

@@ -58,17 +58,17 @@ impl InterfaceSpec {
         };
         let (name, after) = named
             .split_once('}')
-            .ok_or_else(|| refuse("a name is written {name} or {name}:port"))?;
+            .ok_or_else(|| refuse("expected {name} or {name}:port"))?;
         if name.is_empty() || name.len() > MAX_NAME_LENGTH {
-            return Err(refuse("a name has 1 to 15 characters"));
+            return Err(refuse("the name must have 1 to 15 characters"));
         }
         let port = match (after.is_empty(), after.strip_prefix(':')) {
             (true, _) => 0,
             (false, Some(port)) if !port.is_empty() && port.len() <= MAX_NAMED_PORT_LENGTH => {
                 parse_port(port)?
             }
-            (false, Some(_)) => return Err(refuse("a port has 1 to 5 digits")),
-            (false, None) => return Err(refuse("a name is written {name} or {name}:port")),
+            (false, Some(_)) => return Err(refuse("the port must have 1 to 5 digits")),
+            (false, None) => return Err(refuse("expected {name} or {name}:port")),
         };
         Ok(Self {
             text: text.to_owned(),
@@ -102,7 +102,7 @@ impl InterfaceSpec {
         let prefix_length = match prefix {
             None => None,
             Some(prefix) if prefix.is_empty() || prefix.len() > MAX_PREFIX_LENGTH => {
-                return Err(refuse("a subnet prefix has 1 to 6 characters"));
+                return Err(refuse("the prefix must have 1 to 6 characters"));
             }
             Some(prefix) => {
                 let bits = parse_integer(prefix)
@@ -110,7 +110,7 @@ impl InterfaceSpec {
                     .and_then(|bits| u8::try_from(bits).ok());
                 let bits = bits.filter(|&bits| bits <= longest);
                 Some(bits.ok_or_else(|| {
-                    refuse("a prefix length is at most 32 for IPv4, 128 for IPv6")
+                    refuse("the prefix must be at most 32 for IPv4, 128 for IPv6")
                 })?)
             }
         };

@@ -6,8 +6,8 @@ use super::grammar::{ChannelUri, Media};
 use super::keys;
 use super::quantity::{NumberFault, parse_duration_ns, parse_integer, parse_size};
 
-const SIZE: &str = "digits and k, m or g";
-const DURATION: &str = "digits and s, ms, us or ns";
+const SIZE: &str = "expected an integer with an optional suffix k, m or g";
+const DURATION: &str = "expected an integer with an optional unit s, ms, us or ns";
 
 /// The `control-mode` parameter, which determines how a channel's destinations are managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

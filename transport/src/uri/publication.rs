@@ -145,7 +145,7 @@ pub struct InitialPosition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "four switches of Aeron's that have nothing to do with each other"
+    reason = "four independent Aeron options"
 )]
 pub struct PublicationParams {
     /// The requested session id, if any.

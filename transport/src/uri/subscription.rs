@@ -11,7 +11,7 @@ use super::publication::UntetheredTimeouts;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "four settings of Aeron's that have nothing to do with each other"
+    reason = "four independent Aeron settings"
 )]
 pub struct SubscriptionDefaults {
     /// Whether lost data is retransmitted (`AERON_RELIABLE_STREAM`).
@@ -48,7 +48,7 @@ impl Default for SubscriptionDefaults {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "five switches of Aeron's that have nothing to do with each other"
+    reason = "five independent Aeron options"
 )]
 pub struct SubscriptionParams {
     /// Whether gaps are recovered by retransmission. Otherwise, they are filled with padding.

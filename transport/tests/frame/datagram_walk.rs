@@ -78,7 +78,7 @@ fn a_heartbeat_proposes_its_own_position() {
     longer.extend_from_slice(&[0; 32]);
     assert_eq!(
         walk(&longer).unwrap_err().rule(),
-        "a data frame's length is at least 32"
+        "a data frame's length must be at least 32"
     );
 }
 

@@ -17,14 +17,14 @@ fn any_packet_has_eight_bytes_version_zero_a_known_type_and_no_negative_length()
     assert!(Frame::decode(&nak).is_ok());
     assert_eq!(
         Frame::decode(&nak[..7]).unwrap_err().rule(),
-        "a packet has at least 8 bytes"
+        "a packet must have at least 8 bytes"
     );
     assert_eq!(
         Frame::decode(&patched(&nak, 4, &[1])).unwrap_err().rule(),
-        "the frame version is 0"
+        "the frame version must be 0"
     );
     let negative = Frame::decode(&patched(&nak, 0, &[0xFF; 4])).unwrap_err();
-    assert_eq!(negative.to_string(), "a frame length is not negative");
+    assert_eq!(negative.to_string(), "a frame length must not be negative");
     for reserved in [0x08_i16, 0x09, 0x0A, 0x0C, -1] {
         assert!(
             Frame::decode(&patched(&nak, 6, &reserved.to_le_bytes())).is_err(),
@@ -232,7 +232,7 @@ fn an_error_text_has_at_most_1023_bytes_and_ends_in_its_frame() {
     let shorter_frame = patched(&bytes, 0, &45_i32.to_le_bytes());
     assert_eq!(
         ErrorFrame::decode(&shorter_frame).unwrap_err().rule(),
-        "an error text ends inside its frame"
+        "an error text must end inside its frame"
     );
     let inside = ErrorFrame::decode(&bytes).unwrap();
     assert_eq!((inside.text, inside.group_tag), (&b"reason"[..], None));

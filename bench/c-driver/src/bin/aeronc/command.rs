@@ -61,7 +61,7 @@ impl Command {
                     let (near, far) = value.split_once(',').ok_or("cores=A,B")?;
                     command.cores = Some([near.parse()?, far.parse()?]);
                 }
-                _ => return Err(format!("there is no {key}").into()),
+                _ => return Err(format!("unknown key {key}").into()),
             }
         }
         Ok(command)
@@ -88,7 +88,7 @@ impl Command {
     pub(crate) fn pin(&self, which: usize) -> Result<(), Failure> {
         match self.cores {
             Some(cores) if !core_affinity::set_for_current(CoreId { id: cores[which] }) => {
-                Err(format!("core {} can't be had", cores[which]).into())
+                Err(format!("cannot pin to core {}", cores[which]).into())
             }
             _ => Ok(()),
         }
@@ -103,6 +103,6 @@ fn sizes(text: &str) -> Result<(usize, usize), Failure> {
     if (16..=most).contains(&least) {
         Ok((least, most))
     } else {
-        Err("size is B or MIN..MAX, from 16 on".into())
+        Err("size must be B or MIN..MAX, and at least 16".into())
     }
 }

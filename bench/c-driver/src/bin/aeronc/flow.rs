@@ -79,7 +79,7 @@ fn take(
             bytes += message.len() as u64;
         })?;
         if !is_ordered {
-            return Err(format!("something else came before message {next}").into());
+            return Err(format!("another message arrived before message {next}").into());
         }
         let elapsed = start.elapsed();
         match steady {

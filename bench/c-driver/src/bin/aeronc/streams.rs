@@ -62,7 +62,7 @@ fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, F
         }
         thread::sleep(LOOK_AGAIN);
     }
-    Err(format!("no {what} within {TIMEOUT:?}").into())
+    Err(format!("timed out after {TIMEOUT:?} waiting for {what}").into())
 }
 
 /// Offers a message. Returns `false` if the offer can be retried, and an error if it cannot.
