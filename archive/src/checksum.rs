@@ -2,17 +2,17 @@
 
 use taranis_runtime::config::Setting;
 
-/// A checksum that Aeron's archive knows, with the start value and the finish of `java.util.zip`.
+/// A checksum algorithm that Aeron's archive supports. The results match those of `java.util.zip`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checksum {
-    /// The polynomial of zlib.
+    /// CRC-32, with the polynomial that zlib uses.
     Crc32,
-    /// Castagnoli's polynomial, which processors have an instruction for.
+    /// CRC-32C, with the Castagnoli polynomial, which CPUs support in hardware.
     Crc32c,
 }
 
 impl Checksum {
-    /// The checksum of bytes, as the signed number that Aeron stores.
+    /// Returns the checksum of `bytes` as the signed integer that Aeron stores.
     pub fn of(self, bytes: &[u8]) -> i32 {
         match self {
             Self::Crc32 => crc32fast::hash(bytes).cast_signed(),
@@ -21,7 +21,7 @@ impl Checksum {
     }
 }
 
-/// The names that Aeron's tools accept: `CRC-32`, `CRC-32C`, and the names of its classes (07 §10).
+/// Accepts the same names as Aeron's tools: `CRC-32`, `CRC-32C` and the Java class names (07 §10).
 impl Setting for Checksum {
     fn parse(text: &str) -> Option<Self> {
         match text {
@@ -48,7 +48,7 @@ impl Setting for Checksum {
 mod tests {
     use super::*;
 
-    /// The check values of the catalogue of CRC algorithms.
+    /// Compares with the standard check values from the catalogue of CRC algorithms.
     #[test]
     fn checksums_are_those_of_the_standards() {
         assert_eq!(

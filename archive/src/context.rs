@@ -16,63 +16,72 @@ use crate::{
 };
 
 settings! {
-    /// What an archive may choose for what it keeps on disk.
+    /// The archive's storage settings.
     pub struct Context {
-        /// Directory of the catalog, the segment files and the mark file.
+        /// The directory for the catalog, the segment files and the mark file.
         pub dir: PathBuf = "aeron-archive", env "AERON_ARCHIVE_DIR", allowed "a path";
-        /// Length of the segment files of new recordings; one with longer terms has files of a term's length.
+        /// The segment file length for new recordings. If a stream's term length is greater, that
+        /// is used instead.
         pub segment_file_length: Bytes = "128m", env "AERON_ARCHIVE_SEGMENT_FILE_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two()
                 && (SEGMENT_LENGTH_MIN.into()..=SEGMENT_LENGTH_MAX.into()).contains(&v.0);
-        /// Most bytes of one buffered write, and of one read of a replay.
+        /// The maximum length of one buffered write, and of one file read of a replay.
         pub file_io_max_length: Bytes = "1m", env "AERON_ARCHIVE_FILE_IO_MAX_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two()
                 && (65_536..=1 << 30).contains(&v.0);
-        /// When recorded bytes count as recorded: 0 when the system has taken them, 1 and 2 when they survive a power cut.
+        /// When data counts as recorded: at level 0 once the kernel has accepted the write, and at
+        /// levels 1 and 2 once it has been synced to disk (fsync).
         pub file_sync_level: u32 = "0", env "AERON_ARCHIVE_FILE_SYNC_LEVEL",
             allowed "0, 1 or 2" if |v: &u32| *v <= 2;
-        /// The same for entries of the catalog.
+        /// When a catalog write is complete: at level 0 once the kernel has accepted it, and at
+        /// levels 1 and 2 once it has been synced to disk (fsync).
         pub catalog_file_sync_level: u32 = "0", env "AERON_ARCHIVE_CATALOG_FILE_SYNC_LEVEL",
             allowed "0, 1 or 2, at least file_sync_level" if |v: &u32| *v <= 2;
-        /// Length of a new catalog; it grows by itself.
+        /// The initial length of the catalog file, which grows automatically.
         pub catalog_capacity: Bytes = "1m", env "AERON_ARCHIVE_CATALOG_CAPACITY",
             allowed "32 to 2147483647" if |v: &Bytes| (CAPACITY_MIN..=CAPACITY_MAX).contains(&v.0);
-        /// Checksum that replaces the session id of recorded frames and covers catalog entries.
+        /// The checksum for catalog entries and recorded frames. In a frame it replaces the session
+        /// id.
         pub record_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_RECORD_CHECKSUM",
             allowed "CRC-32, CRC-32C, or nothing for none";
-        /// Checksum that every replayed frame is checked against; a recording without it can't be replayed.
+        /// The checksum with which every replayed frame is verified. A recording made without it
+        /// cannot be replayed.
         pub replay_checksum: Option<Checksum> = "", env "AERON_ARCHIVE_REPLAY_CHECKSUM",
             allowed "CRC-32, CRC-32C, or nothing for none";
-        /// How recorded bytes travel: through the page cache, or past it into allocated segment files.
+        /// Whether recordings are written through the page cache (`buffered`), or with direct I/O
+        /// into preallocated segment files (`direct`).
         pub write_mode: WriteMode = "buffered", env "TARANIS_ARCHIVE_WRITE_MODE",
             allowed "buffered or direct";
-        /// Whether streams with `alias=snapshot` go past the page cache whatever `write_mode` says, where the file system can do that. They are long
-        /// and not read again soon, and who fills that much memory holds up the log beside them.
+        /// Whether streams with `alias=snapshot` use direct I/O regardless of `write_mode`, if the
+        /// file system supports it. Snapshots are large and not read again soon, and filling the
+        /// page cache with them would stall the recording of the log.
         pub direct_snapshots: bool = "true", env "TARANIS_ARCHIVE_DIRECT_SNAPSHOTS", allowed "true or false";
-        /// How many of a recording's last segment files a power cut may take bytes of at level 0. With 1 a full one is synced before the next is begun.
+        /// How many of a recording's last segment files may lose data in a power failure at sync
+        /// level 0. With 1, a full segment is synced before the next one is written.
         pub unsynced_segments: usize = "16", env "TARANIS_ARCHIVE_UNSYNCED_SEGMENTS",
             allowed "1 to 16" if |count: &usize| (1..=crate::recorder::UNSYNCED_SEGMENTS).contains(count);
-        /// What to do at start with a last frame that may be torn and that nothing proves whole.
+        /// What to do at startup with a recording's last frame if it may be torn and nothing proves
+        /// that it is intact.
         pub torn_tail: TornTail = "refuse", env "TARANIS_ARCHIVE_TORN_TAIL",
             allowed "refuse (do not start, as Aeron's archive) or cut (off that frame)";
     }
 }
 
-/// How recorded bytes travel.
+/// The way in which recorded data is written to segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteMode {
-    /// Through the page cache.
+    /// Writes go through the page cache.
     Buffered,
-    /// `O_DIRECT`, from the pages of the term buffer where they are whole.
+    /// Writes use `O_DIRECT`. Whole pages are written straight from the term buffer.
     Direct,
 }
 
-/// What becomes of a last frame that may be torn (07 §9).
+/// The policy for a recording's last frame if it may be torn (07 §9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TornTail {
-    /// The archive does not start: somebody has to look at it.
+    /// The archive refuses to start, so that an operator can inspect the frame.
     Refuse,
-    /// It is cut off.
+    /// The frame is cut off.
     Cut,
 }
 
@@ -113,7 +122,7 @@ impl Setting for TornTail {
 }
 
 impl WriteMode {
-    /// How the files are opened.
+    /// Returns the access mode with which segment files are opened.
     pub fn access(self) -> FileAccess {
         match self {
             Self::Buffered => FileAccess::Buffered,
@@ -123,7 +132,7 @@ impl WriteMode {
 }
 
 impl Context {
-    /// All contradictions between settings; none where it is empty.
+    /// Returns all conflicts between settings. The result is empty if there are none.
     pub fn check(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         if self.catalog_file_sync_level < self.file_sync_level {
@@ -135,17 +144,18 @@ impl Context {
         errors
     }
 
-    /// Whether a stream on that channel is a snapshot that had better go past the page cache, as others don't.
+    /// Returns whether a channel is a snapshot that should use direct I/O although `write_mode` is
+    /// buffered.
     pub(crate) fn prefers_direct(&self, channel: &str) -> bool {
         self.direct_snapshots && self.write_mode == WriteMode::Buffered && is_snapshot(channel)
     }
 
-    /// When a write of recorded bytes is complete.
+    /// Returns the durability that a write of recorded data must reach to be complete.
     pub fn durability(&self) -> Durability {
         durability(self.file_sync_level)
     }
 
-    /// When a write of a catalog entry is complete.
+    /// Returns the durability that a write to the catalog must reach to be complete.
     pub fn catalog_durability(&self) -> Durability {
         durability(self.catalog_file_sync_level)
     }
@@ -169,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// 07 §12
+    /// The defaults are Aeron's, and each can be parsed back (07 §12).
     #[test]
     fn defaults_are_aerons_and_can_be_read_back() {
         let mut context = Context::default();
@@ -182,7 +192,7 @@ mod tests {
         assert_eq!(context.durability(), Durability::Taken);
     }
 
-    /// 07 §2 step 1
+    /// The catalog's sync level must be at least that of the segment files (07 §2 step 1).
     #[test]
     fn a_catalog_less_safe_than_its_segments_is_refused() {
         let mut context = Context::default();

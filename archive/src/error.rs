@@ -1,47 +1,49 @@
 //! The error codes of the control protocol (06 §4).
 
-/// Why a request was refused: the relevant id of a control response whose code is `Error`.
+/// The reason why the archive rejected a request. It is the relevant id of a control response with
+/// the code `Error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ErrorCode {
-    /// Anything that has no code of its own.
+    /// An error that has no specific code.
     Generic = 0,
-    /// The session is listing recordings already.
+    /// The session already has a listing in progress.
     ActiveListing = 1,
-    /// The recording is being recorded, or replayed where that is what is in the way.
+    /// The recording is active, or a replay of it prevents the operation.
     ActiveRecording = 2,
-    /// A stream and channel are being recorded already.
+    /// The channel and stream are already being recorded.
     ActiveSubscription = 3,
-    /// Nothing is recorded from that stream and channel.
+    /// There is no matching recording subscription.
     UnknownSubscription = 4,
     /// There is no such recording.
     UnknownRecording = 5,
-    /// There is no such replay; never sent.
+    /// There is no such replay. The archive never sends this code.
     UnknownReplay = 6,
-    /// As many replays as there may be are active.
+    /// The maximum number of concurrent replays has been reached.
     MaxReplays = 7,
-    /// As many recordings as there may be are active.
+    /// The maximum number of concurrent recordings has been reached.
     MaxRecordings = 8,
-    /// The stream does not go on where the recording stopped, or has another shape.
+    /// The image does not start at the recording's stop position, or has a different initial term
+    /// id, term length or MTU.
     InvalidExtension = 9,
-    /// Who asked did not prove who it is.
+    /// The client failed to authenticate.
     AuthenticationRejected = 10,
-    /// The disk is full, or nearly.
+    /// The disk is full, or its free space is below the threshold.
     StorageSpace = 11,
     /// There is no such replication.
     UnknownReplication = 12,
-    /// Who asked may not do that.
+    /// The client is not authorised to make this request.
     UnauthorisedAction = 13,
-    /// The archive to replicate from can't be reached.
+    /// The source archive of a replication cannot be reached.
     ReplicationConnectionFailure = 14,
-    /// There is nothing in the recording to replay.
+    /// The recording has no data to replay.
     EmptyRecording = 15,
-    /// A position that is outside the recording, or no frame's.
+    /// A position is outside the recording, or is not the start of a frame.
     InvalidPosition = 16,
 }
 
 impl ErrorCode {
-    /// Every code, in order.
+    /// All error codes, in numeric order.
     pub const ALL: [Self; 17] = [
         Self::Generic,
         Self::ActiveListing,
@@ -62,19 +64,19 @@ impl ErrorCode {
         Self::InvalidPosition,
     ];
 
-    /// The code of a relevant id; `None` for one that this version does not know.
+    /// Returns the code for a response's relevant id, or `None` if this version does not know it.
     pub fn of(relevant_id: i64) -> Option<Self> {
         let known = Self::ALL;
         let code = usize::try_from(relevant_id).ok()?;
         known.get(code).copied()
     }
 
-    /// The relevant id.
+    /// Returns the relevant id that represents this code in a response.
     pub const fn relevant_id(self) -> i64 {
         self as i64
     }
 
-    /// Aeron's name of the code.
+    /// Returns Aeron's name for this code.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Generic => "GENERIC",
@@ -102,7 +104,7 @@ impl ErrorCode {
 mod tests {
     use super::*;
 
-    /// 06 §4
+    /// Every error code converts to its relevant id and back (06 §4).
     #[test]
     fn codes_and_relevant_ids_go_there_and_back() {
         for (id, code) in (0..).zip(ErrorCode::ALL) {

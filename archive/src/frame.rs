@@ -3,7 +3,7 @@
 
 use taranis_transport::log::frame::{HEADER_LENGTH, TYPE_PAD};
 
-/// Length of the header in bytes.
+/// The length of a frame header in bytes.
 pub(crate) const HEADER: usize = HEADER_LENGTH as usize;
 
 const LENGTH: usize = 0;
@@ -14,10 +14,10 @@ const SESSION_ID: usize = 12;
 const STREAM_ID: usize = 16;
 const TERM_ID: usize = 20;
 
-/// What a header says.
+/// The fields of a frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
-    /// With the header, not aligned; 0 or less where there is no frame.
+    /// The unaligned frame length, including the header. It is 0 or negative if there is no frame.
     pub(crate) length: i32,
     pub(crate) flags: u8,
     pub(crate) is_padding: bool,
@@ -28,7 +28,7 @@ pub(crate) struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// The header at the start of `frame`; `None` where that is shorter than one.
+    /// Reads the header at the start of `frame`, or returns `None` if the slice is too short.
     pub(crate) fn read(frame: &[u8]) -> Option<Self> {
         let header = frame.first_chunk::<HEADER>()?;
         let int = |at: usize| {
@@ -46,7 +46,7 @@ impl FrameHeader {
     }
 }
 
-/// Writes the session id of a frame whose header is whole.
+/// Overwrites the session id field of a frame. The slice must contain the whole header.
 pub(crate) fn put_session_id(frame: &mut [u8], session_id: i32) {
     frame[SESSION_ID..SESSION_ID + 4].copy_from_slice(&session_id.to_le_bytes());
 }

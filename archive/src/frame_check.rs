@@ -16,7 +16,7 @@ use crate::{
     segment::SegmentName,
 };
 
-/// A look at the header in the segment file, which takes some turns.
+/// An asynchronous read of one frame header from a segment file, which takes several duty cycles.
 #[derive(Debug)]
 pub(crate) struct FrameCheck {
     recording: Recording,
@@ -30,7 +30,7 @@ pub(crate) struct FrameCheck {
 enum State {
     Open(Option<Ticket>),
     Read(File, Option<Ticket>),
-    /// Whether there is one, or what kept us from looking.
+    /// The result: whether a frame starts at the position, or why the file could not be read.
     Over(Result<bool, String>),
 }
 
@@ -49,7 +49,8 @@ impl FrameCheck {
         }
     }
 
-    /// Goes on. The verdict, once there is one: whether a frame begins there; `Err` in words when the file can't be read.
+    /// Advances the check. Once it has finished, returns whether a frame starts at the position, or
+    /// an error message if the file could not be read.
     pub(crate) fn turn(
         &mut self,
         files: &mut FileOps,
@@ -70,7 +71,7 @@ impl FrameCheck {
         None
     }
 
-    /// Takes a completion, if it is this one's. Gives it back otherwise.
+    /// Handles a completion that belongs to this check, and returns any other.
     pub(crate) fn ended(
         &mut self,
         completion: Completion,
@@ -91,14 +92,15 @@ impl FrameCheck {
         None
     }
 
-    /// Gives back what it holds: nobody waits for the verdict any more.
+    /// Abandons the check and releases its file.
     pub(crate) fn close(&mut self, files: &mut FileOps) {
         if let State::Read(file, _) = self.state {
             files.release(file);
         }
     }
 
-    /// The frame must be one of the recording's, at just that place.
+    /// Returns whether the header matches the recording's stream id and the expected term id and
+    /// offset.
     fn is_ours(&self) -> bool {
         let mut header = [0; HEADER];
         let read = self.buffer.read(0, &mut header);

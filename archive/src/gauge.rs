@@ -3,17 +3,20 @@
 use taranis_runtime::mem::counters::MAX_LABEL_LEN;
 use taranis_transport::client::{Aeron, Counter, Pending};
 
-/// A counter that nothing waits for: it shows its value once the driver has added it, and work goes on without one that is refused.
+/// A monitoring counter that is added asynchronously. It shows its value once the driver has added
+/// it. If the driver rejects it, the archive continues without it.
 #[derive(Debug)]
 pub(crate) struct Gauge {
     pending: Option<Pending<Counter>>,
     counter: Option<Counter>,
-    /// What the counter says. Storing the same again would take its cache line from those who watch.
+    /// The counter's current value. It is not stored again if unchanged, because that would
+    /// invalidate the cache line for readers.
     shown: i64,
 }
 
 impl Gauge {
-    /// Its label is as much of `name` as leaves room for `suffix`.
+    /// Requests the counter from the driver. The label is `name` followed by `suffix`, with `name`
+    /// truncated to fit.
     pub(crate) fn add(aeron: &Aeron, type_id: i32, key: &[u8], name: &str, suffix: &str) -> Self {
         let ascii = name.chars().map(|c| if c.is_ascii() { c } else { '?' });
         let label: String = ascii
@@ -27,7 +30,8 @@ impl Gauge {
         }
     }
 
-    /// To be called again and again, also with the same value.
+    /// Sets the value. Call this regularly even if the value is unchanged, because it also polls
+    /// for the counter.
     #[inline]
     pub(crate) fn show(&mut self, value: i64) {
         if self.pending.is_some() {

@@ -6,14 +6,14 @@ use taranis_runtime::io::{IoFailure, Outcome};
 
 use crate::error::ErrorCode;
 
-/// `ENOSPC`: a write that moves nothing has found no room.
+/// `ENOSPC`, reported for a write that transfers no bytes.
 pub(crate) const NO_SPACE: IoFailure = IoFailure { errno: 28 };
-/// `EMFILE`: an agent holds as many files as it may.
+/// `EMFILE`, reported when an agent has reached its limit of open files.
 pub(crate) const TOO_MANY_FILES: IoFailure = IoFailure { errno: 24 };
-/// `EIO`: an operation ended in a way that is not its own.
+/// `EIO`, reported when an operation has an outcome of the wrong kind.
 pub(crate) const UNEXPECTED: IoFailure = IoFailure { errno: 5 };
 
-/// What went wrong with an operation that did not end as it should.
+/// Returns the error for an outcome that the caller did not expect.
 pub(crate) fn failure_of(outcome: &Outcome) -> IoFailure {
     match outcome {
         Outcome::Failed(failure) => *failure,
@@ -26,7 +26,7 @@ pub(crate) fn may_be_lost_write(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Failed(it) if *it == UNEXPECTED || is_full(it.kind()))
 }
 
-/// Aeron's code for a failure.
+/// Returns the archive error code for an I/O failure.
 pub(crate) fn code_of(failure: IoFailure) -> ErrorCode {
     if is_full(failure.kind()) {
         ErrorCode::StorageSpace
@@ -35,7 +35,7 @@ pub(crate) fn code_of(failure: IoFailure) -> ErrorCode {
     }
 }
 
-/// Whether it says that there is no room on the disk.
+/// Returns whether an error means that the disk is full or a quota is exceeded.
 pub(crate) fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

@@ -2,7 +2,7 @@
 //! the catalog, recorder, replayer, control protocol and client.
 //!
 //! ```text
-//!   term buffer ──► recorder::Writer ──► segment files ──► replayer (reads them back into a stream)
+//!   term buffer ──► recorder::Writer ──► segment files ──► replayer (publishes them again)
 //!       ▲                │ Recorded(position)
 //!   replication          ▼
 //!   client ──► codecs ──► conductor ──► catalog::Catalog ──► archive.catalog

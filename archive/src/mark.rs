@@ -30,19 +30,19 @@ use taranis_transport::driver::save_errors;
 use crate::conductor::ArchiveSettings;
 
 const FILE_NAME: &str = "archive-mark.dat";
-/// Names the directory of a mark file that is not in the archive's.
+/// The link file, which names the mark file's directory if that is not the archive directory.
 const LINK_NAME: &str = "archive-mark.lnk";
-/// Between two signs of life.
+/// The interval between heartbeats.
 const BEAT_NS: i64 = 1_000_000_000;
-/// Age from which an activity timestamp is stale.
+/// The age at which an activity timestamp is considered stale.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 
-/// Begins an entry of the error log that is only a warning, as in Aeron.
+/// The prefix of an error log entry that is only a warning, as in Aeron.
 pub(crate) const WARNING_PREFIX: &str = "WARN - ";
 
 const PAGE_LENGTH: usize = 4096;
 
-/// An archive's mark file in the hands of its owner.
+/// The mark file of a running archive, open for writing.
 #[derive(Debug)]
 pub(crate) struct ArchiveMark {
     file: MarkFile,
@@ -50,7 +50,7 @@ pub(crate) struct ArchiveMark {
     errors: DistinctErrorLog,
 }
 
-/// Why an archive can't have its mark file.
+/// The reason why an archive cannot take over or create its mark file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {cause}", path.display())]
 pub struct ArchiveMarkError {
@@ -72,10 +72,11 @@ enum Cause {
 }
 
 impl ArchiveMark {
-    /// Takes the directory's mark file over, or makes one. It is not ready until [`Self::signal_ready`].
+    /// Takes over the directory's mark file, or creates one. The file is not marked as ready until
+    /// [`Self::signal_ready`] is called.
     ///
     /// # Errors
-    /// [`ArchiveMarkError`]: another archive lives there, or what the system reports.
+    /// [`ArchiveMarkError`] if another archive is running in the directory, or on an I/O error.
     pub(crate) fn activate(
         (disk, names): (&mut dyn Disk, &dyn RegionSource),
         directory: &Path,
@@ -92,7 +93,7 @@ impl ArchiveMark {
         must_not_live(disk, names, directory, (owner, previous))?;
         let mut activate = || {
             disk.create_directory(home)?;
-            // In range by the setting's rule.
+            // The setting is validated, so the cast cannot truncate.
             let log_length = settings.error_buffer_length.0 as usize;
             let file = take_over((disk, names), &path, activation, log_length)?;
             let mark = Self::describe(file, settings, &texts(settings, aeron_directory))?;
@@ -131,32 +132,35 @@ impl ArchiveMark {
         })
     }
 
-    /// Has its signs of life go by way of memory, for who must not wait for a disk; what comes out copies them.
+    /// Redirects heartbeats to memory, for a thread that must not block on the disk. The returned
+    /// relay copies them to the file.
     pub(crate) fn relay(&mut self) -> MarkRelay {
         self.file.relay()
     }
 
-    /// Has them given while the archive's thread is held up, if they go that way.
+    /// Has the heartbeat thread continue the heartbeat while the archive's thread is stalled. This
+    /// only works if heartbeats are relayed through memory.
     pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
         if let Some(sign) = self.file.heartbeat_writer() {
             heartbeats.keep(sign);
         }
     }
 
-    /// Says that the archive is at work.
+    /// Marks the archive as running, and stores its id.
     pub(crate) fn signal_ready(&self, archive_id: i64, now: Now) {
-        // The field lies in every file that could be taken over.
+        // This cannot fail, because every file that can be taken over has this field.
         let _ = self.file.set64(archive::ARCHIVE_ID, archive_id);
         self.file.signal_ready(now.epoch_ms());
     }
 
-    /// Puts an error into the log. One that finds it full is counted all the same.
+    /// Adds an error to the error log. If the log is full, the entry is dropped, but the caller
+    /// still counts the error.
     pub(crate) fn record(&mut self, text: &str, now: Now) {
-        // With its line's end, or it would be taken for an error whose text it begins with.
+        // End the text with a newline, or it could match an existing entry that is a prefix of it.
         let _ = self.errors.record(now.epoch_ms(), 0, &format!("{text}\n"));
     }
 
-    /// Says that the archive lives, when it is time to.
+    /// Updates the activity timestamp if a heartbeat is due.
     pub(crate) fn beat(&mut self, now: Now) {
         if now.mono_ns >= self.next_beat_ns {
             self.file.set_activity_ms(now.epoch_ms());
@@ -164,18 +168,18 @@ impl ArchiveMark {
         }
     }
 
-    /// Says that the archive has ended, or could not start: the next one need not wait.
+    /// Marks the archive as stopped or failed to start, so that the next one need not wait.
     pub(crate) fn signal_terminated(&self) {
-        // With the version: Aeron's archive takes over no file that has none.
+        // Also write the version, because Aeron's archive does not take over a file without one.
         self.file.signal_ready(ENDED_MS);
         self.file.signal_terminated();
     }
 }
 
-/// Activity timestamp of an owner that ended.
+/// The activity timestamp of an archive that has terminated.
 const ENDED_MS: i64 = -1;
 
-/// The mark file of an archive's directory, wherever it is.
+/// Returns the path of an archive's mark file, following the link file if there is one.
 pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> {
     match disk.read(&directory.join(LINK_NAME)) {
         Ok(text) => Ok(Path::new(String::from_utf8_lossy(&text).trim()).join(FILE_NAME)),
@@ -184,7 +188,8 @@ pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> 
     }
 }
 
-/// No archive is at work in the directory, as far as its mark file tells. Those who held its lock before are not.
+/// Fails if the mark file shows a running archive. A previous holder of the directory's lock is
+/// known to have ended, even if its timestamp is recent.
 pub(crate) fn must_not_live(
     disk: &dyn Disk,
     names: &dyn RegionSource,
@@ -217,14 +222,14 @@ pub(crate) fn must_not_live(
     Ok(())
 }
 
-/// Leaves word in the archive's directory of a mark file that is elsewhere.
+/// Writes the link file if the mark file is outside the archive directory, or else deletes it.
 fn link(disk: &mut dyn Disk, directory: &Path, home: &Path) -> io::Result<()> {
     let (link, home) = (directory.join(LINK_NAME), std::path::absolute(home)?);
     if home == std::path::absolute(directory)? {
         return disk.remove(&link);
     }
     let text = home.as_os_str().as_encoded_bytes();
-    // On a full disk there would be no room for another.
+    // Keep a correct link file, since a full disk would have no space for a new one.
     if disk.read(&link).is_ok_and(|there| there == text) {
         return Ok(());
     }
@@ -258,7 +263,7 @@ fn take_over(
             );
         }
         log.zero(0, log.len())?;
-        // A full disk that refuses it shows old errors for longer.
+        // If this fails on a full disk, the old errors merely stay visible for longer.
         let _ = file.region().write_out();
     }
     if file.is_legacy() || log.len() < log_length {
@@ -267,7 +272,7 @@ fn take_over(
     Ok(file)
 }
 
-/// Missing, or cut short when it was made.
+/// Returns whether an error means that the file is missing or its creation was interrupted.
 fn is_none(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
@@ -283,8 +288,8 @@ fn create(
     Ok(MarkFile::create(region, Kind::Archive, owner, log_length)?)
 }
 
-/// The variable data of the header: channels of control requests and of recording events, and the driver's directory, each with
-/// its length.
+/// Encodes the header's length-prefixed strings: the two control channels, the recording events
+/// channel and the driver's directory.
 fn texts(settings: &ArchiveSettings, aeron_directory: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
     for text in [

@@ -3,14 +3,14 @@
 
 use taranis_transport::client::{Aeron, ClientError, ExclusivePublication, Pending};
 
-/// A publication that the driver was asked for. While it still closes what went the same way before, it is asked again
-/// (06 §5.3, 07 §7.2).
+/// A publication that the driver has been asked to add. The request is repeated after a temporary
+/// error, such as while an earlier publication on the channel is closing (06 §5.3, 07 §7.2).
 #[derive(Debug)]
 pub(crate) struct PendingPublication {
     aeron: Aeron,
     channel: String,
     stream_id: i32,
-    /// `None` when it is to be asked again.
+    /// The outstanding request, or `None` if it must be sent again.
     asked: Option<Pending<ExclusivePublication>>,
 }
 
@@ -25,7 +25,7 @@ impl PendingPublication {
         })
     }
 
-    /// The publication, once it is there.
+    /// Returns the publication once the driver has added it.
     pub(crate) fn poll(&mut self) -> Result<Option<ExclusivePublication>, ClientError> {
         match self.try_poll() {
             Err(error) if error.is_temporary() => {

@@ -23,42 +23,41 @@ use std::{
 use taranis_runtime::io::{BlockingOp, Durability, Entry, FileAccess, Opening};
 use taranis_transport::log::{Shape, shape::BadTermLength};
 
-/// Shortest segment file: 64 KiB.
+/// The minimum segment file length, 64 KiB.
 pub const SEGMENT_LENGTH_MIN: u32 = 64 * 1024;
-/// Longest segment file: 1 GiB.
+/// The maximum segment file length, 1 GiB.
 pub const SEGMENT_LENGTH_MAX: u32 = 1024 * 1024 * 1024;
 
-/// The shape of a recording: of its stream's terms, and of its segment files. Owns the arithmetic between positions and
-/// segments.
+/// The term and segment file dimensions of a recording, which map stream positions to segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Geometry {
     shape: Shape,
     segment_length: i32,
 }
 
-/// Where a position lies in a recording's files.
+/// The location of a stream position in a recording's segment files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentPlace {
-    /// Position of the file's first byte.
+    /// The stream position of the file's first byte.
     pub base: i64,
-    /// Byte of the file.
+    /// The offset within the file.
     pub offset: u64,
 }
 
-/// Lengths that no recording can have.
+/// An invalid term length or segment file length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadGeometry {
-    /// Of its terms.
+    /// The term length is invalid.
     #[error(transparent)]
     Term(#[from] BadTermLength),
-    /// Of its segment files.
+    /// The segment file length is invalid.
     #[error(
         "segment file length {segment_length}: with terms of {term_length} a segment file length is a power of two from {} to {SEGMENT_LENGTH_MAX}",
         (*term_length).max(SEGMENT_LENGTH_MIN.cast_signed())
     )]
     Segment {
-        /// What it was.
+        /// The rejected segment file length.
         segment_length: i32,
         /// The recording's term length.
         term_length: i32,
@@ -66,10 +65,11 @@ pub enum BadGeometry {
 }
 
 impl Geometry {
-    /// The geometry of a recording whose segment files have `segment_length` bytes.
+    /// Creates the geometry of a recording whose segment files are `segment_length` bytes long.
     ///
     /// # Errors
-    /// [`BadGeometry`] for lengths that are not powers of two in their ranges, or a segment shorter than a term.
+    /// [`BadGeometry`] if the length is not a power of two in the allowed range, or is shorter than
+    /// a term.
     pub fn new(shape: Shape, segment_length: i32) -> Result<Self, BadGeometry> {
         let term_length = shape.term_length();
         let min = term_length.max(SEGMENT_LENGTH_MIN.cast_signed());
@@ -87,53 +87,56 @@ impl Geometry {
         })
     }
 
-    /// The geometry of a new recording: its segment files have the configured length, or a term's if that is longer.
+    /// Creates the geometry of a new recording. Its segment length is the configured length or the
+    /// term length, whichever is greater.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// Fails like [`Self::new`].
     pub fn of_new_recording(shape: Shape, configured: i32) -> Result<Self, BadGeometry> {
         Self::new(shape, configured.max(shape.term_length()))
     }
 
-    /// The shape of the terms.
+    /// Returns the term length and initial term id.
     pub fn shape(&self) -> &Shape {
         &self.shape
     }
 
-    /// Length of a segment file in bytes.
+    /// Returns the length of a segment file in bytes.
     pub fn segment_length(&self) -> i32 {
         self.segment_length
     }
 
-    /// Where a position lies, in a recording that starts at `start`. A position on a border belongs to the later segment.
+    /// Returns the location of `position` in a recording that starts at `start`. A position on a
+    /// boundary belongs to the later segment.
     pub fn place(&self, start: i64, position: i64) -> SegmentPlace {
         let first = self.shape.term_begin(start);
         let within = position.wrapping_sub(first);
         let offset = within & i64::from(self.segment_length - 1);
         SegmentPlace {
             base: first.wrapping_add(within - offset),
-            // Masked with a positive number.
+            // The offset is not negative, because the mask is positive.
             offset: offset.cast_unsigned(),
         }
     }
 
-    /// Position of the first byte of the segment that `position` lies in (Aeron's segment file base position).
+    /// Returns the position of the first byte of the segment that contains `position`. Aeron calls
+    /// it the segment file base position.
     pub fn base(&self, start: i64, position: i64) -> i64 {
         self.place(start, position).base
     }
 
-    /// Base of the segment behind the one with that base.
+    /// Returns the base position of the segment after the one at `base`.
     pub fn next_base(&self, base: i64) -> i64 {
         base.saturating_add(self.segment_length.into())
     }
 
-    /// Bytes from `position` to the end of its segment: at least 1.
+    /// Returns the number of bytes from `position` to the end of its segment, which is at least 1.
     pub fn left_in_segment(&self, start: i64, position: i64) -> i64 {
         self.next_base(self.base(start, position)) - position
     }
 
-    /// The bases of all segments that hold, or held, bytes from `from` to `to`, in ascending order. The segment that would
-    /// begin at `to` is not among them.
+    /// Returns the base positions of the segments that cover `from` to `to`, in ascending order. A
+    /// segment that starts exactly at `to` is not included.
     pub fn bases(&self, start: i64, from: i64, to: i64) -> impl Iterator<Item = i64> {
         let step = i64::from(self.segment_length);
         let mut base = self.base(start, from);
@@ -148,36 +151,38 @@ impl Geometry {
 /// The name of a segment file: `<recording id>-<base position>.rec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentName {
-    /// Whose segment it is.
+    /// The id of the recording that the segment belongs to.
     pub recording_id: i64,
-    /// Position of its first byte.
+    /// The stream position of the segment's first byte.
     pub base: i64,
 }
 
-/// A name that ends as those of segment files but is none.
+/// A file name that looks like a segment file's but is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name}: the name of a segment file is <recording id>-<position from 0 on>.rec")]
 pub struct BadSegmentName {
-    /// The name.
+    /// The file name.
     pub name: String,
 }
 
-/// How names of segment files end.
+/// The suffix of segment files.
 const SUFFIX: &str = ".rec";
-/// How names of segment files ended that older archives were about to delete.
+/// The suffix of a segment file that was renamed for deletion, as older archives also did.
 const SUFFIX_DELETED: &str = ".rec.del";
 
 impl SegmentName {
-    /// Reads a file's name. `None` for the name of something else.
+    /// Parses a file name, or returns `None` if it is not that of a segment file.
     ///
     /// # Errors
-    /// [`BadSegmentName`] for one that ends in `.rec` and has a `-` behind its first character, but is not of this form.
+    /// [`BadSegmentName`] if the name ends in `.rec` and has a `-` after its first character, but
+    /// is otherwise malformed.
     pub fn parse(name: &str) -> Result<Option<Self>, BadSegmentName> {
         name.strip_suffix(SUFFIX)
             .map_or(Ok(None), |stem| Self::of_stem(name, stem))
     }
 
-    /// Reads the name of a file that an older archive was about to delete. `None` for any other name.
+    /// Parses the name of a segment file that was renamed for deletion, or returns `None` for any
+    /// other name.
     pub fn parse_deleted(name: &str) -> Option<Self> {
         let stem = name.strip_suffix(SUFFIX_DELETED)?;
         Self::of_stem(name, stem).ok().flatten()
@@ -198,13 +203,14 @@ impl SegmentName {
         Ok(Some(Self { recording_id, base }))
     }
 
-    /// Its file in `directory`.
+    /// Returns the path of this segment's file in `directory`.
     pub fn path_in(self, directory: &Path) -> PathBuf {
         directory.join(self.to_string())
     }
 
-    /// The chore that opens this segment in `directory`: a new one at its full length, all blocks allocated; it is an error
-    /// if there is one of that name. Its name is as durable as what will be written to it.
+    /// Returns the blocking operation that creates this segment in `directory`, at its full length
+    /// and with all blocks allocated. It fails if the file exists. The directory entry is as
+    /// durable as the data will be.
     pub fn create_in(
         self,
         directory: &Path,
@@ -212,7 +218,7 @@ impl SegmentName {
         access: FileAccess,
         durability: Durability,
     ) -> BlockingOp {
-        // A segment length is positive.
+        // The segment length is always positive.
         let len = geometry.segment_length.unsigned_abs().into();
         BlockingOp::OpenFile {
             path: self.path_in(directory),
@@ -224,7 +230,7 @@ impl SegmentName {
         }
     }
 
-    /// The chore that opens this segment in `directory`, where it is there already.
+    /// Returns the blocking operation that opens this existing segment in `directory`.
     pub fn open_in(self, directory: &Path, access: FileAccess) -> BlockingOp {
         BlockingOp::OpenFile {
             path: self.path_in(directory),
@@ -240,17 +246,17 @@ impl fmt::Display for SegmentName {
     }
 }
 
-/// The segment files of a directory: per recording, base position and length of each file, in ascending order.
+/// The segment files in a directory with their lengths, sorted by recording id and base position.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SegmentFiles {
     files: BTreeMap<SegmentName, u64>,
 }
 
 impl SegmentFiles {
-    /// Picks the segment files out of a directory's entries.
+    /// Collects the segment files from a directory listing.
     ///
     /// # Errors
-    /// [`BadSegmentName`] for the first name that is none but ends as one.
+    /// [`BadSegmentName`] for the first malformed segment file name.
     pub fn among(entries: &[Entry]) -> Result<Self, BadSegmentName> {
         let mut files = BTreeMap::new();
         for entry in entries {
@@ -261,7 +267,7 @@ impl SegmentFiles {
         Ok(Self { files })
     }
 
-    /// Base and length of each of a recording's files, in ascending order of their bases.
+    /// Returns the base position and length of each of a recording's files, in ascending order.
     pub fn of(&self, recording_id: i64) -> impl DoubleEndedIterator<Item = (i64, u64)> {
         let from = SegmentName {
             recording_id,
@@ -285,7 +291,7 @@ mod tests {
         Geometry::new(Shape::new(term_length, 7).unwrap(), segment_length).unwrap()
     }
 
-    /// 06 §3.2, its three steps written as divisions.
+    /// A reference implementation of the three steps in 06 §3.2, using division instead of masks.
     fn slow_place(start: i64, position: i64, term: i64, segment: i64) -> (i64, i64) {
         let start_term_base = start / term * term;
         let n = position - start_term_base;
@@ -293,7 +299,7 @@ mod tests {
         (base, position - base)
     }
 
-    /// 06 §3.2
+    /// The position arithmetic agrees with the reference implementation of 06 §3.2.
     #[test]
     fn places_agree_with_division() {
         let mut rng = fastrand::Rng::with_seed(7);
@@ -316,7 +322,8 @@ mod tests {
         }
     }
 
-    /// 06 §3.1: names without a `-`, or that begin with it, are somebody else's; others must be right.
+    /// Names that lack a `-` or start with one are ignored, and all other `.rec` names must be
+    /// well-formed (06 §3.1).
     #[test]
     fn names_go_there_and_back() {
         let name = SegmentName {

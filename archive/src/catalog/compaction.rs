@@ -10,7 +10,7 @@ use super::{
 };
 use crate::codecs::RecordingState;
 
-/// Fewer entries than this are not worth a new file.
+/// The minimum number of removable entries that justifies rewriting the file.
 const MIN_REMOVED: usize = 32;
 
 /// A plan to compact the catalog. It is valid until the catalog changes.
@@ -22,7 +22,7 @@ pub(crate) struct Compaction {
 }
 
 impl Compaction {
-    /// Returns the space that the disk must provide first.
+    /// Returns the disk space that must be reserved before the compaction.
     pub(crate) fn room(&self) -> Room {
         Room::NewFile {
             length: self.capacity,
@@ -55,14 +55,14 @@ impl Catalog {
         (ids.len() >= enough).then_some(Compaction { ids, capacity })
     }
 
-    /// Carries out a compaction.
+    /// Applies a compaction plan, and returns the rewrite of the file.
     pub(crate) fn compacted(&mut self, plan: &Compaction) -> Changes {
         self.retain(|id, _| plan.ids.binary_search(&id).is_err());
         self.capacity = plan.capacity;
         Changes::rewrite(self.image())
     }
 
-    /// Keeps only some entries, and closes the gaps between them.
+    /// Keeps only the entries for which `keep` returns true, and closes the gaps between them.
     pub(super) fn retain(&mut self, keep: impl Fn(i64, &Slot) -> bool) {
         self.entries.retain(|id, slot| keep(*id, slot));
         self.end = HEADER_LENGTH;

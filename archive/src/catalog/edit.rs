@@ -22,97 +22,97 @@ use super::{
 };
 use crate::{codecs::RecordingState, segment::Geometry};
 
-/// The file gets its blocks in pieces of as many bytes.
+/// The granularity in bytes with which disk space is reserved for the catalog file.
 const ROOM: u64 = 64 << 10;
 
-/// What a new recording is made of.
+/// The properties of a new recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecording {
-    /// When it is started, in epoch milliseconds.
+    /// The start time in epoch milliseconds.
     pub start_timestamp_ms: i64,
-    /// Position of its first byte.
+    /// The position of the first byte.
     pub start_position: i64,
-    /// Shape of its terms and segment files.
+    /// The term and segment file dimensions.
     pub geometry: Geometry,
-    /// Longest frame of the stream.
+    /// The MTU of the stream.
     pub mtu_length: i32,
-    /// Session of the publication.
+    /// The session id of the publication.
     pub session_id: i32,
-    /// Stream of the publication.
+    /// The stream id of the publication.
     pub stream_id: i32,
-    /// What of the channel makes it the channel it is.
+    /// The channel, reduced to the parameters that identify it.
     pub stripped_channel: String,
-    /// The channel as it was asked for.
+    /// The channel as given in the request.
     pub original_channel: String,
-    /// Where the publication is.
+    /// The source identity of the image, such as the publisher's address.
     pub source_identity: String,
 }
 
-/// Who extends a recording.
+/// The origin of a recording's extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extension {
-    /// The control session that asked for it.
+    /// The id of the control session that requested the extension.
     pub control_session_id: i64,
-    /// Its request.
+    /// The correlation id of the request.
     pub correlation_id: i64,
-    /// Session of the publication that goes on.
+    /// The session id of the publication that continues the recording.
     pub session_id: i32,
 }
 
-/// A whole descriptor, but for id, control session and correlation.
+/// A complete descriptor, except for the recording id, control session id and correlation id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// The new content.
+    /// The new properties of the recording.
     pub content: NewRecording,
-    /// Where the recording stops; `None` for one that goes on.
+    /// The stop position and time, or `None` for an active recording.
     pub stop: Option<Stop>,
 }
 
-/// An edit that can't be made. Nothing has changed.
+/// The reason why a catalog edit was rejected. The catalog is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RefusedEdit {
     /// There is no such recording.
     #[error("unknown recording id: {0}")]
     Unknown(i64),
-    /// The file is as long as it may be.
+    /// The catalog file has reached its maximum length.
     #[error("catalog is full, max capacity reached: {CAPACITY_MAX}")]
     Full,
-    /// The entry would not fit even into the longest file.
+    /// The entry would not fit even if the file had its maximum length.
     #[error(
         "recording is too big: total recording length is {length} bytes, available space is {available} bytes"
     )]
     TooBig {
-        /// Length of the entry.
+        /// The length of the entry in bytes.
         length: u64,
-        /// Room that there is at most.
+        /// The maximum available space in bytes.
         available: u64,
     },
-    /// A deleted entry stays deleted.
+    /// The state of a deleted entry cannot be changed.
     #[error("(recordingId={id}) state transition {from:?} -> {to:?} is not allowed")]
     Transition {
-        /// The entry.
+        /// The recording id.
         id: i64,
-        /// Its state.
+        /// The current state.
         from: RecordingState,
-        /// The state it was to have.
+        /// The requested state.
         to: RecordingState,
     },
-    /// An invalid entry says what no recording can be.
+    /// An entry cannot be marked valid, because its descriptor is invalid.
     #[error("(recordingId={id}) {problem}")]
     NotARecording {
-        /// The entry.
+        /// The recording id.
         id: i64,
-        /// The broken rule.
+        /// The rule that the descriptor violates.
         problem: String,
     },
 }
 
 impl Catalog {
-    /// What the disk must have room for before a recording is added.
+    /// Returns the disk space that must be reserved before a recording is added.
     ///
     /// # Errors
-    /// [`RefusedEdit`] when the file can't grow as far.
+    /// [`RefusedEdit`] if the file cannot grow enough.
     pub fn room_to_add(&self, new: &NewRecording) -> Result<Room, RefusedEdit> {
         let recording = new.clone().recording(self.next_recording_id, None);
         let length = self.frame_length_of(&recording) as u64;
@@ -120,24 +120,24 @@ impl Catalog {
         if capacity > self.capacity {
             return Ok(Room::Here { end: capacity });
         }
-        // The entry, and the header behind it.
+        // Space is needed for the entry and for the zeroed header that follows it.
         let end = self.end + length + ENTRY_HEADER_LENGTH as u64;
         let end = end.next_multiple_of(ROOM).min(capacity);
         Ok(Room::Here { end })
     }
 
-    /// The same before [`Self::replaced`].
+    /// Returns the disk space that must be reserved before calling [`Self::replaced`].
     ///
     /// # Errors
-    /// As [`Self::replaced`].
+    /// Fails like [`Self::replaced`].
     pub fn room_to_replace(&self, id: i64, by: &NewRecording) -> Result<Room, RefusedEdit> {
         self.room_to_exchange(&by.clone().recording(id, None))
     }
 
-    /// The same before [`Self::channel_updated`].
+    /// Returns the disk space that must be reserved before calling [`Self::channel_updated`].
     ///
     /// # Errors
-    /// As [`Self::channel_updated`].
+    /// Fails like [`Self::channel_updated`].
     pub fn room_to_update_channel(
         &self,
         id: i64,
@@ -173,10 +173,10 @@ impl Catalog {
         })
     }
 
-    /// Adds a recording; gives its id.
+    /// Adds an active recording, and returns its id and the writes to the file.
     ///
     /// # Errors
-    /// [`RefusedEdit`] when the file can't grow as far.
+    /// [`RefusedEdit`] if the file cannot grow enough.
     pub fn added(&mut self, new: NewRecording) -> Result<(i64, Changes), RefusedEdit> {
         self.added_with(Replacement {
             content: new,
@@ -184,10 +184,11 @@ impl Catalog {
         })
     }
 
-    /// Adds a recording that may have stopped already: a copy of another archive's begins as an empty one.
+    /// Adds a recording that may already be stopped. A replication uses this, because its
+    /// destination starts as an empty, stopped recording.
     ///
     /// # Errors
-    /// As [`Self::added`].
+    /// Fails like [`Self::added`].
     pub fn added_with(&mut self, new: Replacement) -> Result<(i64, Changes), RefusedEdit> {
         let id = self.next_recording_id;
         let recording = new.content.recording(id, new.stop);
@@ -206,7 +207,7 @@ impl Catalog {
         if let Some(checksum) = self.checksum {
             slot.checksum = checksum.of(&body);
         }
-        // The next entry's header must be zeros, whatever an add that was cut short left there.
+        // Zero the next entry's header, because an interrupted add may have left data there.
         let behind = (self.capacity - at - frame_length as u64).min(ENTRY_HEADER_LENGTH as u64);
         body.resize(body.len() + behind as usize, 0);
         changes.write(at + ENTRY_BLOCK_AT, body);
@@ -220,7 +221,8 @@ impl Catalog {
         Ok((id, changes.forced()))
     }
 
-    /// No recording gets an id up to this one: there are files of it, or were.
+    /// Ensures that no new recording gets an id up to `id`, because files with that id exist or
+    /// have existed.
     pub fn id_taken(&mut self, id: i64) -> Changes {
         let mut changes = Changes::default();
         if id >= self.next_recording_id && id < i64::MAX {
@@ -231,7 +233,7 @@ impl Catalog {
         changes
     }
 
-    /// A recording has stopped.
+    /// Sets the stop position and stop time of a recording.
     ///
     /// # Errors
     /// [`RefusedEdit::Unknown`].
@@ -239,7 +241,7 @@ impl Catalog {
         self.edited(id, |recording| recording.stop = Some(stop))
     }
 
-    /// A recording ends at `position` from now on; when it stopped stays what it was.
+    /// Moves the stop position of a recording, and keeps its stop time.
     ///
     /// # Errors
     /// [`RefusedEdit::Unknown`].
@@ -254,7 +256,7 @@ impl Catalog {
         Ok(changes?.forced())
     }
 
-    /// A recording starts at `position` from now on.
+    /// Moves the start position of a recording.
     ///
     /// # Errors
     /// [`RefusedEdit::Unknown`].
@@ -263,7 +265,7 @@ impl Catalog {
         Ok(changes?.forced())
     }
 
-    /// A recording that had stopped goes on.
+    /// Makes a stopped recording active again for an extension.
     ///
     /// # Errors
     /// [`RefusedEdit::Unknown`].
@@ -276,7 +278,7 @@ impl Catalog {
         })
     }
 
-    /// A recording is purged: it is unknown from now on, and its id never comes back.
+    /// Marks a recording as deleted. Lookups no longer find it, and its id is never reused.
     ///
     /// # Errors
     /// [`RefusedEdit::Unknown`].
@@ -285,7 +287,7 @@ impl Catalog {
         Ok(self.set_state(id, RecordingState::Deleted))
     }
 
-    /// A tool says that an entry does not count; nothing to do for one that doesn't.
+    /// Marks an entry as invalid, for the archive tool. Does nothing if it is already invalid.
     ///
     /// # Errors
     /// [`RefusedEdit`] for an unknown or deleted entry.
@@ -293,18 +295,19 @@ impl Catalog {
         self.marked(id, RecordingState::Invalid)
     }
 
-    /// A tool says that an entry counts again.
+    /// Marks an entry as valid again, for the archive tool.
     ///
     /// # Errors
-    /// [`RefusedEdit`] for an unknown or deleted entry, and for one that describes no recording.
+    /// [`RefusedEdit`] for an unknown or deleted entry, or one whose descriptor is invalid.
     pub fn marked_valid(&mut self, id: i64) -> Result<Changes, RefusedEdit> {
         self.marked(id, RecordingState::Valid)
     }
 
-    /// Replaces a descriptor. Where the new one is longer, every entry behind it moves, and the file is written anew.
+    /// Replaces a descriptor. If the new one needs a longer entry, all later entries move and the
+    /// whole file is rewritten.
     ///
     /// # Errors
-    /// [`RefusedEdit`] for an unknown recording, and when the file can't grow as far.
+    /// [`RefusedEdit`] for an unknown recording, or if the file cannot grow enough.
     pub fn replaced(&mut self, id: i64, by: Replacement) -> Result<Changes, RefusedEdit> {
         let old = self.get(id).ok_or(RefusedEdit::Unknown(id))?;
         let recording = Recording {
@@ -315,10 +318,10 @@ impl Catalog {
         self.exchanged(recording)
     }
 
-    /// A recording's channel has become another one.
+    /// Changes the original and stripped channels of a recording.
     ///
     /// # Errors
-    /// As [`Self::replaced`].
+    /// Fails like [`Self::replaced`].
     pub fn channel_updated(
         &mut self,
         id: i64,
@@ -329,7 +332,7 @@ impl Catalog {
         self.exchanged(recording)
     }
 
-    /// The whole file as it should be.
+    /// Encodes the complete contents of the catalog file.
     pub fn image(&self) -> Vec<u8> {
         let mut image = layout::encode_header(self.next_recording_id);
         image[16..20].copy_from_slice(&self.alignment.to_le_bytes());
@@ -389,7 +392,8 @@ impl Catalog {
                 changes.write(slot.at + ENTRY_BLOCK_AT, block);
             }
             Some(checksum) => {
-                // Checksum and block are one write: only zeros and the seal lie between them.
+                // One write covers the checksum and the block, since only zeros and the seal lie
+                // between them.
                 slot.checksum = checksum.of(&body);
                 let from = ENTRY_CHECKSUM_AT as usize;
                 let frame = [slot.header(), body].concat();
@@ -451,7 +455,7 @@ impl Catalog {
         layout::frame_length(body, self.alignment).unwrap_or(usize::MAX)
     }
 
-    /// Makes room for `more` bytes behind the entries.
+    /// Grows the file if necessary, so that `more` bytes fit after the last entry.
     fn grow(&mut self, more: u64, changes: &mut Changes) -> Result<(), RefusedEdit> {
         let capacity = self.capacity_with(more)?;
         if capacity > self.capacity {
@@ -461,7 +465,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Length of the file with `more` bytes behind the entries: longer by half, as often as it takes.
+    /// Returns the file length needed for `more` bytes after the last entry. The length grows by
+    /// 50% at a time.
     fn capacity_with(&self, more: u64) -> Result<u64, RefusedEdit> {
         let target = self.end.saturating_add(more);
         let mut capacity = self.capacity;
@@ -475,14 +480,14 @@ impl Catalog {
             });
         }
         while capacity < target {
-            // A file shorter than two bytes can't be: it has a header.
+            // The capacity always increases, because the header makes it more than one byte.
             capacity = (capacity + capacity / 2).min(CAPACITY_MAX);
         }
         Ok(capacity)
     }
 }
 
-/// The recording in an entry, whatever its state.
+/// Decodes the recording in an entry, regardless of the entry's state.
 fn recording_of(frame: &[u8]) -> Result<Recording, String> {
     let raw = layout::RawEntry {
         state: RecordingState::Valid,
@@ -494,7 +499,8 @@ fn recording_of(frame: &[u8]) -> Result<Recording, String> {
 }
 
 impl Replacement {
-    /// The empty copy of a recording of another archive: it stops where, and when, that one starts (07 §8.2).
+    /// Returns an empty copy of another archive's recording. Its stop position and time equal the
+    /// source's start position and time (07 §8.2).
     pub fn empty_copy(source: Recording) -> Self {
         let stop = Stop {
             position: source.start_position,

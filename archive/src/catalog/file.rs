@@ -18,7 +18,7 @@ use taranis_runtime::{
 use super::layout::FILE_NAME;
 use crate::io_failure::{NO_SPACE, TOO_MANY_FILES, UNEXPECTED, failure_of, is_full};
 
-/// Writes that make the file say what the catalog in memory says.
+/// The ordered writes that bring the catalog file up to date with the in-memory catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "the catalog in memory has changed, its file has not"]
 pub struct Changes {
@@ -30,13 +30,15 @@ pub(super) enum Step {
     Write {
         at: u64,
         bytes: Vec<u8>,
-        /// On disk before the next one begins, whatever the sync level: what follows relies on it after a power cut, too.
+        /// Whether the write is synced before the next one starts, at any sync level, because later
+        /// steps rely on it even after a power failure.
         is_forced: bool,
-        /// The archive goes on without this write if the disk is full.
+        /// Whether the write is skipped if the disk is full.
         is_optional: bool,
     },
-    /// A new file takes the place of the old one: entries have moved, which no sequence of writes does so that a crash in
-    /// its middle leaves a catalog. It is on disk before its name is, whatever the sync level.
+    /// Replaces the whole file. This is needed when entries have moved, which in-place writes
+    /// cannot do in a crash-safe way. The new file is synced before it is renamed, at any sync
+    /// level.
     Rewrite { image: Vec<u8> },
 }
 
@@ -60,7 +62,7 @@ impl Changes {
         });
     }
 
-    /// Has every write on disk before the next one begins, and the last before it counts as written, whatever the sync level.
+    /// Makes every write sync before it counts as complete, at any sync level.
     pub(super) fn forced(mut self) -> Self {
         for step in &mut self.steps {
             if let Step::Write { is_forced, .. } = step {
@@ -76,23 +78,24 @@ impl Changes {
         }
     }
 
-    /// Whether there is nothing to write.
+    /// Returns whether there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// How many writes there are.
+    /// Returns the number of writes.
     pub fn len(&self) -> usize {
         self.steps.len()
     }
 
-    /// The first `count` writes alone: what a crash leaves of them.
+    /// Keeps only the first `count` writes, which simulates a crash after them.
     pub fn truncated(mut self, count: usize) -> Self {
         self.steps.truncate(count);
         self
     }
 
-    /// The file after the writes, for checks and for tools that write it whole.
+    /// Applies the writes to an in-memory copy of the file, for tests and for tools that write the
+    /// whole file.
     pub fn apply_to(&self, file: &mut Vec<u8>) {
         for step in &self.steps {
             match step {
@@ -116,27 +119,29 @@ impl Changes {
     }
 }
 
-/// What an edit needs of the disk before the catalog in memory may change: from then on the file has to follow.
+/// The disk space that an edit needs. It must be reserved before the in-memory catalog changes,
+/// because the write to the file must then succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// In the file, up to that byte.
+    /// Space in the current file.
     Here {
-        /// Behind the last one.
+        /// The offset up to which the file must be allocated.
         end: u64,
     },
-    /// Entries move: a new file is to take the old one's place.
+    /// A new file that replaces the current one, because entries move.
     NewFile {
-        /// Its length.
+        /// The length of the new file.
         length: u64,
     },
 }
 
 /// The catalog file of a running archive.
 ///
-/// A full disk must not stop the archive, so nothing that needs room is staged before [`Self::has_room`] has said that there is.
+/// A full disk must not stop the archive, so changes that need space are queued only after
+/// [`Self::has_room`] has confirmed that it is reserved.
 ///
 /// # Threading
-/// Belongs to the conductor.
+/// The file belongs to the conductor.
 #[derive(Debug)]
 pub struct CatalogFile {
     directory: PathBuf,
@@ -146,28 +151,31 @@ pub struct CatalogFile {
     state: State,
     staged: Mark,
     done: Mark,
-    /// Up to here the file has its blocks, whoever made it: files of Aeron's archive are sparse.
+    /// The offset up to which the file's blocks are known to be allocated. A catalog created by
+    /// Aeron's archive is sparse.
     reserved: u64,
-    /// Room that is asked for, and room that there is none for.
+    /// The space that has been requested. `refused` holds a request that failed.
     wanted: Option<Room>,
     refused: Option<(Room, IoFailure)>,
-    /// A new file with all its blocks, and its length.
+    /// A fully allocated new file for a rewrite, and its length.
     spare: Option<(File, u64)>,
-    /// The same for the rewrite that is staged.
+    /// The new file for the rewrite that is queued.
     rewritten: Option<File>,
 }
 
-/// How far the writes have got: what staging changes returns, to be asked for with [`CatalogFile::is_written`].
+/// A position in the sequence of catalog writes. Queueing changes returns a mark, and
+/// [`CatalogFile::is_written`] reports whether the writes have reached it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(u64);
 
-/// A write of the catalog failed: the file may no longer say what memory says, so the archive must stop.
+/// A write to the catalog file failed. The file may now differ from the in-memory catalog, so the
+/// archive must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{FILE_NAME}: {doing} failed: {failure}")]
 pub struct CatalogWriteFailed {
-    /// What was being done.
+    /// The operation that failed.
     pub doing: &'static str,
-    /// What the system said.
+    /// The I/O error.
     pub failure: IoFailure,
 }
 
@@ -175,19 +183,21 @@ pub struct CatalogWriteFailed {
 enum State {
     Idle,
     Writing(Writing),
-    /// Zeros are written behind the entries, up to that byte: what the system has taken has its room.
+    /// Zeros are being written after the entries, up to this offset. Once the kernel has accepted
+    /// the write, the space is reserved.
     Reserving(Writing, u64),
-    /// A new file of that length is being made; what is left of an earlier one is removed first.
+    /// A leftover temporary file is being deleted, before a new one of this length is created.
     Clearing(Ticket, u64),
     Creating(Ticket, u64),
     Filling(Writing),
-    /// The new file takes the old one's place; `None` while too many chores were under way.
+    /// The new file is being renamed over the old one. The ticket is `None` if the queue of
+    /// blocking operations was full.
     Renaming(Option<Ticket>, File),
     Closing(Ticket),
     Failed(CatalogWriteFailed),
 }
 
-/// A write under way: the rest of it, from where it stands in the region.
+/// A write in progress. The first `done` bytes of `region` have been written.
 #[derive(Debug)]
 struct Writing {
     file: File,
@@ -196,21 +206,22 @@ struct Writing {
     at: u64,
     durability: Durability,
     is_optional: bool,
-    /// `None` while the queue for file operations was full.
+    /// The submitted operation, or `None` if the queue of file operations was full.
     ticket: Option<Ticket>,
 }
 
-/// Zeros that are written at once.
+/// The maximum number of zero bytes in one write.
 const ZEROS: u64 = 64 << 10;
 
-/// Name of the file that takes the catalog's place; Aeron's own temporary name.
+/// The temporary name of the file that replaces the catalog, as in Aeron.
 const REWRITTEN_NAME: &str = "archive.catalog.updated";
 
 impl CatalogFile {
-    /// Takes over the catalog file of an archive's directory, opened [`FileAccess::Buffered`]; its entries end at byte `end`.
+    /// Takes ownership of the catalog file in `directory`, which was opened with
+    /// [`FileAccess::Buffered`]. Its entries end at offset `end`.
     ///
     /// # Errors
-    /// [`Full`] when the agent holds as many files as it may.
+    /// [`Full`] if the agent has reached its limit of open files.
     pub fn adopt(
         directory: PathBuf,
         (token, end): (FileToken, u64),
@@ -233,10 +244,11 @@ impl CatalogFile {
         })
     }
 
-    /// Whether there is room for an edit. It is made where there is none: ask again in the next turn.
+    /// Returns whether the disk space for an edit is reserved. If not, this requests the
+    /// reservation, and the caller should check again in the next duty cycle.
     ///
     /// # Errors
-    /// Why there will be none. The next time it is tried again.
+    /// The reason why the reservation failed. The next call tries again.
     pub fn has_room(&mut self, room: Room) -> Result<bool, IoFailure> {
         if let Some((_, failure)) = self.refused.take().filter(|(what, _)| *what == room) {
             return Err(failure);
@@ -254,10 +266,10 @@ impl CatalogFile {
         self.rewritten.is_some() || matches!(self.state, State::Filling(_))
     }
 
-    /// Takes changes to be written behind all others.
+    /// Queues changes after all earlier ones, and returns the mark at which they are written.
     ///
     /// # Panics
-    /// For changes that need a new file, which was not asked for with [`Self::has_room`].
+    /// Panics if the changes need a new file that was not reserved with [`Self::has_room`].
     pub fn stage(&mut self, changes: Changes) -> Mark {
         if changes.has_rewrite() {
             let (file, _) = self.spare.take().expect("a new file is asked for before");
@@ -268,22 +280,23 @@ impl CatalogFile {
         self.staged
     }
 
-    /// How far the writes have got once everything staged until now is written.
+    /// Returns the mark that is reached once all changes queued so far are written.
     pub fn mark(&self) -> Mark {
         self.staged
     }
 
-    /// Whether everything up to a mark is in the file, as durably as it was to be.
+    /// Returns whether all changes up to `mark` are written with their required durability.
     pub fn is_written(&self, mark: Mark) -> bool {
         self.done >= mark
     }
 
-    /// Whether everything is written.
+    /// Returns whether no operation is queued or in progress.
     pub fn is_idle(&self) -> bool {
         matches!(self.state, State::Idle) && self.queue.is_empty()
     }
 
-    /// Goes on: begins the next write when the one before is complete. Call it once per turn, after the completions.
+    /// Starts the next write if the previous one has completed. Call this once per duty cycle,
+    /// after handling completions.
     ///
     /// # Errors
     /// [`CatalogWriteFailed`] once a write has failed.
@@ -313,7 +326,7 @@ impl CatalogFile {
         Ok(0)
     }
 
-    /// Takes a completion, if it is one of this file's. Gives it back otherwise.
+    /// Handles a completion that belongs to this file, and returns any other.
     pub fn take(
         &mut self,
         completion: Completion,
@@ -360,7 +373,8 @@ impl CatalogFile {
             }
             Some(Step::Rewrite { image }) => {
                 let file = self.rewritten.take().expect("it was staged with its file");
-                // A name may survive what was written before it.
+                // Sync first, because a rename may survive a power failure that loses earlier
+                // writes.
                 let durability = Durability::OnDisk;
                 State::Filling(Writing::new(file, 0, &image, durability).staged(files))
             }
@@ -382,7 +396,7 @@ impl CatalogFile {
         1
     }
 
-    /// The next zeros behind the entries.
+    /// Writes the next chunk of zeros after the entries, to reserve space up to `end`.
     fn reserve(&mut self, end: u64, files: &mut FileOps) -> State {
         let length = end.saturating_sub(self.reserved).min(ZEROS);
         if length == 0 {
@@ -456,7 +470,7 @@ impl CatalogFile {
             (State::Closing(_), Outcome::Done) => self.finish(),
             (State::Failed(failed), _) => State::Failed(failed),
             (state, Outcome::Failed(failure)) => failed(state.doing(), failure),
-            // No operation ends in a way that is not its own.
+            // The outcome does not match the operation, which should be impossible.
             (state, _) => failed(state.doing(), UNEXPECTED),
         }
     }

@@ -17,25 +17,26 @@ use crate::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
 };
 
-/// The catalog in memory: what is asked of it is answered from here, what changes it comes out as the writes to its file.
+/// The in-memory catalog. It answers all queries, and each edit returns the writes that update the
+/// file.
 ///
-/// Only valid entries are recordings; invalid and deleted ones keep their place in the file and are unknown to everyone
-/// but the tools.
+/// Only valid entries are recordings. Invalid and deleted entries keep their place in the file, but
+/// only the archive tool sees them.
 #[derive(Clone, Debug)]
 pub struct Catalog {
     pub(super) next_recording_id: i64,
     pub(super) alignment: u32,
-    /// Length of the file.
+    /// The length of the file.
     pub(super) capacity: u64,
-    /// Where the next entry begins.
+    /// The file offset at which the next entry will be added.
     pub(super) end: u64,
     pub(super) checksum: Option<Checksum>,
-    /// In file order, which is that of their ids.
+    /// The entries by recording id, which is also their order in the file.
     pub(super) entries: BTreeMap<i64, Slot>,
     pub(super) valid: usize,
 }
 
-/// An entry's place in the file, and what it holds.
+/// A catalog entry together with its position in the file.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     pub(super) at: u64,
@@ -48,12 +49,13 @@ pub(super) struct Slot {
 #[derive(Clone, Debug)]
 pub(super) enum Held {
     Valid(Recording),
-    /// Invalid or deleted: everything behind its header, as it lies in the file.
+    /// An invalid or deleted entry, with the raw bytes that follow its header.
     Other(RecordingState, Box<[u8]>),
 }
 
 impl Catalog {
-    /// A new catalog whose file is `capacity` bytes long; its header is [`layout::encode_header`] of 0.
+    /// Creates an empty catalog for a file of `capacity` bytes. The file's header is
+    /// [`layout::encode_header`] with a next recording id of 0.
     pub fn new(capacity: u64, checksum: Option<Checksum>) -> Self {
         Self {
             next_recording_id: 0,
@@ -66,7 +68,7 @@ impl Catalog {
         }
     }
 
-    /// Reads a whole file.
+    /// Decodes a complete catalog file.
     ///
     /// # Errors
     /// [`BadCatalog`], with the offset and what was expected.
@@ -138,32 +140,32 @@ impl Catalog {
         Ok(())
     }
 
-    /// How many recordings there are.
+    /// Returns the number of valid recordings.
     pub fn len(&self) -> usize {
         self.valid
     }
 
-    /// Whether there is no recording.
+    /// Returns whether there are no valid recordings.
     pub fn is_empty(&self) -> bool {
         self.valid == 0
     }
 
-    /// The id that the next recording gets.
+    /// Returns the id that the next recording will get.
     pub fn next_recording_id(&self) -> i64 {
         self.next_recording_id
     }
 
-    /// Length of the file in bytes.
+    /// Returns the length of the file in bytes.
     pub fn capacity(&self) -> u64 {
         self.capacity
     }
 
-    /// Where the entries end in the file.
+    /// Returns the file offset at which the entries end.
     pub fn end(&self) -> u64 {
         self.end
     }
 
-    /// A recording.
+    /// Returns the recording with this id, if its entry is valid.
     pub fn get(&self, id: i64) -> Option<&Recording> {
         match &self.entries.get(&id)?.entry {
             Held::Valid(recording) => Some(recording),
@@ -171,7 +173,7 @@ impl Catalog {
         }
     }
 
-    /// The state of an entry, of any.
+    /// Returns the state of an entry, which may also be invalid or deleted.
     pub fn state(&self, id: i64) -> Option<RecordingState> {
         Some(match &self.entries.get(&id)?.entry {
             Held::Valid(_) => RecordingState::Valid,
@@ -179,8 +181,9 @@ impl Catalog {
         })
     }
 
-    /// The recordings from an id on, in ascending order. To go on after a pause, ask again from the last one's id and one:
-    /// purged ones vanish, nothing is skipped or repeated (07 §6).
+    /// Returns the recordings from `id` on, in ascending order. To resume later, call this again
+    /// with the last id plus one. Purged recordings disappear, but no other is skipped or repeated
+    /// (07 §6).
     pub fn from(&self, id: i64) -> impl Iterator<Item = &Recording> {
         let slots = self.entries.range(id..);
         slots.filter_map(|(_, slot)| match &slot.entry {
@@ -189,7 +192,8 @@ impl Catalog {
         })
     }
 
-    /// The newest recording from `min_id` on of that session and stream, on a channel that contains `fragment` (07 §6).
+    /// Returns the newest recording from `min_id` on that has this session id and stream id, and
+    /// whose channel contains `fragment` (07 §6).
     pub fn last_matching(
         &self,
         min_id: i64,
@@ -208,11 +212,12 @@ impl Catalog {
             })
     }
 
-    /// Writes a recording's descriptor as a message to an asking session; returns the length. The padding of the entry is
-    /// part of the message, as with Aeron (06 §2.4). `None` for an unknown recording.
+    /// Encodes a recording's descriptor as a message for a control session. Returns its length, or
+    /// `None` for an unknown recording. As in Aeron, the message includes the entry's padding
+    /// (06 §2.4).
     ///
     /// # Errors
-    /// [`TooSmall`] when the buffer is.
+    /// [`TooSmall`] if the message does not fit into the buffer.
     pub fn encode_message(
         &self,
         id: i64,
@@ -240,13 +245,14 @@ impl Catalog {
         Ok(Some(length))
     }
 
-    /// Length of the message that [`Self::encode_message`] writes.
+    /// Returns the length of the message that [`Self::encode_message`] writes.
     pub fn message_length(&self, id: i64) -> Option<usize> {
         self.get(id)?;
         self.entries.get(&id).map(message_length)
     }
 
-    /// Whether the checksum of an entry is that of its content; `None` for an unknown entry, or without a checksum.
+    /// Returns whether an entry's checksum matches its contents, or `None` if the entry is unknown
+    /// or no checksum is configured.
     pub fn is_intact(&self, id: i64) -> Option<bool> {
         let slot = self.entries.get(&id)?;
         Some(self.checksum?.of(&slot.body()) == slot.checksum)
@@ -254,7 +260,7 @@ impl Catalog {
 }
 
 impl Slot {
-    /// Everything behind the header.
+    /// Encodes the part of the entry that follows its header.
     pub(super) fn body(&self) -> Vec<u8> {
         match &self.entry {
             Held::Valid(recording) => encode_descriptor(
@@ -265,7 +271,7 @@ impl Slot {
         }
     }
 
-    /// The header.
+    /// Encodes the entry's header.
     pub(super) fn header(&self) -> Vec<u8> {
         let state = match &self.entry {
             Held::Valid(_) => RecordingState::Valid,
@@ -277,7 +283,8 @@ impl Slot {
     }
 }
 
-/// A message header of 8 bytes takes the place of the entry's header of 32.
+/// Returns the length of an entry as a message, in which an 8-byte message header replaces the
+/// 32-byte entry header.
 fn message_length(slot: &Slot) -> usize {
     8 + slot.frame_length - ENTRY_HEADER_LENGTH
 }

@@ -30,33 +30,35 @@ use crate::codecs::{
     catalog::{CatalogHeader, RecordingDescriptor, RecordingDescriptorHeader, acting},
 };
 
-/// Name of the file in the archive's directory.
+/// The name of the catalog file in the archive directory.
 pub const FILE_NAME: &str = "archive.catalog";
-/// Version 3.1.0 of the format, of catalog and mark file: `major << 16 | minor << 8 | patch`.
+/// The format version of the catalog and the mark file, 3.1.0, encoded as `major << 16 | minor << 8
+/// | patch`.
 pub const VERSION: i32 = 0x03_01_00;
-/// The part of the version that must agree.
+/// The major version, which a file must match.
 pub const VERSION_MAJOR: i32 = VERSION >> 16;
-/// Length of the file's header, and so where the first entry begins.
+/// The length of the file header, which is also the offset of the first entry.
 pub const HEADER_LENGTH: u64 = 32;
-/// Where the id of the next recording stands.
+/// The file offset of the next recording id.
 pub const NEXT_RECORDING_ID_AT: u64 = 8;
-/// Length of an entry's header.
+/// The length of an entry's header.
 pub const ENTRY_HEADER_LENGTH: usize = 32;
-/// Where an entry's state stands, from its begin.
+/// The offset of the state within an entry.
 pub const ENTRY_STATE_AT: u64 = 4;
-/// Where an entry's checksum stands, from its begin.
+/// The offset of the checksum within an entry.
 pub const ENTRY_CHECKSUM_AT: u64 = 8;
-/// The offset of an entry's seal within the entry.
+/// The byte range of the seal within an entry.
 pub(crate) const ENTRY_SEAL: std::ops::Range<usize> = 24..28;
-/// Where an entry's block begins, from its begin: all fields that change after creation but the strings.
+/// The offset of the fixed-length block within an entry. The block holds all descriptor fields
+/// except the strings.
 pub const ENTRY_BLOCK_AT: u64 = 32;
-/// Length of an entry's block.
+/// The length of an entry's fixed-length block.
 pub const ENTRY_BLOCK_LENGTH: usize = 80;
-/// Entries of a new catalog are multiples of this long: a cache line.
+/// The alignment of entries in a new catalog, which is one cache line.
 pub const ALIGNMENT: u32 = 64;
-/// Smallest catalog.
+/// The minimum length of a catalog file.
 pub const CAPACITY_MIN: u64 = 32;
-/// Largest catalog.
+/// The maximum length of a catalog file.
 pub const CAPACITY_MAX: u64 = 2_147_483_647;
 
 const _: () = {
@@ -65,88 +67,88 @@ const _: () = {
     assert!(RecordingDescriptor::BLOCK_LENGTH as usize == ENTRY_BLOCK_LENGTH);
 };
 
-/// What is wrong with a catalog's bytes.
+/// The reason why a catalog file cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadCatalog {
-    /// Too short to be one.
+    /// The file is shorter than a catalog header.
     #[error("{length} bytes long; a catalog has at least {HEADER_LENGTH}")]
     TooShort {
-        /// Length in bytes.
+        /// The file length in bytes.
         length: usize,
     },
-    /// Too long to be one.
+    /// The file exceeds the maximum catalog length.
     #[error("{length} bytes long; a catalog has at most {CAPACITY_MAX}")]
     TooLong {
-        /// Length in bytes.
+        /// The file length in bytes.
         length: u64,
     },
-    /// Of a format that this version can't read.
+    /// The file has an unsupported format version.
     #[error("incompatible catalog file version {}, archive software is {}{}", dotted(*version), dotted(VERSION), way_from(*version))]
     Version {
         /// The file's version.
         version: i32,
     },
-    /// Its entries are of no length.
+    /// The entry alignment in the header is invalid.
     #[error("alignment={alignment} at offset 16: a power of two from 8 to 4096")]
     Alignment {
-        /// What stands there.
+        /// The alignment found in the header.
         alignment: i32,
     },
-    /// The id of the next recording was given out before.
+    /// The header's next recording id is not greater than all existing ids.
     #[error("invalid nextRecordingId: expected value greater or equal to {expected}, was {actual}")]
     NextRecordingId {
-        /// The last entry's id and one.
+        /// The id of the last entry plus one.
         expected: i64,
-        /// What the header says.
+        /// The value in the header.
         actual: i64,
     },
-    /// An entry reaches beyond the file.
+    /// An entry extends beyond the end of the file.
     #[error("entry at offset {at}: length={length}, but the file has {left} bytes from there on")]
     EntryTooLong {
-        /// Where the entry begins.
+        /// The file offset of the entry.
         at: u64,
-        /// What its header says.
+        /// The length in the entry's header.
         length: i32,
-        /// Bytes that there are.
+        /// The number of bytes from the entry to the end of the file.
         left: usize,
     },
-    /// An entry can't be read.
+    /// An entry cannot be decoded.
     #[error("entry at offset {at}: {problem}")]
     Entry {
-        /// Where the entry begins.
+        /// The file offset of the entry.
         at: u64,
-        /// Why.
+        /// The decoding error.
         problem: Malformed,
     },
-    /// The ids of entries do not ascend.
+    /// The recording ids are not in ascending order.
     #[error(
         "entry at offset {at}: recordingId={id}, but ids ascend, and the one before is {before}"
     )]
     Order {
-        /// Where the entry begins.
+        /// The file offset of the entry.
         at: u64,
-        /// Its recording.
+        /// The entry's recording id.
         id: i64,
-        /// The recording before.
+        /// The recording id of the previous entry.
         before: i64,
     },
-    /// An entry says what no recording can be.
+    /// An entry's descriptor has invalid values.
     #[error("entry at offset {at}: recordingId={id}: {problem}")]
     Recording {
-        /// Where the entry begins.
+        /// The file offset of the entry.
         at: u64,
-        /// Its recording.
+        /// The entry's recording id.
         id: i64,
-        /// The broken rule, with the value.
+        /// The violated rule and the offending value.
         problem: String,
     },
 }
 
-/// The header of a file.
+/// Decodes the file header, and returns the next recording id and the entry alignment.
 ///
 /// # Errors
-/// [`BadCatalog`] for a file of another format.
+/// [`BadCatalog`] if the header is truncated, or has an unsupported version or alignment.
 pub fn decode_header(bytes: &[u8]) -> Result<(i64, u32), BadCatalog> {
     let header = CatalogHeader::decode_body(acting::<CatalogHeader>(), bytes).map_err(|_| {
         BadCatalog::TooShort {
@@ -167,7 +169,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<(i64, u32), BadCatalog> {
     Ok((header.next_recording_id, alignment))
 }
 
-/// The header of a new file.
+/// Encodes the header of a new catalog file.
 pub fn encode_header(next_recording_id: i64) -> Vec<u8> {
     body(&CatalogHeader {
         version: VERSION,
@@ -178,22 +180,22 @@ pub fn encode_header(next_recording_id: i64) -> Vec<u8> {
     })
 }
 
-/// An entry as it lies in the file.
+/// A catalog entry as it is stored in the file.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RawEntry<'a> {
-    /// Whether it counts.
+    /// Whether the entry is valid, invalid or deleted.
     pub state: RecordingState,
-    /// Checksum of what follows its header; 0 without one.
+    /// The checksum of the bytes after the entry's header, or 0 if none is configured.
     pub checksum: i32,
-    /// All of its bytes, header and padding included.
+    /// The entry's bytes, including its header and padding.
     pub frame: &'a [u8],
 }
 
 impl<'a> RawEntry<'a> {
-    /// The entry at byte `at` of the file. `None` at the end of the entries.
+    /// Decodes the entry at file offset `at`, or returns `None` at the end of the entries.
     ///
     /// # Errors
-    /// [`BadCatalog`] for one that is none.
+    /// [`BadCatalog`] if the entry is malformed.
     pub fn decode(file: &'a [u8], at: u64, alignment: u32) -> Result<Option<Self>, BadCatalog> {
         let rest = usize::try_from(at).ok().and_then(|at| file.get(at..));
         let Some(rest) = rest.filter(|rest| rest.len() >= ENTRY_HEADER_LENGTH) else {
@@ -203,7 +205,8 @@ impl<'a> RawEntry<'a> {
         let length = rest
             .first_chunk()
             .map_or(0, |word| i32::from_le_bytes(*word));
-        // Nothing but the length counts at the end: the rest may be what an add that was cut short left behind.
+        // Only the length marks the end of the entries. The other bytes may be left over from an
+        // interrupted add.
         let Ok(body_length) = usize::try_from(length) else {
             return Ok(None);
         };
@@ -228,17 +231,18 @@ impl<'a> RawEntry<'a> {
         }))
     }
 
-    /// What it describes.
+    /// Decodes the entry's recording descriptor.
     ///
     /// # Errors
-    /// [`Malformed`] when its bytes are no descriptor.
+    /// [`Malformed`] if the bytes are not a descriptor.
     pub fn descriptor(&self) -> Result<RecordingDescriptor<'a>, Malformed> {
         let body = self.frame.get(ENTRY_HEADER_LENGTH..).unwrap_or_default();
         RecordingDescriptor::decode_body(acting::<RecordingDescriptor<'_>>(), body)
     }
 }
 
-/// Length of an entry whose header is followed by `body_length` bytes. `None` when there can't be one as long.
+/// Returns the aligned length of an entry with a body of `body_length` bytes, or `None` on
+/// overflow.
 pub fn frame_length(body_length: usize, alignment: u32) -> Option<usize> {
     let alignment = usize::try_from(alignment).ok()?;
     body_length
@@ -246,11 +250,11 @@ pub fn frame_length(body_length: usize, alignment: u32) -> Option<usize> {
         .checked_next_multiple_of(alignment)
 }
 
-/// The header of an entry that is `frame_length` bytes long.
+/// Encodes the header of an entry whose total length is `frame_length`.
 pub fn encode_entry_header(frame_length: usize, state: RecordingState, checksum: i32) -> Vec<u8> {
     let length = frame_length.saturating_sub(ENTRY_HEADER_LENGTH);
     body(&RecordingDescriptorHeader {
-        // An entry is shorter than its file.
+        // The length always fits, because the whole file is at most `i32::MAX` bytes long.
         length: i32::try_from(length).unwrap_or(i32::MAX),
         state,
         checksum,
@@ -258,7 +262,7 @@ pub fn encode_entry_header(frame_length: usize, state: RecordingState, checksum:
     })
 }
 
-/// A descriptor without any header, filled up with zeros to `length` bytes.
+/// Encodes a descriptor without a header, padded with zeros to `length` bytes.
 pub fn encode_descriptor(descriptor: &RecordingDescriptor<'_>, length: usize) -> Vec<u8> {
     let mut bytes = body(descriptor);
     bytes.resize(length.max(bytes.len()), 0);
@@ -267,13 +271,13 @@ pub fn encode_descriptor(descriptor: &RecordingDescriptor<'_>, length: usize) ->
 
 fn body(message: &impl Encode) -> Vec<u8> {
     let mut bytes = vec![0; message.body_len()];
-    // It is as long as the message says it needs; nothing else can fail.
+    // Encoding cannot fail, because the buffer has the required length.
     let encoded = message.encode_body(&mut bytes);
     debug_assert!(encoded.is_ok(), "{encoded:?}");
     bytes
 }
 
-/// What to do about a file of that version.
+/// Returns advice on converting a file of this version, to append to an error message.
 fn way_from(version: i32) -> &'static str {
     match version >> 16 {
         2 => "; `taranis archive migrate DIR --yes` converts it",
@@ -284,7 +288,7 @@ fn way_from(version: i32) -> &'static str {
     }
 }
 
-/// A version as people write it.
+/// Formats a version as `major.minor.patch`.
 fn dotted(version: i32) -> String {
     let [patch, minor, major, _] = version.to_le_bytes();
     format!("{major}.{minor}.{patch}")

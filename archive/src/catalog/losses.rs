@@ -31,30 +31,32 @@ use crate::{
     segment::{Geometry, SegmentFiles, SegmentName},
 };
 
-/// Twice as long as Linux keeps a page.
+/// The time within which written data is assumed to reach the disk. It is twice as long as Linux
+/// keeps a page dirty by default.
 const WRITTEN_WITHIN_MS: i64 = 60_000;
 
-/// The parts of a file that nothing was ever written to.
+/// The byte ranges of a file that were never written.
 #[derive(Debug, Default)]
 pub(super) struct Unwritten {
     ranges: Vec<Range<u64>>,
-    /// Whether the file system tells.
+    /// Whether the file system reports unwritten ranges.
     is_known: bool,
-    /// Whether the file has holes, so that the ranges may be zeros that were written.
+    /// Whether the file has holes. The ranges may then stand for zeros that were written.
     is_sparse: bool,
     /// The length of a file that is shorter than it should be.
     short_length: Option<u64>,
 }
 
 impl Unwritten {
-    /// Of the bytes up to `to` of a file with `length` bytes: it may be one that was made just before the power failed, and has lost its length.
+    /// Like `of`, for a file of `length` bytes that may be too short. A file created just before a
+    /// power failure may have lost its length.
     fn of_short(disk: &dyn Disk, path: &Path, length: u64, to: u64) -> io::Result<Self> {
         let mut unwritten = Self::of(disk, path, to)?;
         unwritten.short_length = (length < to).then_some(length);
         Ok(unwritten)
     }
 
-    /// Of the bytes up to `to`, as far as the file goes.
+    /// Queries the file system for the unwritten ranges of a file, up to offset `to`.
     pub(super) fn of(disk: &dyn Disk, path: &Path, to: u64) -> io::Result<Self> {
         let mut ranges = Vec::new();
         let mut at = 0;
@@ -108,7 +110,8 @@ impl Unwritten {
     }
 }
 
-/// Where a recording's frames end because of a file that lacks some, among those that begin before `before`. `None` when they go on.
+/// Checks the segments that start before `before` for lost data. Returns the position at which the
+/// recording's contiguous frames end, or `None` if nothing is missing.
 pub(super) fn end_before(
     disk: &dyn Disk,
     directory: &Path,
@@ -117,7 +120,7 @@ pub(super) fn end_before(
     (before, checksum): (i64, Option<Checksum>),
 ) -> io::Result<Option<i64>> {
     let (geometry, start) = (&recording.geometry, recording.start_position);
-    // With the file that begins at `before`.
+    // The segment that starts at `before` counts as one of the unsynced segments.
     let synced = before.saturating_sub(length_of(geometry, UNSYNCED_SEGMENTS - 1));
     for base in geometry.bases(start, start, before) {
         let from = first_frame(geometry, start, base);
@@ -146,8 +149,8 @@ pub(super) fn end_before(
     Ok(None)
 }
 
-/// The same for a recording that had stopped, of the files that may not have been synced by then. Files that are not there were taken
-/// away by hand.
+/// Like `end_before`, for a stopped recording. Checks only the segments that may not have been
+/// synced when it stopped. A missing file is assumed to have been removed by an operator.
 pub(super) fn end_of_stopped(
     disk: &dyn Disk,
     directory: &Path,
@@ -181,7 +184,8 @@ pub(super) fn end_of_stopped(
     Ok(None)
 }
 
-/// Recordings that stopped before then were on the disk when the power failed, which was after all that the catalog knows of.
+/// Returns a time such that recordings that stopped earlier were on disk before the power failed.
+/// The failure happened after the latest timestamp in the catalog.
 pub(super) fn written_until_ms(catalog: &Catalog) -> i64 {
     let latest = catalog.from(i64::MIN).map(|it| {
         it.stop
@@ -190,7 +194,7 @@ pub(super) fn written_until_ms(catalog: &Catalog) -> i64 {
     latest.max().unwrap_or(0).saturating_sub(WRITTEN_WITHIN_MS)
 }
 
-/// Bytes of a recording's file, if it is there.
+/// Returns the length of a segment file, or `None` if it does not exist.
 fn length_at(files: &SegmentFiles, recording_id: i64, base: i64) -> Option<u64> {
     let mut files = files.of(recording_id);
     files.find_map(|(there, length)| (there == base).then_some(length))

@@ -16,10 +16,11 @@ use taranis_runtime::io::{Disk, Entry};
 use super::{Catalog, Changes, Recording, RefusedEdit, layout::FILE_NAME, losses::path_of, setup};
 use crate::segment::SegmentName;
 
-/// What a note is renamed to before it goes: a name that is only removed may be back after a power cut.
+/// The name that an intent file gets before it is deleted. A file that was only unlinked may
+/// reappear after a power failure.
 pub(crate) const SPENT_NOTE: &str = "migrated.note";
 
-/// All of recording `src`, from `start` to `stop`, becomes a part of `dst`.
+/// A migration of the whole recording `src`, from `start` to `stop`, into the recording `dst`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Move {
     pub(crate) src: i64,
@@ -54,12 +55,12 @@ impl Move {
         })
     }
 
-    /// The bases of the files that move.
+    /// Returns the base positions of the segments that move.
     pub(crate) fn bases(self, src: &Recording) -> impl Iterator<Item = i64> {
         src.geometry.bases(self.start, self.start, self.stop)
     }
 
-    /// A file's name before and after.
+    /// Returns the path of a segment file before and after the move.
     pub(crate) fn paths(self, directory: &Path, base: i64) -> (PathBuf, PathBuf) {
         (
             path_of(directory, self.src, base),
@@ -79,7 +80,8 @@ impl Move {
         renamed.chain([follower]).collect()
     }
 
-    /// The destination gains before the source loses: a source that is empty says that all is done.
+    /// Applies the migration to the catalog. The destination grows before the source is emptied, so
+    /// an empty source means that the migration is complete.
     pub(crate) fn entered(self, catalog: &mut Catalog) -> Result<[Changes; 2], RefusedEdit> {
         let dst = catalog
             .get(self.dst)
@@ -94,7 +96,8 @@ impl Move {
         Ok([gained, catalog.stop_moved(self.src, self.start)?])
     }
 
-    /// The source, if both are as a migration that was cut short leaves them: Aeron's archive may have changed them since.
+    /// Returns the source recording if both recordings are still as an interrupted migration would
+    /// leave them. Aeron's archive may have changed them since.
     fn unfinished(self, catalog: &Catalog) -> Option<&Recording> {
         let (src, dst) = (catalog.get(self.src)?, catalog.get(self.dst)?);
         let ends = [self.start, self.stop];
@@ -131,7 +134,8 @@ impl Move {
     }
 }
 
-/// Finishes the migrations that were cut short. Before recordings are repaired, which would miss their files.
+/// Completes all interrupted migrations. This must run before recordings are repaired, or the
+/// repair would find files missing.
 pub(crate) fn finish_all(
     disk: &mut dyn Disk,
     directory: &Path,
@@ -141,7 +145,7 @@ pub(crate) fn finish_all(
     for entry in disk.list(directory)? {
         if let Some(cut_short) = Move::of_note(&entry.name) {
             cut_short.finish(disk, directory, catalog)?;
-            // What a killed archive wrote last may not be on the disk yet.
+            // The last writes of a killed archive may not be on disk yet.
             disk.sync(&directory.join(FILE_NAME))?;
             disk.rename(&directory.join(&entry.name), &spent)?;
         }

@@ -4,54 +4,55 @@ use taranis_transport::log::{Shape, frame::FRAME_ALIGNMENT};
 
 use crate::{codecs::catalog::RecordingDescriptor, segment::Geometry};
 
-/// What is known of a recording. Positions are bytes of the stream, timestamps epoch milliseconds.
+/// The description of a recording. Positions are in bytes, and timestamps in epoch milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
-    /// Its id: ids ascend and are never given out twice.
+    /// The recording id. Ids increase and are never reused.
     pub id: i64,
-    /// Control session of whoever extended it last; 0 for one that never was.
+    /// The id of the control session that last extended the recording, or 0 if none did.
     pub control_session_id: i64,
-    /// Request that extended it last; 0 for one that never was.
+    /// The correlation id of the request that last extended the recording, or 0 if none did.
     pub correlation_id: i64,
-    /// When it was started.
+    /// The time at which the recording started.
     pub start_timestamp_ms: i64,
-    /// Position of its first byte.
+    /// The position of the first byte.
     pub start_position: i64,
-    /// Where and when it stopped; `None` while it is being recorded, or was when its archive died.
+    /// The stop position and time. It is `None` while the recording is active, or if it was active
+    /// when the archive crashed.
     pub stop: Option<Stop>,
-    /// Shape of its terms and segment files.
+    /// The term and segment file dimensions.
     pub geometry: Geometry,
-    /// Longest frame of the stream.
+    /// The MTU of the stream.
     pub mtu_length: i32,
-    /// Session of the (last) publication.
+    /// The session id of the most recently recorded publication.
     pub session_id: i32,
-    /// Stream of the publication.
+    /// The stream id of the publication.
     pub stream_id: i32,
-    /// What of the channel makes it the channel it is.
+    /// The channel, reduced to the parameters that identify it.
     pub stripped_channel: String,
-    /// The channel as it was asked for.
+    /// The channel as given in the request.
     pub original_channel: String,
-    /// Where the publication was.
+    /// The source identity of the image, such as the publisher's address.
     pub source_identity: String,
 }
 
-/// The end of a recording.
+/// The position and time at which a recording stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// Position behind its last byte.
+    /// The position after the last recorded byte.
     pub position: i64,
-    /// When.
+    /// The stop time in epoch milliseconds.
     pub timestamp_ms: i64,
 }
 
-/// Aeron's "none" for positions and timestamps.
+/// Aeron's null value for positions and timestamps.
 pub(super) const NULL: i64 = -1;
 
 impl Recording {
-    /// Reads a descriptor.
+    /// Validates a descriptor and converts it to a recording.
     ///
     /// # Errors
-    /// The broken rule, with the value, for what no recording can be.
+    /// A message that names the invalid value and the rule that it violates.
     pub fn of(descriptor: &RecordingDescriptor<'_>) -> Result<Self, String> {
         let shape = Shape::new(descriptor.term_buffer_length, descriptor.initial_term_id)
             .map_err(|problem| problem.to_string())?;
@@ -94,7 +95,8 @@ impl Recording {
         })
     }
 
-    /// The descriptor of the catalog; a message carries the asking session's two ids in place of the first two fields.
+    /// Returns the descriptor as stored in the catalog. In a message to a client, the first two
+    /// fields are replaced with the ids of the client's session and request.
     pub fn descriptor(&self) -> RecordingDescriptor<'_> {
         RecordingDescriptor {
             control_session_id: self.control_session_id,
@@ -116,15 +118,15 @@ impl Recording {
         }
     }
 
-    /// Whether it is a recording of that stream on a channel that contains `fragment`, as it was asked for (07 §6). An
-    /// empty fragment is contained in every channel.
+    /// Returns whether the recording has this stream id and its original channel contains
+    /// `fragment` (07 §6). An empty fragment matches every channel.
     pub fn is_of(&self, stream_id: i32, fragment: &[u8]) -> bool {
         let channel = self.original_channel.as_bytes();
         self.stream_id == stream_id
             && (fragment.is_empty() || channel.windows(fragment.len()).any(|part| part == fragment))
     }
 
-    /// Base of the segment that `position` lies in.
+    /// Returns the base position of the segment that contains `position`.
     pub fn segment_base(&self, position: i64) -> i64 {
         self.geometry.base(self.start_position, position)
     }

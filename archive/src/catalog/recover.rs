@@ -20,37 +20,37 @@
 use super::recording::Recording;
 use crate::segment::{Geometry, SegmentPlace};
 
-/// What is known of a recording that was cut off.
+/// The information available about a recording that was interrupted by a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// Shape of its terms and files.
+    /// The term and segment file dimensions.
     pub geometry: Geometry,
-    /// Position of its first byte.
+    /// The start position.
     pub start: i64,
-    /// Base of its last segment file.
+    /// The base position of the last segment file, if there is one.
     pub last_base: Option<i64>,
-    /// What its recorder said that it had written, if that still holds.
+    /// The recorded position that the recorder saved, if it is still valid.
     pub recorded: Option<i64>,
 }
 
-/// What follows from it.
+/// The decision on how to find the stop position of an interrupted recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is nothing: it stops where it starts.
+    /// Nothing was recorded, so the stop position is the start position.
     Empty,
-    /// It stops at that position.
+    /// The stop position is known exactly.
     Exactly {
-        /// The position.
+        /// The stop position.
         stop: i64,
     },
-    /// Nobody knows: the frames of the last segment have to be walked, from here on.
+    /// The stop position is unknown, so the frames of the last segment must be scanned.
     Walk {
-        /// Where the first of them begins.
+        /// The location of the first frame in that segment.
         from: SegmentPlace,
     },
 }
 
-/// Judges.
+/// Decides how to find the stop position of an interrupted recording.
 ///
 /// ```text
 ///   last file                recorded position                                     verdict
@@ -79,7 +79,8 @@ pub fn judge(facts: &Facts) -> Verdict {
     }
 }
 
-/// Where the first frame of the segment with that base lies, in a recording that starts at `start`.
+/// Returns the location of the first frame in the segment at `base`, for a recording that starts at
+/// `start`.
 pub fn first_frame(geometry: &Geometry, start: i64, base: i64) -> SegmentPlace {
     let first = geometry.place(start, start);
     if base == first.base {
@@ -95,8 +96,9 @@ fn is_possible(facts: &Facts, last_base: i64, stop: i64) -> bool {
         && (last_base..=geometry.next_base(last_base)).contains(&stop)
 }
 
-/// Names one run of a recording: its start, or an extension. Evidence of another run is none. Where the recording starts is no
-/// part of it: that may move during a run.
+/// Returns a tag that identifies one run of a recording, which is its start or an extension. A
+/// position saved under another tag is ignored. The tag excludes the start position, which may move
+/// during a run.
 pub fn run_tag(recording: &Recording) -> i64 {
     let parts = [
         recording.control_session_id,
@@ -127,7 +129,7 @@ mod tests {
         }
     }
 
-    /// Every place of the last file against every kind of recorded position: there is a verdict, and the right one.
+    /// Checks the verdict for every combination of last segment file and recorded position.
     #[test]
     fn the_table_has_a_verdict_for_everything() {
         let (first, second, third) = (TERM, 3 * TERM, 5 * TERM);

@@ -26,27 +26,28 @@ use crate::{
     segment::{BadSegmentName, SegmentFiles, SegmentName, SegmentPlace},
 };
 
-/// Why an archive can't start on its files.
+/// The reason why the archive's files could not be repaired at startup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RepairError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         error: io::Error,
     },
-    /// A file has a name that is none.
+    /// A segment file has a malformed name.
     #[error("{directory}: {problem}")]
     Name {
         /// The directory.
         directory: PathBuf,
-        /// The name.
+        /// The malformed name.
         problem: BadSegmentName,
     },
-    /// A last frame may be torn, and the setting says to refuse. No file was changed.
+    /// The last frame of a recording may be torn, and `torn_tail` is set to refuse. No file was
+    /// changed.
     #[error(
         "Found potentially incomplete last fragment straddling page boundary in file: {path}\n\
          Run `ArchiveTool verify` for corrective action! (The fragment begins at byte {begin}; torn_tail=cut cuts it off.)"
@@ -54,47 +55,48 @@ pub enum RepairError {
     Torn {
         /// The segment file.
         path: PathBuf,
-        /// Where the frame begins.
+        /// The file offset of the frame.
         begin: u64,
     },
 }
 
-/// How recordings are to be repaired.
+/// The settings for repairing recordings.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// What becomes of a last frame that may be torn.
+    /// The policy for a last frame that may be torn.
     pub torn_tail: TornTail,
     /// The checksum that frames were recorded with.
     pub checksum: Option<Checksum>,
-    /// The time that repaired recordings stop at.
+    /// The stop timestamp for repaired recordings, in epoch milliseconds.
     pub now_ms: i64,
 }
 
-/// What was done to a recording.
+/// The repair that was applied to one recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Repair {
-    /// The recording.
+    /// The recording id.
     pub recording_id: i64,
-    /// Where it stops now.
+    /// The new stop position.
     pub stop: i64,
-    /// From where on its last file was made zero; `None` when it was left as it was.
+    /// The location from which the last segment file was zeroed, or `None` if it was unchanged.
     pub cut: Option<SegmentPlace>,
-    /// The file that was added: a recording that ends with a file has an empty one behind it.
+    /// The base position of a segment file that was added. A recording that ends on a segment
+    /// boundary is followed by an empty segment.
     pub added: Option<i64>,
-    /// Whether a frame was cut off that may have been torn.
+    /// Whether a possibly torn frame was cut off.
     pub torn: bool,
 }
 
-/// Gives every valid recording without a stop position one: first judges all of them, then changes files and catalog. What a
-/// purge that was killed has left goes, too.
+/// Gives a stop position to every valid recording that lacks one. All recordings are examined
+/// before any file is changed. Files left by an interrupted purge are also deleted.
 ///
-/// After a power cut a recording ends before the first bytes that it lacks. That includes a
-/// recording that stopped so shortly before that its stop position may have reached the disk ahead
-/// of its frames, unless its entry says that they were synced. No other stopped recording is cut.
-/// The bytes that are cut off are saved in files named `cut-<recording id>-<position>.dat`.
+/// After a power failure, a recording is cut before its first missing byte. This includes a
+/// recording that stopped so recently that its stop position may have reached the disk ahead of its
+/// frames, unless its entry says that they were synced. No other stopped recording is cut. The
+/// bytes that are cut off are saved in files named `cut-<recording id>-<position>.dat`.
 ///
 /// # Errors
-/// [`RepairError`]; nothing was changed if it is [`RepairError::Torn`] or [`RepairError::Name`].
+/// [`RepairError`]. Nothing was changed if it is [`RepairError::Torn`] or [`RepairError::Name`].
 pub fn repair(
     disk: &mut dyn Disk,
     directory: &Path,
@@ -172,19 +174,19 @@ pub fn repair(
     Ok(repairs)
 }
 
-/// Whether it is a file of a recording that is deleted: its id never comes back.
+/// Returns whether a file belongs to a purged recording. Such an id is never reused.
 fn is_of_purged(catalog: &Catalog, name: &str) -> bool {
     id_of(name).is_some_and(|id| catalog.state(id) == Some(RecordingState::Deleted))
 }
 
-/// The recording that a file is of, or was.
+/// Returns the recording id in the name of a segment file, even one renamed for deletion.
 pub(crate) fn id_of(name: &str) -> Option<i64> {
     let segment = SegmentName::parse(name).ok().flatten();
     let segment = segment.or_else(|| SegmentName::parse_deleted(name));
     segment.map(|segment| segment.recording_id)
 }
 
-/// A recording that ends before bytes that it lacks.
+/// Logs that a recording has lost data, and returns the repair that ends it at `end`.
 fn lacking(recording: &Recording, end: i64) -> Repair {
     let id = recording.id;
     tracing::warn!(
@@ -281,7 +283,8 @@ pub(crate) fn plan(
     Ok(repair)
 }
 
-/// A recorder's word holds where frames end just there. Otherwise those that there are count.
+/// Accepts the recorder's saved position only if a frame ends exactly there. Otherwise the frames
+/// must be scanned.
 fn must_be_borne_out(
     disk: &dyn Disk,
     directory: &Path,
@@ -295,7 +298,7 @@ fn must_be_borne_out(
     if stop == start {
         return Ok(Verdict::Exactly { stop });
     }
-    // The last file with a byte of the recording: there may be an empty one behind it.
+    // Use the last segment that contains data, since an empty one may follow it.
     let base = geometry.base(start, stop - 1);
     let from = first_frame(&geometry, start, base);
     let end = (stop - base).unsigned_abs();
@@ -339,7 +342,7 @@ pub(crate) fn mend_files(
         let path = path_of(directory, recording.id, base);
         let length = recording.geometry.segment_length().unsigned_abs();
         match disk.create(&path, &[], length.into()) {
-            // Whoever extends the recording makes it, when there is room again.
+            // An extension of the recording will create the file, once there is space again.
             Err(error) if is_full(error.kind()) => {
                 tracing::warn!("{} is not made: {error}", path.display());
             }

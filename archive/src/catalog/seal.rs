@@ -51,7 +51,7 @@ impl Catalog {
         seal.map_or_else(Changes::default, |seal| self.set_seal(id, seal).forced())
     }
 
-    /// Makes sure that a recording is never sealed, because some of its bytes may have been lost.
+    /// Prevents a recording from ever being sealed, because some of its bytes may have been lost.
     pub(crate) fn seal_forbidden(&mut self, id: i64) -> Changes {
         self.set_seal(id, Seal::FORBIDDEN)
     }

@@ -14,44 +14,46 @@ use super::{
 };
 use crate::{checksum::Checksum, io_failure::is_full, segment::SegmentName};
 
-/// An archive's catalog can't be opened.
+/// The reason why an archive's catalog cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CatalogError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         error: io::Error,
     },
-    /// There is nothing in the file, or it is not there, and recordings are: they would be lost with a new one.
+    /// The catalog is missing or blank, but segment files exist. A new catalog would lose those
+    /// recordings.
     #[error(
         "{path}: the catalog is gone, and segment files of recordings are there, {first} for one. Put a copy of it back, or take the segment files away to begin anew"
     )]
     Gone {
-        /// The file.
+        /// The path of the catalog file.
         path: PathBuf,
-        /// A segment file beside it.
+        /// The name of one of the segment files.
         first: String,
     },
-    /// The file is no catalog, or a damaged one.
+    /// The file is not a catalog, or is corrupt.
     #[error("{path}: {problem}")]
     Bad {
-        /// The file.
+        /// The path of the catalog file.
         path: PathBuf,
-        /// Where, and what was expected.
+        /// The location and nature of the problem.
         problem: BadCatalog,
     },
 }
 
-/// Reads the catalog of an archive's directory; creates it, and the directory, where there is none. One that is shorter
-/// than `capacity` is made as long.
+/// Reads the catalog in an archive directory, creating the directory and the catalog if necessary.
+/// A file shorter than `capacity` is extended to that length.
 ///
 /// # Errors
-/// [`CatalogError`], with the path, and with the offset for a damaged file. A damaged file is not touched. One without anything in it
-/// is damaged where there are segment files; else a creation was cut short.
+/// [`CatalogError`], with the path, and with the offset if the file is corrupt. A corrupt file is
+/// not modified. A blank file is an error if segment files exist. Otherwise its creation was
+/// interrupted, and it is created again.
 pub fn open(
     disk: &mut dyn Disk,
     directory: &Path,
@@ -86,7 +88,7 @@ pub fn open(
     if catalog.capacity < capacity {
         match disk.write_at(&path, capacity - 1, &[0]) {
             Ok(()) => catalog.capacity = capacity,
-            // It grows when there is room again, and it has to.
+            // The file will grow later, when it needs to and there is space again.
             Err(error) if is_full(error.kind()) => {}
             Err(error) => return Err(at(&path)(error)),
         }
@@ -94,7 +96,7 @@ pub fn open(
     Ok(catalog)
 }
 
-/// Refuses a catalog of an older format. Whatever else is wrong with one, [`open`] says.
+/// Rejects a catalog in an older format. Any other problem is left for [`open`] to report.
 pub(crate) fn must_not_be_old(disk: &dyn Disk, directory: &Path) -> Result<(), CatalogError> {
     let (path, mut word) = (directory.join(FILE_NAME), [0; 4]);
     let is_read = disk.read_at(&path, 0, &mut word).is_ok();
@@ -106,8 +108,9 @@ pub(crate) fn must_not_be_old(disk: &dyn Disk, directory: &Path) -> Result<(), C
     Ok(())
 }
 
-/// Puts a catalog that was read on the disk, for what is said from here on. A sync that failed leaves pages that the system takes for
-/// written, so a sync alone would say yes to them: they are written again first.
+/// Rewrites and syncs the catalog file, so that later responses rest on durable data. After a
+/// failed sync, the kernel treats the affected pages as clean, so syncing without rewriting them
+/// would falsely succeed.
 ///
 /// # Errors
 /// [`CatalogError::Io`].
@@ -120,15 +123,15 @@ pub(crate) fn write_again(disk: &mut dyn Disk, directory: &Path) -> Result<(), C
     written.map_err(|error| CatalogError::Io { path, error })
 }
 
-/// Writes changes at start, before the first turn; sync the file afterwards.
+/// Writes changes synchronously during startup. The caller must sync the file afterwards.
 ///
 /// # Errors
-/// As the system reports it.
+/// Any I/O error.
 pub(crate) fn write(disk: &mut dyn Disk, path: &Path, changes: Changes) -> io::Result<()> {
     for step in changes.into_steps() {
         match step {
             Step::Write { at, bytes, .. } => disk.write_at(path, at, &bytes)?,
-            // Nothing that happens at start moves entries.
+            // No edit made at startup moves entries.
             Step::Rewrite { .. } => return Err(io::ErrorKind::Unsupported.into()),
         }
     }

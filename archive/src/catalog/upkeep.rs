@@ -17,7 +17,8 @@ use crate::{
 };
 
 impl Catalog {
-    /// As [`Self::decode`], but valid entries that describe no recording are read as invalid ones; gives their ids.
+    /// Like [`Self::decode`], but treats entries with invalid descriptors as marked invalid, and
+    /// also returns their ids.
     pub(crate) fn decode_damaged(mut file: Vec<u8>) -> Result<(Self, Vec<i64>), BadCatalog> {
         let mut damaged = Vec::new();
         loop {
@@ -36,12 +37,12 @@ impl Catalog {
         self.checksum = checksum;
     }
 
-    /// Of all entries, in ascending order.
+    /// Returns the ids of all entries in any state, in ascending order.
     pub(crate) fn ids(&self) -> impl Iterator<Item = i64> {
         self.entries.keys().copied()
     }
 
-    /// What an entry of any state says.
+    /// Returns the descriptor of an entry in any state.
     pub(crate) fn descriptor(&self, id: i64) -> Option<RecordingDescriptor<'_>> {
         match &self.entries.get(&id)?.entry {
             Held::Valid(recording) => Some(recording.descriptor()),
@@ -51,7 +52,7 @@ impl Catalog {
         }
     }
 
-    /// An entry gets the checksum of what it says now.
+    /// Recomputes and stores the checksum of an entry.
     pub(crate) fn checksummed(&mut self, id: i64, checksum: Checksum) -> Changes {
         let mut changes = Changes::default();
         if let Some(slot) = self.entries.get_mut(&id) {
@@ -64,7 +65,8 @@ impl Catalog {
         changes
     }
 
-    /// Keeps the valid entries alone, in a file that ends with them: [`Self::image`] is to take the old one's place.
+    /// Removes all but the valid entries, and shrinks the capacity to fit. The caller must replace
+    /// the file with [`Self::image`].
     pub(crate) fn compact(&mut self) {
         self.retain(|_, slot| matches!(slot.entry, Held::Valid(_)));
         self.capacity = self.end;

@@ -13,41 +13,42 @@ use crate::{
     segment::{Geometry, SegmentPlace},
 };
 
-/// Pages of the page cache, of which a write that was cut short leaves some.
+/// The page size of the page cache. An interrupted write may leave only some of its pages.
 pub const PAGE_LENGTH: u64 = 4096;
-/// What a disk writes whole.
+/// The unit that a disk writes atomically.
 const SECTOR_LENGTH: u64 = 512;
-/// Bytes read at once.
+/// The number of bytes that are read at once.
 const CHUNK: usize = 256 * 1024;
 
-/// What the frames of a file came to.
+/// The result of scanning the frames of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// They end at that byte of the file, and the last is whole.
+    /// The last frame is intact.
     Whole {
-        /// Behind the last frame.
+        /// The file offset after the last frame.
         end: u64,
     },
-    /// The last one may be torn.
+    /// The last frame may be torn.
     Doubtful {
-        /// Where it begins.
+        /// The file offset of the last frame.
         begin: u64,
-        /// Behind it.
+        /// The file offset after the last frame.
         end: u64,
     },
 }
 
-/// Walks from `from` to the end of the frames.
+/// Scans a segment file from `from` to the end of its frames.
 ///
-/// A frame ends the walk if it reaches into an unwritten extent of a fully allocated file, or if it
-/// is torn and follows a frame with a correct checksum. A correct checksum always keeps a frame.
+/// The scan ends at a frame that reaches into an unwritten extent of a fully allocated file, or
+/// that is torn and follows a frame with a correct checksum. A frame with a correct checksum is
+/// always kept.
 ///
 /// Unless the file system shows that it was written, the last frame is doubtful if it straddles a
-/// page of the file and has only zeros in one of its later pages. A padding frame is never
-/// doubtful, because only its header is written, and that lies in one page.
+/// page boundary and has only zeros in one of its later pages. A padding frame is never doubtful,
+/// because only its header is written, and that lies in one page.
 ///
 /// # Errors
-/// As the system reports it.
+/// Any I/O error.
 pub fn walk(
     disk: &dyn Disk,
     path: &Path,
@@ -62,12 +63,12 @@ pub fn walk(
     walk_marked(disk, path, geometry, from, marks)
 }
 
-/// What a recording's frames are expected to have in the place of the session id.
+/// What a scan expects in the session id field of a recording's frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Marks {
-    /// Today's setting. No file says which one a frame was recorded under.
+    /// The currently configured checksum. No file stores the one that a frame was recorded with.
     checksum: Option<Checksum>,
-    /// Of the last run.
+    /// The session id of the recording's last run.
     session_id: Option<i32>,
     /// Whether a doubtful last frame would be cut off. Then any correct checksum keeps it, and not
     /// only the configured one as in Aeron's rule.
@@ -84,7 +85,7 @@ impl Marks {
     }
 }
 
-/// As [`walk`].
+/// Like [`walk`], with more information about what the frames should contain.
 pub(super) fn walk_marked(
     disk: &dyn Disk,
     path: &Path,
@@ -107,14 +108,14 @@ pub(super) fn walk_marked(
     }
 }
 
-/// What there is of frames, one behind the other.
+/// A contiguous sequence of frames in a segment file.
 pub(super) struct Frames {
-    /// Behind the last one.
+    /// The file offset after the last frame.
     pub(super) end: u64,
     last: Option<FrameAt>,
 }
 
-/// The whole frames from a place on, of those that begin before byte `limit` of the file.
+/// Scans the intact frames that start between `from` and the file offset `limit`.
 pub(super) fn frames(
     disk: &dyn Disk,
     path: &Path,
@@ -125,10 +126,11 @@ pub(super) fn frames(
     Window::new(disk, path).frames(geometry, (from, limit), (unwritten, marks))
 }
 
-/// Whether there are frames from `from` on, one behind the other, of which one ends at byte `end` of the file.
+/// Returns whether the frames are contiguous from `from` on, and one of them ends exactly at the
+/// file offset `end`.
 ///
 /// # Errors
-/// As the system reports it.
+/// Any I/O error.
 pub fn has_frames_up_to(
     disk: &dyn Disk,
     path: &Path,
@@ -146,13 +148,13 @@ pub fn has_frames_up_to(
     Ok(found.end == end)
 }
 
-/// A frame in a file.
+/// The location and header fields of a frame in a segment file.
 #[derive(Clone, Copy, Debug)]
 struct FrameAt {
     begin: u64,
     frame_length: u32,
     is_padding: bool,
-    /// Or the checksum, where frames have one.
+    /// The session id field, which holds the checksum if the frame was recorded with one.
     session_id: i32,
 }
 
@@ -170,7 +172,8 @@ impl FrameAt {
         !self.is_padding && self.begin / PAGE_LENGTH != last_byte / PAGE_LENGTH
     }
 
-    /// The parts of it in blocks of that length behind its first: first byte and length.
+    /// Splits the frame at multiples of `block`, and returns the offset and length of each part
+    /// except the first.
     fn later_parts(&self, block: u64) -> impl Iterator<Item = (u64, usize)> {
         let end = self.begin + u64::from(self.frame_length);
         let mut at = (self.begin / block + 1) * block;
@@ -183,7 +186,7 @@ impl FrameAt {
     }
 }
 
-/// A part of a file in memory.
+/// A read buffer that caches one range of a file.
 pub(crate) struct Window<'a> {
     disk: &'a dyn Disk,
     path: &'a Path,
@@ -201,7 +204,7 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// Bytes of the file; fewer where it ends.
+    /// Returns `length` bytes at offset `at`, or fewer at the end of the file.
     pub(crate) fn get(&mut self, at: u64, length: usize) -> io::Result<&[u8]> {
         let end = at + length as u64;
         if at < self.at || end > self.at + self.bytes.len() as u64 {
@@ -215,7 +218,7 @@ impl<'a> Window<'a> {
         Ok(self.bytes.get(from..to).unwrap_or_default())
     }
 
-    /// Walks from frame to frame as long as there is one and it begins before `limit`: where the last ends, and the last.
+    /// Scans the contiguous frames that start before `limit`, and returns the last one and its end.
     fn frames(
         &mut self,
         geometry: &Geometry,
@@ -223,7 +226,7 @@ impl<'a> Window<'a> {
         (unwritten, marks): (&Unwritten, Marks),
     ) -> io::Result<Frames> {
         let (mut end, mut last) = (from.offset, None);
-        // Frames may be from before there were checksums.
+        // Some frames may have been recorded before checksums were enabled.
         let mut last_checksum = None;
         while end < limit {
             let position = from.base.saturating_add_unsigned(end);
@@ -253,8 +256,8 @@ impl<'a> Window<'a> {
         Ok(Frames { end, last })
     }
 
-    /// The frame at a byte of the file. `None` where there is none: no length, or not the header of a frame at that
-    /// position of the stream.
+    /// Reads the frame at file offset `begin`. Returns `None` if the header has no valid length or
+    /// does not match the stream position.
     fn frame(
         &mut self,
         begin: u64,
@@ -295,8 +298,9 @@ impl<'a> Window<'a> {
         Ok(has_checksum || !self.has_empty_part(frame, PAGE_LENGTH)?)
     }
 
-    /// Of a frame without the expected checksum, behind one that had `before`. It may be the first of an extension under another
-    /// setting, or have rotted: neither is a reason to give up what is behind it.
+    /// Returns whether a frame is torn, given that it lacks the expected checksum and the previous
+    /// frame had the checksum `before`. It may instead start an extension recorded with another
+    /// setting, or have bit rot. Neither is a reason to discard the later frames.
     fn is_torn(
         &mut self,
         frame: &FrameAt,
@@ -316,7 +320,8 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// Equal messages share a checksum instead.
+    /// Returns whether two frames carry the same session id. Identical messages also have equal
+    /// fields, but those are checksums.
     fn share_a_session(&mut self, frame: &FrameAt, next: &FrameAt) -> io::Result<bool> {
         Ok(next.session_id == frame.session_id
             && (next.is_padding || !self.has_any_checksum(next)?))
@@ -327,7 +332,7 @@ impl<'a> Window<'a> {
             || self.has_checksum(frame, Checksum::Crc32c)?)
     }
 
-    /// Whether a block that it reaches into has nothing but zeros of it.
+    /// Returns whether the frame contains only zeros in any block after its first.
     fn has_empty_part(&mut self, frame: &FrameAt, block: u64) -> io::Result<bool> {
         for (at, length) in frame.later_parts(block) {
             if self.get(at, length)?.iter().all(|byte| *byte == 0) {

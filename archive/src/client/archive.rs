@@ -18,7 +18,9 @@ use super::{
 use crate::codecs::{ControlResponseCode, SourceLocation};
 use crate::recorder::RecPos;
 
-/// A session whose requests wait for their answers. The Aeron client must have a thread of its own, or be invoked here.
+/// A blocking archive client, whose methods wait for the archive's response.
+///
+/// The Aeron client's conductor must either run on its own thread or be invoked by this client.
 pub struct Archive<'c> {
     client: HeldClient<'c>,
     session: Session,
@@ -26,7 +28,7 @@ pub struct Archive<'c> {
     signals: Vec<Signal>,
 }
 
-/// A recording, as listed.
+/// The description of a recording, as returned by a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the catalog's own fields (06 §2.4)")]
 pub struct Recording {
@@ -47,10 +49,10 @@ pub struct Recording {
 }
 
 impl<'c> Archive<'c> {
-    /// Connects, waiting up to the message timeout.
+    /// Connects to an archive, waiting for at most the message timeout.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
+    /// Fails like [`Connect::poll`].
     pub fn connect(client: &'c mut Client, context: ArchiveContext) -> Result<Self, ArchiveError> {
         let timeout_ns = context.message_timeout.0;
         let connect = Connect::new(context, client.aeron(), Now::read())?;
@@ -58,10 +60,10 @@ impl<'c> Archive<'c> {
         Self::open(client, connect, timeout_ns)
     }
 
-    /// The same for a client that answers challenges.
+    /// Connects to an archive with a supplier that provides credentials and answers challenges.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
+    /// Fails like [`Connect::poll`].
     pub fn connect_with(
         client: &'c mut Client,
         context: ArchiveContext,
@@ -73,11 +75,12 @@ impl<'c> Archive<'c> {
         Self::open(client, connect.with_supplier(credentials), timeout_ns)
     }
 
-    /// Connects over a client that it keeps: a [`Client`], or a share of a [`SharedClient`](taranis_transport::client::SharedClient).
-    /// It borrows nothing, so it is an `Archive<'static>`.
+    /// Connects to an archive and takes ownership of the Aeron client, which is a [`Client`] or a
+    /// handle to a [`SharedClient`](taranis_transport::client::SharedClient). The result borrows
+    /// nothing, so it can be an `Archive<'static>`.
     ///
     /// # Errors
-    /// As [`Connect::poll`].
+    /// Fails like [`Connect::poll`].
     pub fn over(client: impl Into<Client>, context: ArchiveContext) -> Result<Self, ArchiveError> {
         let client = HeldClient::owned(client.into(), IdleStrategy::BACKOFF);
         let timeout_ns = context.message_timeout.0;
@@ -104,10 +107,12 @@ impl<'c> Archive<'c> {
         }
     }
 
-    /// Waits until a publication's session is recorded up to a position; gives the recording id. The archive must be on this client's driver.
+    /// Waits until the publication with `session_id` is recorded up to `position`, and returns the
+    /// recording id. The archive must use the same media driver as this client.
     ///
     /// # Errors
-    /// [`ArchiveError::Timeout`] when no active recording comes that far within the message timeout.
+    /// [`ArchiveError::Timeout`] if no active recording reaches the position within the message
+    /// timeout.
     pub fn await_recorded(&mut self, session_id: i32, position: i64) -> Result<i64, ArchiveError> {
         let (archive_id, deadline_ns) = (self.session.archive_id(), self.deadline());
         loop {
@@ -124,15 +129,15 @@ impl<'c> Archive<'c> {
         }
     }
 
-    /// The session, for what has no waiting form.
+    /// Returns the underlying control session, for requests that have no blocking method.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
 
-    /// Takes the signals that came in while answers were awaited, and now.
+    /// Polls the session once, and returns the recording signals received since the last call.
     ///
     /// # Errors
-    /// As [`Session::poll`].
+    /// Fails like [`Session::poll`].
     pub fn take_signals(&mut self) -> Result<Vec<Signal>, ArchiveError> {
         let signals = &mut self.signals;
         self.session.poll(|incoming| {
@@ -143,10 +148,10 @@ impl<'c> Archive<'c> {
         Ok(std::mem::take(&mut self.signals))
     }
 
-    /// Starts recording a stream; gives the subscription id.
+    /// Starts recording a stream, and returns the id of the recording subscription.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn start_recording(
         &mut self,
         channel: &str,
@@ -159,39 +164,40 @@ impl<'c> Archive<'c> {
         self.wait("start recording", correlation_id)
     }
 
-    /// Stops the recordings of a subscription.
+    /// Stops the recordings of a recording subscription.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn stop_recording(&mut self, subscription_id: i64) -> Result<(), ArchiveError> {
         let correlation_id = self.session.stop_recording(subscription_id)?;
         self.wait("stop recording", correlation_id).map(|_| ())
     }
 
-    /// How far an active recording is; `None` when it is not active.
+    /// Returns the recorded position of an active recording, or `None` if it is not active.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn recording_position(&mut self, recording_id: i64) -> Result<Option<i64>, ArchiveError> {
         let correlation_id = self.session.recording_position(recording_id)?;
         self.wait("recording position", correlation_id)
             .map(|position| Some(position).filter(|at| *at >= 0))
     }
 
-    /// Where a recording stopped; `None` while it is active.
+    /// Returns the stop position of a recording, or `None` while it is active.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn stop_position(&mut self, recording_id: i64) -> Result<Option<i64>, ArchiveError> {
         let correlation_id = self.session.stop_position(recording_id)?;
         self.wait("stop position", correlation_id)
             .map(|position| Some(position).filter(|at| *at >= 0))
     }
 
-    /// The newest recording of a stream; `None` when there is none.
+    /// Returns the id of the newest recording from `min_recording_id` on that has this stream id
+    /// and session id and whose channel contains `channel`, or `None` if there is none.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn find_last_matching_recording(
         &mut self,
         min_recording_id: i64,
@@ -209,10 +215,10 @@ impl<'c> Archive<'c> {
             .map(|id| Some(id).filter(|id| *id >= 0))
     }
 
-    /// Cuts a stopped recording; gives the number of files removed.
+    /// Truncates a stopped recording, and returns the number of segment files to be deleted.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn truncate_recording(
         &mut self,
         recording_id: i64,
@@ -222,10 +228,10 @@ impl<'c> Archive<'c> {
         self.wait("truncate recording", correlation_id)
     }
 
-    /// Lists recordings from an id on.
+    /// Lists up to `count` recordings, starting at the recording id `from`.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn list_recordings(
         &mut self,
         from: i64,
@@ -261,7 +267,8 @@ impl<'c> Archive<'c> {
     /// Starts a replay and subscribes to it.
     ///
     /// # Errors
-    /// Refused, or no answer; the subscription's own errors.
+    /// Fails if the archive rejects the request or does not respond, or if the subscription cannot
+    /// be added.
     pub fn replay(&mut self, replay: &Replay<'_>) -> Result<Subscription, ArchiveError> {
         let mut channel = taranis_transport::uri::ChannelUri::parse(replay.channel)?;
         if channel.has_control_mode_response() {
@@ -269,7 +276,7 @@ impl<'c> Archive<'c> {
         }
         let correlation_id = self.session.replay(replay)?;
         let replay_session_id = self.wait("replay", correlation_id)?;
-        // The low half is the session id of the stream.
+        // The low 32 bits of the replay session id are the session id of the replay stream.
         channel.set_session_id(replay_session_id as i32)?;
         Ok(self
             .client
@@ -296,10 +303,11 @@ impl<'c> Archive<'c> {
         Ok(subscription)
     }
 
-    /// Moves all segments of a stopped recording to the begin or the end of another; gives how many.
+    /// Moves all segments of a stopped recording to the start or the end of another recording, and
+    /// returns the number of segments moved.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn migrate_segments(
         &mut self,
         src_recording_id: i64,
@@ -311,10 +319,11 @@ impl<'c> Archive<'c> {
         self.wait("migrate segments", correlation_id)
     }
 
-    /// All subscriptions that are recorded from whose channel contains `channel`, of one stream or of all.
+    /// Lists the recording subscriptions whose channel contains `channel`, optionally only those
+    /// with the given stream id.
     ///
     /// # Errors
-    /// Refused, or no answer.
+    /// Fails if the archive rejects the request or does not respond in time.
     pub fn list_recording_subscriptions(
         &mut self,
         channel: &str,
@@ -330,15 +339,16 @@ impl<'c> Archive<'c> {
         Ok(self.session.take_recording_subscriptions())
     }
 
-    /// Waits for the answer to a request of [`Self::session`].
+    /// Waits for the response to a request sent through [`Self::session`], and returns its relevant
+    /// id. `what` names the request in a timeout error.
     ///
     /// # Errors
-    /// Refused, or no answer within the message timeout.
+    /// Fails if the archive rejects the request or does not respond within the message timeout.
     pub fn wait(&mut self, what: &'static str, correlation_id: i64) -> Result<i64, ArchiveError> {
         self.response(what, correlation_id)?.into_result()
     }
 
-    /// Signals are kept for [`Self::take_signals`].
+    /// Polls the session, and stores recording signals for [`Self::take_signals`].
     fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, ArchiveError> {
         self.session.poll(|incoming| match incoming {
             Incoming::Signal(signal) => self.signals.push(signal),
@@ -368,12 +378,12 @@ impl<'c> Archive<'c> {
         }
     }
 
-    /// Ends the session.
+    /// Closes the control session.
     pub fn close(self) {
         self.session.close();
     }
 
-    /// Of a wait that begins.
+    /// Starts a wait for a response, and returns its deadline.
     fn deadline(&mut self) -> i64 {
         self.client.expect_answer();
         Now::read().mono_ns.saturating_add(self.timeout_ns)

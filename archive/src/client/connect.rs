@@ -17,10 +17,10 @@ use crate::codecs::{
     control::{ArchiveIdRequest, AuthConnectRequest, ChallengeResponse},
 };
 
-/// Server version from which an archive tells its id, 1.11.0.
+/// The first protocol version in which an archive reports its id, 1.11.0.
 const ARCHIVE_ID_VERSION: i32 = 1 << 16 | 11 << 8;
 
-/// An archive client that is connecting. Poll it once per turn.
+/// An archive connection in progress. Poll it once per duty cycle.
 #[derive(Debug)]
 pub struct Connect {
     context: ArchiveContext,
@@ -52,7 +52,7 @@ enum Step {
         session: Box<Session>,
         correlation_id: i64,
     },
-    /// The archive wants to know more.
+    /// The archive has sent an authentication challenge, and the response must be sent.
     AnswerChallenge {
         session: Box<Session>,
         encoded_credentials: Vec<u8>,
@@ -62,7 +62,7 @@ enum Step {
         session: Box<Session>,
         correlation_id: i64,
     },
-    /// Only while a step is being taken.
+    /// A placeholder while `poll` has moved the step out. It remains after success or an error.
     Taken,
 }
 
@@ -70,12 +70,14 @@ enum Step {
 struct Channels {
     request: String,
     response: String,
-    /// Answers come back the way that requests took, and need no session id to be told from others'.
+    /// Whether the response channel has `control-mode=response`. Responses then follow the
+    /// requests' route back, and need no session id to separate them from other clients'.
     is_response_mode: bool,
 }
 
 impl Channels {
-    /// Both channels with the session id, and the control streams' settings where they say nothing.
+    /// Builds both channels. Adds the term length, MTU and sparse setting where the URI omits them,
+    /// and the session id unless the response channel is in response mode.
     fn new(context: &ArchiveContext, session_id: i32) -> Result<Self, ArchiveError> {
         let is_response_mode =
             ChannelUri::parse(&context.control_response_channel)?.has_control_mode_response();
@@ -119,17 +121,18 @@ impl Channels {
 }
 
 impl Connect {
-    /// Begins to connect.
+    /// Starts connecting to an archive.
     ///
     /// # Errors
-    /// When the Aeron client is closed, or a channel can't be parsed.
+    /// Fails if the Aeron client is closed, or if a channel is missing or cannot be parsed.
     pub fn new(context: ArchiveContext, aeron: &Aeron, now: Now) -> Result<Self, ArchiveError> {
         let context = context.concluded()?;
         ChannelUri::parse(&context.control_channel)?;
         ChannelUri::parse(&context.control_response_channel)?;
         let step = match aeron.async_next_session_id(context.control_stream_id) {
             Ok(pending) => Step::SessionId(pending),
-            // Drivers before Aeron 1.49 cannot be asked. Aeron's own client then takes a random id.
+            // Drivers before Aeron 1.49 cannot provide a session id. Like Aeron's own client, use a
+            // random one.
             Err(ClientError::DriverTooOld { .. }) => {
                 let seed = now.epoch_ns ^ aeron.next_correlation_id().rotate_left(32);
                 let session_id = Rng::with_seed(seed.cast_unsigned()).i32(..);
@@ -148,24 +151,27 @@ impl Connect {
         })
     }
 
-    /// Shows these credentials to the archive instead of the context's. A challenge is an error.
+    /// Presents these credentials instead of those in the context. If the archive sends a
+    /// challenge, connecting fails.
     #[must_use]
     pub fn with_credentials(mut self, credentials: Vec<u8>) -> Self {
         self.credentials = credentials;
         self
     }
 
-    /// Shows what the supplier gives, and answers challenges.
+    /// Uses `supplier` to provide the credentials and to answer challenges.
     #[must_use]
     pub fn with_supplier(mut self, supplier: Box<dyn CredentialsSupplier>) -> Self {
         self.supplier = Some(supplier);
         self
     }
 
-    /// One step further, if there is one; gives the session at the end. Call it no more after that, or after an error.
+    /// Advances the connection by at most one step, and returns the session once it is connected.
+    /// Do not call this method again after it has returned a session or an error.
     ///
     /// # Errors
-    /// [`ArchiveError::Timeout`] past the message timeout, [`ArchiveError::Refused`] when the archive refuses.
+    /// [`ArchiveError::Timeout`] after the message timeout, and [`ArchiveError::Refused`] if the
+    /// archive rejects the connection.
     pub fn poll(&mut self, aeron: &Aeron, now: Now) -> Result<Option<Session>, ArchiveError> {
         let step = std::mem::replace(&mut self.step, Step::Taken);
         let waiting_for = step.waiting_for();
@@ -410,7 +416,8 @@ fn await_archive_id(mut session: Box<Session>, correlation_id: i64) -> Result<St
 }
 
 impl Session {
-    /// The response to one request, with the archive's protocol version, if it came in; everything else is skipped.
+    /// Polls for the response to one request, and returns it with the archive's protocol version. A
+    /// challenge is an error, and all other messages are discarded.
     fn take_response(
         &mut self,
         correlation_id: i64,

@@ -6,83 +6,83 @@ use taranis_transport::{
     uri::UriError,
 };
 
-/// A failure of the archive client.
+/// An error of the archive client.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ArchiveError {
-    /// The Aeron client under it.
+    /// The underlying Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A setting that is needed, and empty.
+    /// A required setting is empty.
     #[error("{key} is not set; allowed is {allowed}")]
     NotSet {
-        /// Its field of the context.
+        /// The name of the setting in `ArchiveContext`.
         key: &'static str,
-        /// What it may be.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// A channel that can't be parsed.
+    /// A channel URI cannot be parsed.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// The archive refused a request.
+    /// The archive rejected a request.
     #[error("response for correlationId={correlation_id}, error: {message} (code {code})")]
     Refused {
-        /// Of the request.
+        /// The correlation id of the request.
         correlation_id: i64,
-        /// Archive error code (06 §4).
+        /// The archive's error code (06 §4).
         code: i64,
-        /// The archive's words.
+        /// The archive's error message.
         message: String,
     },
-    /// The archive asks for credentials, which this client has none of.
+    /// The archive sent an authentication challenge, and this client cannot answer it.
     #[error("the archive asks who this is; allowed is a client with credentials")]
     Challenged,
     /// A request could not be sent.
     #[error("failed to send {what}: {cause}")]
     Send {
-        /// Which request.
+        /// The name of the request.
         what: &'static str,
-        /// Why.
+        /// The reason why the offer failed.
         cause: Refused,
     },
-    /// No answer within the message timeout.
+    /// An operation did not complete within its timeout.
     #[error("no answer from the archive within {timeout_ms} ms while {waiting_for}")]
     Timeout {
-        /// What was awaited.
+        /// The operation that timed out.
         waiting_for: &'static str,
-        /// The message timeout.
+        /// The timeout in milliseconds.
         timeout_ms: i64,
     },
-    /// A channel that can't serve for what it was given for.
+    /// A channel is not suitable for its purpose.
     #[error("channel {channel} is refused; allowed is {allowed}")]
     Unsuitable {
-        /// The channel.
+        /// The rejected channel.
         channel: String,
-        /// What would do.
+        /// A description of the allowed channels.
         allowed: &'static str,
     },
     /// A replay ended before the live stream was joined.
     #[error("the replay ended at position {position}, before the live stream was joined")]
     ReplayLost {
-        /// How far it was read.
+        /// The position up to which the replay was read.
         position: i64,
     },
-    /// The archive is gone.
+    /// The connection to the archive was lost.
     #[error("the connection to the archive is lost")]
     Disconnected,
-    /// The archive sent something that is no message of its protocol.
+    /// The archive sent a message that cannot be decoded.
     #[error("the archive sent a malformed message: {0}")]
     Malformed(#[from] Malformed),
-    /// A request longer than the control stream carries.
+    /// A request exceeds the maximum message length of the control stream.
     #[error(
         "{what} of {length} bytes is longer than the control stream's longest message, {limit}"
     )]
     TooLong {
-        /// Which request.
+        /// The name of the request.
         what: &'static str,
-        /// Its length.
+        /// The encoded length of the request in bytes.
         length: usize,
-        /// The longest.
+        /// The maximum message length in bytes.
         limit: usize,
     },
 }

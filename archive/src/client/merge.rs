@@ -16,47 +16,51 @@ use super::{
 };
 use crate::codecs::ControlResponseCode;
 
-/// Farthest that the live stream may be ahead when it is joined, in bytes; a quarter of a term if that is less.
+/// The maximum number of bytes by which the recording may lead the replay when the live destination
+/// is added. A quarter of the term length applies if that is smaller.
 const LIVE_ADD_WINDOW_MAX: i64 = 32 << 20;
-/// Between two questions how far the recording is.
+/// The minimum interval between two queries for the recorded position.
 const ASK_AGAIN_NS: i64 = 8_000_000;
-/// Aeron's default.
+/// The default timeout for a merge that makes no progress, as in Aeron.
 const PROGRESS_TIMEOUT_NS: i64 = 5_000_000_000;
 
-/// What is merged.
+/// The parameters of a replay merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Merge<'a> {
     /// The recording of the live stream.
     pub recording_id: i64,
-    /// Where reading begins.
+    /// The position at which the replay starts.
     pub start_position: i64,
-    /// The replay's channel, with the live stream's session id; its endpoint is taken from the destination.
+    /// The replay channel, which must have the live stream's session id. Its endpoint is taken from
+    /// `replay_destination`.
     pub replay_channel: &'a str,
-    /// Where the replay is received; port 0 lets the system choose.
+    /// The destination on which the replay is received. Port 0 selects an ephemeral port.
     pub replay_destination: &'a str,
-    /// Where the live stream is received.
+    /// The destination on which the live stream is received.
     pub live_destination: &'a str,
 }
 
-/// Reads a UDP stream from a position in its past, and goes on with the live stream without a gap. Nothing in it waits.
+/// Replays a UDP stream from an earlier position, and then switches to the live stream without a
+/// gap. It never blocks.
 ///
-/// Until it [is merged](Self::is_merged) it takes all that its session hears.
+/// Until the merge [is complete](Self::is_merged), it consumes all messages of the control session.
 #[derive(Debug)]
 pub struct ReplayMerge {
     subscription: Subscription,
     recording_id: i64,
-    /// How far it has read.
+    /// The position up to which the image has been read.
     position: i64,
     replay_channel: ChannelUri,
     replay_destination: String,
     live_destination: String,
-    /// The destination that the driver has not answered for yet.
+    /// A request to add a destination that the driver has not yet confirmed.
     adding: Option<Pending<()>>,
     state: State,
     question: Question,
     replay_id: Option<i64>,
     has_had_image: bool,
-    /// How far the recording was, and when it is asked again at the earliest.
+    /// The recorded position that the archive last reported. It is queried again no earlier than
+    /// `ask_at_ns`.
     target: i64,
     ask_at_ns: i64,
     progress_ns: i64,
@@ -73,10 +77,11 @@ enum State {
 }
 
 impl ReplayMerge {
-    /// Begins on a subscription with `control-mode=manual` that has no destinations yet.
+    /// Starts a merge on a subscription that has `control-mode=manual` and no destinations yet.
     ///
     /// # Errors
-    /// [`ArchiveError::Unsuitable`] and [`ArchiveError::Channel`]; a client that is closed.
+    /// [`ArchiveError::Unsuitable`] or [`ArchiveError::Channel`] for an invalid channel. Also fails
+    /// if the Aeron client is closed.
     pub fn new(
         subscription: Subscription,
         merge: &Merge<'_>,
@@ -94,7 +99,7 @@ impl ReplayMerge {
             .get(keys::ENDPOINT)
             .ok_or_else(|| unsuitable(merge.replay_destination, "one with an endpoint"))?;
         let mut replay_channel = udp(merge.replay_channel)?;
-        // The replay's end must not be taken for the stream's.
+        // The end of the replay must not be mistaken for the end of the live stream.
         for (key, value) in [
             (keys::ENDPOINT, endpoint),
             (keys::LINGER, "0"),
@@ -121,17 +126,20 @@ impl ReplayMerge {
         })
     }
 
-    /// Fails after that long without progress, instead of after 5 s.
+    /// Sets how long the merge may make no progress before it fails. The default is 5 s.
     #[must_use]
     pub fn with_progress_timeout_ns(mut self, timeout_ns: i64) -> Self {
         self.timeout_ns = timeout_ns;
         self
     }
 
-    /// Takes the merge a step further and gives whole messages to the handler; returns how many fragments it took.
+    /// Advances the merge and passes reassembled messages to the handler. Returns the number of
+    /// fragments read.
     ///
     /// # Errors
-    /// The archive refuses or is gone, the driver refuses a destination, the replay ends, or nothing moves. [Close](Self::close) it then.
+    /// Fails if the archive rejects a request or disconnects, the driver rejects a destination, the
+    /// replay ends early, or the progress timeout expires. [Close](Self::close) the merge
+    /// afterwards.
     pub fn poll(
         &mut self,
         session: &mut Session,
@@ -147,24 +155,25 @@ impl ReplayMerge {
             .map_or(0, |image| image.poll(fragment_limit, handler)))
     }
 
-    /// Whether the live stream alone feeds the image.
+    /// Returns whether the merge is complete, so that only the live stream feeds the image.
     pub fn is_merged(&self) -> bool {
         self.state == State::Merged
     }
 
-    /// Whether the live destination was added.
+    /// Returns whether the live destination has been added.
     pub fn is_live_added(&self) -> bool {
         matches!(self.state, State::Joining | State::Merged)
     }
 
-    /// The stream's image, once the replay has begun.
+    /// Returns the stream's image, once the replay has started.
     pub fn image(&mut self) -> Option<&mut Image> {
-        // The low half is the session id of the stream.
+        // The low 32 bits of the replay session id are the session id of the replay stream.
         self.subscription
             .image_by_session_id(self.replay_id? as i32)
     }
 
-    /// Stops a replay that still runs, and gives the subscription back, with the live destination if that was added.
+    /// Stops the replay if it is still running, and returns the subscription. The subscription
+    /// keeps the live destination if that was added.
     pub fn close(self, session: &mut Session) -> Subscription {
         if !self.is_merged() {
             self.leave_replay(session);
@@ -172,7 +181,8 @@ impl ReplayMerge {
         self.subscription
     }
 
-    /// What can't be asked any more is not missed: a closed client has no destinations, and a replay ends when nobody listens.
+    /// Removes the replay destination and stops the replay. Errors are ignored, because a closed
+    /// client has no destinations, and a replay ends when it has no subscriber.
     fn leave_replay(&self, session: &mut Session) {
         drop(
             self.subscription
@@ -214,7 +224,8 @@ impl ReplayMerge {
         Ok(())
     }
 
-    /// Any error ends the merge: a replay's may come long after its answer.
+    /// Polls the control session. Any error response ends the merge, because a replay can report an
+    /// error long after its first response.
     fn listen(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
         let mut refused = None;
         let polled = session.poll(|incoming| match incoming {

@@ -5,7 +5,8 @@ use super::{
     session::{Incoming, Response},
 };
 
-/// One request at a time: sent once the control stream takes it, answered some polls later.
+/// Tracks one request at a time. The request is sent once the control stream accepts it, and the
+/// response arrives in a later poll.
 #[derive(Debug, Default)]
 pub(super) struct Question {
     correlation_id: Option<i64>,
@@ -17,7 +18,7 @@ impl Question {
         self.correlation_id.is_some()
     }
 
-    /// Keeps what is its answer.
+    /// Stores `incoming` if it is the response to this request.
     pub(super) fn hear(&mut self, incoming: &Incoming<'_>) {
         if let Incoming::Response(response) = incoming
             && Some(response.correlation_id) == self.correlation_id
@@ -26,7 +27,8 @@ impl Question {
         }
     }
 
-    /// Sends the request unless it is under way. Gives its relevant id once that was heard, and is new again then.
+    /// Sends the request unless it is already outstanding. Once the response has arrived, returns
+    /// its relevant id and resets for the next request.
     pub(super) fn ask(
         &mut self,
         request: impl FnOnce() -> Result<i64, ArchiveError>,
@@ -42,7 +44,7 @@ impl Question {
     }
 }
 
-/// A request's correlation id; `None` for one that is to be offered again.
+/// Returns the correlation id of a sent request, or `None` if the offer should be retried.
 pub(super) fn sent(offered: Result<i64, ArchiveError>) -> Result<Option<i64>, ArchiveError> {
     match offered {
         Err(ArchiveError::Send { cause, .. }) if cause.is_temporary() => Ok(None),

@@ -2,28 +2,28 @@
 
 use super::request::Replay;
 
-/// Where a replay begins.
+/// The start of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayFrom {
-    /// Where the recording does.
+    /// The start position of the recording.
     Start,
-    /// At a position of the stream where a frame begins.
+    /// A stream position, which must be the start of a frame.
     Position(i64),
 }
 
-/// How much is replayed.
+/// The length of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayLength {
-    /// What is recorded when the archive takes the request.
+    /// Replays what has been recorded when the archive receives the request.
     Recorded,
-    /// Also what comes later, until the recording stops.
+    /// Follows an active recording until it stops.
     Live,
-    /// So many bytes of the stream at most.
+    /// Replays at most this many bytes of the stream.
     Bytes(u64),
 }
 
 impl<'a> Replay<'a> {
-    /// All that is recorded so far, to that channel and stream.
+    /// Describes a replay of everything recorded so far to the given channel and stream.
     ///
     /// ```
     /// use taranis_archive::client::{Replay, ReplayFrom, ReplayLength};
@@ -44,7 +44,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// The same from there on.
+    /// Sets the start of the replay.
     #[must_use]
     pub fn starting(self, from: ReplayFrom) -> Self {
         Self {
@@ -53,7 +53,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// The same of that length.
+    /// Sets the length of the replay.
     #[must_use]
     pub fn lasting(self, length: ReplayLength) -> Self {
         Self {
@@ -63,7 +63,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// As [`Replay::position`] has it.
+/// Converts to the encoding of [`Replay::position`].
 impl From<ReplayFrom> for i64 {
     fn from(from: ReplayFrom) -> Self {
         match from {
@@ -73,7 +73,7 @@ impl From<ReplayFrom> for i64 {
     }
 }
 
-/// As [`Replay::length`] has it.
+/// Converts to the encoding of [`Replay::length`].
 impl From<ReplayLength> for i64 {
     fn from(length: ReplayLength) -> Self {
         match length {

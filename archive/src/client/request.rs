@@ -19,56 +19,57 @@ use crate::codecs::{
     },
 };
 
-/// A replay: what of a recording, and where to.
+/// The parameters of a replay: a range of a recording, and the stream to publish it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replay<'a> {
-    /// The recording.
+    /// The id of the recording to replay.
     pub recording_id: i64,
-    /// From where; −1 for its start.
+    /// The start position, or −1 for the start of the recording.
     pub position: i64,
-    /// How many bytes; −1 to follow a live recording, −2 to stop at its present end.
+    /// The number of bytes, −1 to follow an active recording, or −2 to stop at its current end.
     pub length: i64,
-    /// Channel to publish it on.
+    /// The channel on which the replay is published.
     pub channel: &'a str,
-    /// Stream to publish it on.
+    /// The stream id on which the replay is published.
     pub stream_id: i32,
-    /// A counter that the replay must not run past.
+    /// The id of a counter whose value the replay must not pass.
     pub limit_counter_id: Option<i32>,
 }
 
-/// A replication: what of another archive's recording, and into which of this one's.
+/// The parameters of a replication, which copies a recording from a source archive to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replication<'a> {
-    /// The recording there.
+    /// The id of the recording in the source archive.
     pub src_recording_id: i64,
-    /// The recording here; −1 for a new one.
+    /// The id of the destination recording in this archive, or −1 to create one.
     pub dst_recording_id: i64,
-    /// Where to stop; −1 for the end.
+    /// The position at which to stop, or −1 for the end of the source recording.
     pub stop_position: i64,
-    /// Control channel of the other archive.
+    /// The control channel of the source archive.
     pub src_control_channel: &'a str,
-    /// Its stream.
+    /// The control stream id of the source archive.
     pub src_control_stream_id: i32,
-    /// Live destination to merge with; empty for none.
+    /// The live destination to merge with, or empty for no merge.
     pub live_destination: &'a str,
-    /// Channel for the replay from there; empty for this archive's default.
+    /// The channel for the source archive's replay, or empty for this archive's default.
     pub replication_channel: &'a str,
 }
 
-/// What most replications leave as it is (06 §8.3).
+/// The less common options of a replication (06 §8.3).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationOptions<'a> {
-    /// Tag of the channel, so that other subscriptions share its socket.
+    /// A tag for the channel, so that other subscriptions can share its socket.
     pub channel_tag_id: Option<i64>,
-    /// Tag of the subscription that records.
+    /// A tag for the recording subscription.
     pub subscription_tag_id: Option<i64>,
-    /// Bytes of one read of the replay there; `None` for that archive's default.
+    /// The maximum length of one file read in the source archive, or `None` for its default.
     pub file_io_max_length: Option<i32>,
-    /// Session id of the replay; `None` for the recording's. Not together with a live destination.
+    /// The session id of the replay, or `None` for that of the recording. It cannot be combined
+    /// with a live destination.
     pub replication_session_id: Option<i32>,
-    /// What the other archive is shown; empty for nothing.
+    /// The credentials to present to the source archive, or empty for none.
     pub encoded_credentials: &'a [u8],
-    /// Channel on which the other archive answers; empty for this archive's default.
+    /// The channel on which the source archive responds, or empty for this archive's default.
     pub src_response_channel: &'a str,
 }
 
@@ -81,14 +82,16 @@ macro_rules! ask {
     }};
 }
 
-/// Each request is offered a few times and not waited for.
+/// Each method offers its request a few times and returns the correlation id, without waiting for
+/// the response.
 ///
 /// # Errors
-/// All: [`ArchiveError::Send`] when the control stream does not take it now (temporary, unless the archive is gone), and
-/// [`ArchiveError::TooLong`].
+/// Every method can return [`ArchiveError::TooLong`], or [`ArchiveError::Send`] if the control
+/// stream does not accept the request. The latter is temporary unless the archive has disconnected.
 #[expect(clippy::missing_errors_doc, reason = "the same for all, said above")]
 impl Session {
-    /// Starts recording a stream; with `auto_stop` it ends with the first image. Answer: subscription id.
+    /// Starts recording a stream. With `auto_stop`, recording stops when the first image ends. The
+    /// response carries the subscription id.
     pub fn start_recording(
         &mut self,
         channel: &str,
@@ -108,7 +111,7 @@ impl Session {
         )
     }
 
-    /// Goes on with a recording that stopped. Answer: subscription id.
+    /// Extends a stopped recording. The response carries the subscription id.
     pub fn extend_recording(
         &mut self,
         recording_id: i64,
@@ -129,7 +132,7 @@ impl Session {
         )
     }
 
-    /// Stops the recordings of a subscription, by the id that starting gave.
+    /// Stops the recordings of a subscription, identified by the id from the start response.
     pub fn stop_recording(&mut self, subscription_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -138,7 +141,7 @@ impl Session {
         )
     }
 
-    /// Stops the recordings of a stream of that channel, whoever started them.
+    /// Stops the recordings of a channel and stream id, regardless of which client started them.
     pub fn stop_recording_of(
         &mut self,
         channel: &str,
@@ -151,7 +154,7 @@ impl Session {
         )
     }
 
-    /// Stops one recording. Answer: 1 if one was stopped, else 0.
+    /// Stops a recording by its id. The response carries 1 if a recording was stopped, or else 0.
     pub fn stop_recording_by_identity(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -160,12 +163,14 @@ impl Session {
         )
     }
 
-    /// Starts a replay. Answer: replay session id, whose low 32 bits are the session id of its stream.
+    /// Starts a replay. The response carries the replay session id, whose low 32 bits are the
+    /// session id of the replay stream.
     pub fn replay(&mut self, replay: &Replay<'_>) -> Result<i64, ArchiveError> {
         self.replay_reading(replay, None)
     }
 
-    /// As [`Self::replay`], with at most `file_io_max_length` bytes in one read of the archive's.
+    /// Like [`Self::replay`], but limits each of the archive's file reads to `file_io_max_length`
+    /// bytes.
     pub fn replay_reading(
         &mut self,
         replay: &Replay<'_>,
@@ -174,7 +179,9 @@ impl Session {
         self.replay_with_token(replay, file_io_max_length, -1)
     }
 
-    /// Answer: a token with which a replay of that recording may be asked for on another publication, as [`ResponseRoute`](super::ResponseRoute) does.
+    /// Requests a replay token, which the response carries. The token allows a replay of the
+    /// recording to be requested on another publication, as [`ResponseRoute`](super::ResponseRoute)
+    /// does.
     pub fn replay_token(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -238,7 +245,7 @@ impl Session {
         )
     }
 
-    /// Stops all replays of a recording, or of every one (−1).
+    /// Stops all replays of a recording, or of all recordings if the id is −1.
     pub fn stop_all_replays(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -247,7 +254,7 @@ impl Session {
         )
     }
 
-    /// Lists one recording: a descriptor, or an answer with code "recording unknown".
+    /// Lists one recording. The archive sends its descriptor, or a `RecordingUnknown` response.
     pub fn list_recording(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -256,7 +263,8 @@ impl Session {
         )
     }
 
-    /// Lists recordings from an id on: descriptors, and "recording unknown" when there are fewer.
+    /// Lists up to `record_count` recordings from an id on. The archive sends their descriptors,
+    /// followed by a `RecordingUnknown` response if there are fewer.
     pub fn list_recordings(
         &mut self,
         from_recording_id: i64,
@@ -272,7 +280,7 @@ impl Session {
         )
     }
 
-    /// Lists recordings of a stream whose channel contains `channel`.
+    /// Lists the recordings that have this stream id and whose channel contains `channel`.
     pub fn list_recordings_for_uri(
         &mut self,
         (from_recording_id, record_count): (i64, i32),
@@ -291,7 +299,7 @@ impl Session {
         )
     }
 
-    /// Finds the newest recording of a stream. Answer: its id, or −1.
+    /// Finds the newest matching recording. The response carries its id, or −1 if there is none.
     pub fn find_last_matching_recording(
         &mut self,
         min_recording_id: i64,
@@ -311,7 +319,7 @@ impl Session {
         )
     }
 
-    /// Answer: where a recording starts.
+    /// Requests the start position of a recording.
     pub fn start_position(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -320,7 +328,7 @@ impl Session {
         )
     }
 
-    /// Answer: where a recording stopped; −1 while it is active.
+    /// Requests the stop position of a recording, which is −1 while the recording is active.
     pub fn stop_position(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -329,7 +337,7 @@ impl Session {
         )
     }
 
-    /// Answer: how far an active recording is; −1 when it is not.
+    /// Requests the recorded position of an active recording, which is −1 if it is not active.
     pub fn recording_position(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -338,7 +346,7 @@ impl Session {
         )
     }
 
-    /// Answer: how far a recording is, active or not.
+    /// Requests the highest recorded position of a recording, whether it is active or stopped.
     pub fn max_recorded_position(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -347,7 +355,7 @@ impl Session {
         )
     }
 
-    /// Gives a recording another channel. Answer: 0.
+    /// Changes the channel in a recording's descriptor. The response carries 0.
     pub fn update_channel(
         &mut self,
         recording_id: i64,
@@ -363,7 +371,7 @@ impl Session {
         )
     }
 
-    /// Cuts a stopped recording. Answer: files removed.
+    /// Truncates a stopped recording. The response carries the number of files to be deleted.
     pub fn truncate_recording(
         &mut self,
         recording_id: i64,
@@ -379,7 +387,7 @@ impl Session {
         )
     }
 
-    /// Removes a recording with its files. Answer: files removed.
+    /// Deletes a recording and its files. The response carries the number of files to be deleted.
     pub fn purge_recording(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -388,7 +396,8 @@ impl Session {
         )
     }
 
-    /// Lets a recording start later, at a segment's begin; the files before it stay. Answer: 0.
+    /// Moves the start of a recording forward to a segment boundary, and keeps the earlier files.
+    /// The response carries 0.
     pub fn detach_segments(
         &mut self,
         recording_id: i64,
@@ -404,7 +413,7 @@ impl Session {
         )
     }
 
-    /// Takes back what was detached, as far as it is there. Answer: segments attached.
+    /// Reattaches the detached segments whose files still exist. The response carries their number.
     pub fn attach_segments(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -413,7 +422,7 @@ impl Session {
         )
     }
 
-    /// Removes the files of what was detached. Answer: files removed.
+    /// Deletes the files of detached segments. The response carries their number.
     pub fn delete_detached_segments(&mut self, recording_id: i64) -> Result<i64, ArchiveError> {
         ask!(
             self,
@@ -422,7 +431,7 @@ impl Session {
         )
     }
 
-    /// Detaches segments and removes their files. Answer: files removed.
+    /// Detaches segments and deletes their files. The response carries the number of files.
     pub fn purge_segments(
         &mut self,
         recording_id: i64,
@@ -438,8 +447,8 @@ impl Session {
         )
     }
 
-    /// Moves all segments of a stopped recording to the begin or the end of another, which it must meet at a segment's border. Answer:
-    /// segments moved.
+    /// Moves all segments of a stopped recording to the start or the end of another. The two must
+    /// adjoin at a segment boundary. The response carries the number of segments moved.
     pub fn migrate_segments(
         &mut self,
         src_recording_id: i64,
@@ -455,13 +464,13 @@ impl Session {
         )
     }
 
-    /// Copies a recording of another archive. Answer: replication id, which is the correlation id of all that is said of it
-    /// later: signals up to `ReplicateEnd`, and errors.
+    /// Replicates a recording from another archive. The response carries the replication id, which
+    /// is the correlation id of the replication's errors and of its signals up to `ReplicateEnd`.
     pub fn replicate(&mut self, replication: &Replication<'_>) -> Result<i64, ArchiveError> {
         self.replicate_with(replication, &ReplicationOptions::default())
     }
 
-    /// As [`Self::replicate`], with everything that can be said.
+    /// Like [`Self::replicate`], with additional options.
     pub fn replicate_with(
         &mut self,
         replication: &Replication<'_>,
@@ -503,7 +512,7 @@ impl Session {
         )
     }
 
-    /// A sign of life, not answered.
+    /// Sends a keep-alive. The archive does not respond.
     pub fn keep_alive(&mut self) -> Result<i64, ArchiveError> {
         ask!(self, "keep-alive request", KeepAliveRequest {})
     }

@@ -15,11 +15,14 @@ use super::{
 };
 use crate::publication::PendingPublication;
 
-/// The way by which one replay finds a subscription with `control-mode=response`: a publication of its own for the request, which
-/// the replay answers, and a token that says whose request it is.
+/// Requests one replay to a subscription with `control-mode=response`.
 ///
-/// Show it all that the session hears, call [`Self::ask`] until the request is sent, and keep it until the replay's image is there.
-/// [`Archive::replay`](super::Archive::replay) does all that.
+/// The request is sent on a dedicated publication, to which the replay is the response. A replay
+/// token identifies the control session that the request belongs to.
+///
+/// Pass every message of the session to `hear`, call [`Self::ask`] until the request is sent, and
+/// keep this value until the replay's image is available.
+/// [`Archive::replay`](super::Archive::replay) does all of this.
 #[derive(Debug)]
 pub struct ResponseRoute {
     subscription_id: i64,
@@ -30,7 +33,7 @@ pub struct ResponseRoute {
 }
 
 impl ResponseRoute {
-    /// To the subscription with that registration id.
+    /// Creates a route to the subscription with this registration id.
     pub fn to(subscription_id: i64) -> Self {
         Self {
             subscription_id,
@@ -41,15 +44,16 @@ impl ResponseRoute {
         }
     }
 
-    /// Picks its token out of what the archive says.
+    /// Processes a message from the archive, and stores the replay token if it carries one.
     pub fn hear(&mut self, incoming: &Incoming<'_>) {
         self.question.hear(incoming);
     }
 
-    /// One step further. With the last one the correlation id of the replay's request, which is answered to the session.
+    /// Advances by one step. Once the replay request has been sent, returns its correlation id. The
+    /// response arrives on `session`.
     ///
     /// # Errors
-    /// The driver refuses the publication, or the archive the token.
+    /// Fails if the driver rejects the publication or the archive rejects the token request.
     pub fn ask(
         &mut self,
         session: &mut Session,
@@ -63,7 +67,7 @@ impl ResponseRoute {
             }
             return Ok(None);
         };
-        // Before the token, whose time is short.
+        // Connect before requesting the token, because the token expires quickly.
         if !publication.is_connected() {
             return Ok(None);
         }

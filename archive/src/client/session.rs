@@ -18,15 +18,15 @@ use crate::{
     error::ErrorCode,
 };
 
-/// Messages taken in one poll.
+/// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
-/// Offers of one request before its caller is told.
+/// The number of times a request is offered before an error is returned.
 const OFFERS: usize = 3;
 
-/// A connected control session. Nothing in it waits.
+/// A connected control session with an archive. It never blocks.
 ///
 /// # Threading
-/// Belongs to one agent or application thread.
+/// A session belongs to one agent or application thread.
 #[derive(Debug)]
 pub struct Session {
     pub(super) publication: ExclusivePublication,
@@ -35,67 +35,69 @@ pub struct Session {
     buffer: Vec<u8>,
     pub(super) control_session_id: i64,
     archive_id: Option<i64>,
-    /// What the archive asks a client that connects, and the session it gets.
+    /// The control session id and the authentication challenge, received while connecting.
     pub(super) challenge: Option<(i64, Vec<u8>)>,
-    /// The last listing of recording subscriptions: its correlation id, and what of it was not taken yet.
+    /// The correlation id of the last listing of recording subscriptions, and its results that have
+    /// not been taken yet.
     pub(super) listed: (i64, Vec<RecordingSubscription>),
 }
 
-/// Something the archive said to this session.
+/// A message from the archive to this session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Incoming<'a> {
-    /// The answer to a request.
+    /// The response to a request.
     Response(Response),
-    /// One recording of a listing.
+    /// The descriptor of one recording in a listing.
     Descriptor(Descriptor<'a>),
-    /// Something happened to a recording.
+    /// A recording signal, which reports a change to a recording.
     Signal(Signal),
-    /// The archive wants credentials.
+    /// An authentication challenge.
     Challenged,
 }
 
-/// A recording as the archive describes it (06 §2.4).
+/// The descriptor of a recording (06 §2.4).
 pub type Descriptor<'a> = RecordingDescriptor<'a>;
 
-/// A recording signal.
+/// A recording signal, which reports a change to a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signal {
-    /// Of the request that started what happened.
+    /// The correlation id of the request that caused the signal.
     pub correlation_id: i64,
-    /// The recording.
+    /// The recording id.
     pub recording_id: i64,
-    /// The recording's subscription in the archive.
+    /// The id of the archive's recording subscription, or −1 if none applies.
     pub subscription_id: i64,
-    /// Where in the recording.
+    /// The position in the recording, or −1 if none applies.
     pub position: i64,
-    /// What.
+    /// The kind of signal.
     pub signal: RecordingSignal,
 }
 
-/// An answer.
+/// The archive's response to a control request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// The session that answers.
+    /// The id of the control session.
     pub control_session_id: i64,
-    /// Of the request.
+    /// The correlation id of the request.
     pub correlation_id: i64,
-    /// What it means depends on the request and the code (06 §5.5).
+    /// The result, whose meaning depends on the request and the code (06 §5.5).
     pub relevant_id: i64,
-    /// Whether it went well.
+    /// The outcome of the request.
     pub code: ControlResponseCode,
-    /// Why not.
+    /// The error message, if the request failed.
     pub message: String,
 }
 
 impl Response {
-    /// The relevant id of a good answer.
+    /// Returns the relevant id of a successful response.
     ///
     /// # Errors
-    /// [`ArchiveError::Refused`] for any other.
+    /// [`ArchiveError::Refused`] for any other response.
     pub fn into_result(self) -> Result<i64, ArchiveError> {
         match self.code {
             ControlResponseCode::Ok => Ok(self.relevant_id),
-            // It has the recording's id where an error has its code, and no words.
+            // This response has no message, and its relevant id is the recording id rather than an
+            // error code.
             ControlResponseCode::RecordingUnknown => Err(ArchiveError::Refused {
                 correlation_id: self.correlation_id,
                 code: ErrorCode::UnknownRecording as i64,
@@ -131,40 +133,42 @@ impl Session {
         }
     }
 
-    /// Id of the archive; −1 for one too old to have one.
+    /// Returns the archive's id, or −1 if the archive is too old to report one.
     pub fn archive_id(&self) -> i64 {
         self.archive_id.unwrap_or(-1)
     }
 
-    /// Id of the session in the archive.
+    /// Returns the id that the archive assigned to this session.
     pub fn control_session_id(&self) -> i64 {
         self.control_session_id
     }
 
-    /// Whether both ways are open.
+    /// Returns whether both the request stream and the response stream are connected.
     pub fn is_connected(&mut self) -> bool {
         self.subscription.is_connected() && self.publication.is_connected()
     }
 
-    /// Whether the archive's answers can arrive.
+    /// Returns whether the response stream is connected.
     pub(crate) fn hears(&mut self) -> bool {
         self.subscription.is_connected()
     }
 
-    /// Takes what the archive said to this session; gives the number of messages. Signals and answers come in order.
+    /// Passes the archive's messages for this session to the handler, and returns the number of
+    /// messages read. Signals and responses arrive in order.
     ///
     /// # Errors
-    /// [`ArchiveError::Malformed`]; the message is skipped.
+    /// [`ArchiveError::Malformed`] for a message that cannot be decoded. That message is skipped.
     pub fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, ArchiveError> {
         self.poll_any(|incoming, _| handler(incoming))
     }
 
-    /// A new correlation id of the driver's.
+    /// Returns a new correlation id, which is unique within the media driver.
     pub fn next_correlation_id(&self) -> i64 {
         self.aeron.next_correlation_id()
     }
 
-    /// Ends the session. A message that can't be sent any more is not missed: the archive notices.
+    /// Closes the session. A failure to send the close request is ignored, because the archive
+    /// detects the disconnection anyway.
     pub fn close(mut self) {
         let request = CloseSessionRequest {
             control_session_id: self.control_session_id,
@@ -188,7 +192,7 @@ impl Session {
         self.subscription.try_resolve_channel_endpoint_port()
     }
 
-    /// Sends a request: a few offers, no waiting.
+    /// Sends a request, offering it a few times without waiting.
     pub(super) fn offer(
         &mut self,
         what: &'static str,
@@ -216,7 +220,8 @@ impl Session {
         })
     }
 
-    /// As [`Self::poll`], also before the session's id is known, and with the archive's protocol version.
+    /// Like [`Self::poll`], but also passes the protocol version of a response to the handler. It
+    /// works before the session's id is known.
     pub(super) fn poll_any(
         &mut self,
         mut handler: impl FnMut(Incoming<'_>, i32),
@@ -272,7 +277,7 @@ fn dispatch(reply: ControlReply<'_>, mine: i64, handler: &mut impl FnMut(Incomin
         ControlReply::Challenge(challenge) if is_mine(challenge.control_session_id) => {
             handler(Incoming::Challenged, 0);
         }
-        // Pings, what belongs to another session, and what a newer archive may say.
+        // Ignore pings, messages for other sessions, and unknown messages from a newer archive.
         ControlReply::ControlResponse(_)
         | ControlReply::RecordingDescriptor(_)
         | ControlReply::RecordingSubscriptionDescriptor(_)

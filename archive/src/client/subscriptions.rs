@@ -9,11 +9,12 @@ use crate::codecs::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordingSubscription {
-    /// What its recordings are stopped by.
+    /// The subscription id, which `stop_recording` takes.
     pub subscription_id: i64,
-    /// Its stream.
+    /// The stream id.
     pub stream_id: i32,
-    /// Its channel as the archive subscribed to it: stripped, and a spy's for a local UDP stream.
+    /// The channel that the archive subscribed to. It is stripped, and is a spy channel for a local
+    /// UDP stream.
     pub channel: String,
 }
 
@@ -28,11 +29,14 @@ impl RecordingSubscription {
 }
 
 impl Session {
-    /// Lists recording subscriptions whose channel contains `channel`, of one stream or of all, passing over the archive's first
-    /// `pseudo_index`. Polls gather them for [`Self::take_recording_subscriptions`]; "subscription unknown" is answered when there are fewer.
+    /// Lists the recording subscriptions whose channel contains `channel`, optionally only those
+    /// with the given stream id. The archive skips its first `pseudo_index` subscriptions.
+    ///
+    /// Polling collects the results for [`Self::take_recording_subscriptions`]. The archive
+    /// responds with `SubscriptionUnknown` if there are fewer than `subscription_count`.
     ///
     /// # Errors
-    /// As any request.
+    /// Fails like any other request if it cannot be sent.
     pub fn list_recording_subscriptions(
         &mut self,
         (pseudo_index, subscription_count): (i32, i32),
@@ -53,7 +57,7 @@ impl Session {
         Ok(request.correlation_id)
     }
 
-    /// Takes what has come of the last such listing.
+    /// Takes the results received so far for the last listing of recording subscriptions.
     pub fn take_recording_subscriptions(&mut self) -> Vec<RecordingSubscription> {
         std::mem::take(&mut self.listed.1)
     }

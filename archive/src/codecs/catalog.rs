@@ -7,7 +7,8 @@ use taranis_runtime::sbe::{self, Acting, Encode};
 
 use super::{ARCHIVE, RecordingState};
 
-/// How to read a `T` in the catalog: the file has no versions of its messages.
+/// Returns the block length and version for decoding a `T` in the catalog file, which stores
+/// neither.
 pub const fn acting<T: Encode>() -> Acting {
     Acting {
         block_length: T::BLOCK_LENGTH,
@@ -18,7 +19,8 @@ pub const fn acting<T: Encode>() -> Acting {
 sbe::messages! {
     schema ARCHIVE;
 
-    /// The head of the catalog. `length` is 32; `alignment` is that of the entries, 0 in files of a format before 3.
+    /// The header of the catalog file. `length` is 32. `alignment` is the entry alignment, which is
+    /// 0 in formats before version 3.
     CatalogHeader = 20, block 32 {
         version: i32,
         length: i32,
@@ -27,7 +29,7 @@ sbe::messages! {
         @31 reserved: i8,
     }
 
-    /// The head of a catalog entry. `length` counts the bytes after it, padding included.
+    /// The header of a catalog entry. `length` counts the bytes after it, including padding.
     RecordingDescriptorHeader = 21, block 32 {
         length: i32,
         state: RecordingState,
@@ -35,9 +37,9 @@ sbe::messages! {
         @31 reserved: i8,
     }
 
-    /// Describes a recording. In the catalog the first two fields belong to nobody; on the wire they are the asking
-    /// session's. Zero padding may follow. Positions are bytes, timestamps epoch milliseconds; the stop is -1 while the
-    /// recording is active.
+    /// Describes a recording. In a message, the first two fields identify the client's session and
+    /// request, which they do not in the catalog. Zero padding may follow. Positions are in bytes
+    /// and timestamps in epoch milliseconds. The stop fields are -1 while the recording is active.
     RecordingDescriptor<'a> = 22, block 80 {
         control_session_id: i64,
         correlation_id: i64,

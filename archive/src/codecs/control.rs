@@ -27,7 +27,7 @@ sbe::messages! {
         response_channel: &'a str,
     }
 
-    /// Closes a control session; no response.
+    /// Closes a control session. The archive does not respond.
     CloseSessionRequest = 3, block 8 {
         control_session_id: i64,
     }
@@ -83,7 +83,7 @@ sbe::messages! {
         channel: &'a str,
     }
 
-    /// Stops recording by the subscription id of the start's response.
+    /// Stops recording by the subscription id that the start response carried.
     StopRecordingSubscriptionRequest = 14, block 24 {
         control_session_id: i64,
         correlation_id: i64,
@@ -105,7 +105,7 @@ sbe::messages! {
         replay_channel: &'a str,
     }
 
-    /// Stops all replays of a recording, or of all (-1).
+    /// Stops all replays of a recording, or of all recordings if the id is -1.
     StopAllReplaysRequest = 19, block 24 {
         control_session_id: i64,
         correlation_id: i64,
@@ -150,7 +150,7 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Activates a session; no response.
+    /// Activates a control session. The archive does not respond.
     KeepAliveRequest = 61, block 16 {
         control_session_id: i64,
         correlation_id: i64,
@@ -220,13 +220,13 @@ sbe::messages! {
         src_response_channel: &'a str = since 10,
     }
 
-    /// Asks for the archive's id.
+    /// Requests the archive's id.
     ArchiveIdRequest = 68, block 16 {
         control_session_id: i64,
         correlation_id: i64,
     }
 
-    /// Asks for a token that lets another session start a replay.
+    /// Requests a token that allows a replay to be requested on another publication.
     ReplayTokenRequest = 105, block 24 {
         control_session_id: i64,
         correlation_id: i64,
@@ -236,7 +236,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema ARCHIVE;
-    /// What a client sends to the archive: the control request stream (06 §2.1).
+    /// A message from a client to the archive on the control request stream (06 §2.1).
     pub enum ControlRequest<'a> {
         ConnectRequest<'a>,
         CloseSessionRequest,

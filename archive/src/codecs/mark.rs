@@ -10,7 +10,8 @@ use super::ARCHIVE_MARK;
 sbe::messages! {
     schema ARCHIVE_MARK;
 
-    /// The mark file from its first byte to the end of its strings. `version` is 0 until the archive is ready.
+    /// The header of the mark file, including its strings. `version` is 0 until the archive is
+    /// ready.
     MarkFileHeader<'a> = 200, block 128 padded {
         version: i32,
         @8 activity_timestamp: i64,

@@ -29,13 +29,13 @@ pub mod response;
 pub use control::ControlRequest;
 pub use response::{ControlReply, RecordingEvent};
 
-/// The schema of the streams and of the catalog.
+/// The SBE schema of the control messages, the recording events and the catalog.
 pub const ARCHIVE: Schema = Schema {
     id: 101,
     version: 13,
 };
 
-/// Version of the archive protocol that client and archive speak, 1.12.0 (06 §5.2).
+/// The version of the archive control protocol, 1.12.0 (06 §5.2).
 pub const PROTOCOL_VERSION: i32 = 1 << 16 | 12 << 8;
 
 /// The schema of the mark file.
@@ -45,39 +45,40 @@ pub const ARCHIVE_MARK: Schema = Schema {
 };
 
 sbe::enums! {
-    /// How a request went.
+    /// The outcome of a control request.
     pub enum ControlResponseCode {
-        /// As wished.
+        /// The request succeeded.
         Ok = 0,
-        /// Not at all; `relevant_id` is an error code (06 §4).
+        /// The request failed, and `relevant_id` is an error code (06 §4).
         Error = 1,
-        /// There is no such recording; `relevant_id` is the id asked for.
+        /// There is no such recording, and `relevant_id` is the requested id.
         RecordingUnknown = 2,
-        /// There are no more subscriptions.
+        /// There are no more recording subscriptions to list.
         SubscriptionUnknown = 3,
     }
 
-    /// Where a recorded publication is.
+    /// The location of a recorded publication, relative to the archive.
     pub enum SourceLocation {
-        /// On the archive's own driver: recorded as a spy.
+        /// The publication is on the archive's media driver. A UDP stream is recorded through a
+        /// spy.
         Local = 0,
-        /// Anywhere: recorded by subscribing.
+        /// The publication may be anywhere, and is recorded through a normal subscription.
         Remote = 1,
     }
 
-    /// What happened to a recording.
+    /// The kind of change that a recording signal reports.
     pub enum RecordingSignal {
         /// A recording was started.
         Start = 0,
-        /// It stopped.
+        /// A recording has stopped.
         Stop = 1,
-        /// It was extended.
+        /// A recording was extended.
         Extend = 2,
-        /// A replication of it has begun.
+        /// A replication has created its destination recording.
         Replicate = 3,
         /// A replication has merged with the live stream.
         Merge = 4,
-        /// A replication has caught up.
+        /// A replication has caught up with its source.
         Sync = 5,
         /// Segment files were deleted.
         Delete = 6,
@@ -85,13 +86,13 @@ sbe::enums! {
         ReplicateEnd = 7,
     }
 
-    /// Whether a catalog entry counts.
+    /// The state of a catalog entry.
     pub enum RecordingState {
-        /// It was marked as invalid.
+        /// The entry was marked as invalid.
         Invalid = 0,
-        /// It counts.
+        /// The entry describes a usable recording.
         Valid = 1,
-        /// The recording was purged. Since version 10.
+        /// The recording was purged. This state exists since schema version 10.
         Deleted = 2,
     }
 }

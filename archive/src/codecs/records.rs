@@ -9,7 +9,7 @@ use super::ARCHIVE;
 sbe::messages! {
     schema ARCHIVE;
 
-    /// Asks for descriptors from a recording id on.
+    /// Requests the descriptors of recordings from an id on.
     ListRecordingsRequest = 8, block 28 {
         control_session_id: i64,
         correlation_id: i64,
@@ -17,7 +17,7 @@ sbe::messages! {
         record_count: i32,
     }
 
-    /// Asks for descriptors of recordings whose channel contains a text.
+    /// Requests the descriptors of a stream's recordings whose channel contains `channel`.
     ListRecordingsForUriRequest<'a> = 9, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -28,21 +28,21 @@ sbe::messages! {
         channel: &'a str,
     }
 
-    /// Asks for the descriptor of one recording.
+    /// Requests the descriptor of one recording.
     ListRecordingRequest = 10, block 24 {
         control_session_id: i64,
         correlation_id: i64,
         recording_id: i64,
     }
 
-    /// Asks how far an active recording has got.
+    /// Requests the recorded position of an active recording.
     RecordingPositionRequest = 12, block 24 {
         control_session_id: i64,
         correlation_id: i64,
         recording_id: i64,
     }
 
-    /// Cuts a stopped recording off behind a position.
+    /// Truncates a stopped recording at a position.
     TruncateRecordingRequest = 13, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -50,14 +50,14 @@ sbe::messages! {
         position: i64,
     }
 
-    /// Asks where a recording stopped.
+    /// Requests the stop position of a recording.
     StopPositionRequest = 15, block 24 {
         control_session_id: i64,
         correlation_id: i64,
         recording_id: i64,
     }
 
-    /// Asks for the newest recording that matches.
+    /// Requests the id of the newest recording that matches a session, stream and channel.
     FindLastMatchingRecordingRequest<'a> = 16, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -68,7 +68,7 @@ sbe::messages! {
         channel: &'a str,
     }
 
-    /// Asks for the subscriptions that recordings are made from.
+    /// Requests the descriptors of the recording subscriptions.
     ListRecordingSubscriptionsRequest<'a> = 17, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -80,14 +80,14 @@ sbe::messages! {
         channel: &'a str,
     }
 
-    /// Asks where a recording starts.
+    /// Requests the start position of a recording.
     StartPositionRequest = 52, block 24 {
         control_session_id: i64,
         correlation_id: i64,
         recording_id: i64,
     }
 
-    /// Moves the start of a recording, leaving the segment files before it alone.
+    /// Moves the start of a recording forward, and keeps the segment files before it.
     DetachSegmentsRequest = 53, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -110,14 +110,14 @@ sbe::messages! {
         new_start_position: i64,
     }
 
-    /// Moves the start of a recording back over segment files that are still there.
+    /// Moves the start of a recording back to include detached segment files that still exist.
     AttachSegmentsRequest = 56, block 24 {
         control_session_id: i64,
         correlation_id: i64,
         recording_id: i64,
     }
 
-    /// Moves segment files to the front of another recording.
+    /// Moves a recording's segment files to the start or the end of another recording.
     MigrateSegmentsRequest = 57, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -125,7 +125,7 @@ sbe::messages! {
         dst_recording_id: i64,
     }
 
-    /// Asks how far a recording goes, active or not.
+    /// Requests the highest recorded position of a recording, whether it is active or stopped.
     MaxRecordedPositionRequest = 67, block 24 {
         control_session_id: i64,
         correlation_id: i64,

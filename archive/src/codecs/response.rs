@@ -9,7 +9,8 @@ use super::{ARCHIVE, ControlResponseCode, RecordingSignal};
 sbe::messages! {
     schema ARCHIVE;
 
-    /// Answers a request. What `relevant_id` is depends on the code and on the request (06 §5.5).
+    /// The response to a request. The meaning of `relevant_id` depends on the code and on the
+    /// request (06 §5.5).
     ControlResponse<'a> = 1, block 32 {
         control_session_id: i64,
         correlation_id: i64,
@@ -20,7 +21,7 @@ sbe::messages! {
         error_message: &'a str,
     }
 
-    /// A subscription that recordings are made from.
+    /// Describes a recording subscription.
     RecordingSubscriptionDescriptor<'a> = 23, block 28 {
         control_session_id: i64,
         correlation_id: i64,
@@ -30,7 +31,7 @@ sbe::messages! {
         stripped_channel: &'a str,
     }
 
-    /// Something happened to a recording.
+    /// Reports a change to a recording.
     RecordingSignalEvent = 24, block 44 {
         control_session_id: i64,
         correlation_id: i64,
@@ -40,7 +41,8 @@ sbe::messages! {
         signal: RecordingSignal,
     }
 
-    /// Asks a client that connects to prove who it is. Aeron leaves `version` unset: it is to be ignored.
+    /// An authentication challenge to a connecting client. Ignore `version`, which Aeron leaves
+    /// unset.
     Challenge<'a> = 59, block 20 {
         control_session_id: i64,
         correlation_id: i64,
@@ -49,12 +51,13 @@ sbe::messages! {
         encoded_challenge: &'a [u8],
     }
 
-    /// Finds out whether the client still reads; clients ignore it.
+    /// Checks that the client is still reading its response stream. Clients ignore it.
     Ping = 106, block 8 {
         control_session_id: i64,
     }
 
-    /// A recording run has started. `start_position` is where this run started, not the recording.
+    /// A recording has started or was extended. `start_position` is where this run started, which
+    /// may be after the start of the recording.
     RecordingStarted<'a> = 101, block 24 {
         recording_id: i64,
         start_position: i64,
@@ -65,14 +68,14 @@ sbe::messages! {
         source_identity: &'a str,
     }
 
-    /// A recording run has got further.
+    /// An active recording has advanced to `position`.
     RecordingProgress = 102, block 24 {
         recording_id: i64,
         start_position: i64,
         position: i64,
     }
 
-    /// A recording run has stopped.
+    /// A recording has stopped.
     RecordingStopped = 103, block 24 {
         recording_id: i64,
         start_position: i64,
@@ -82,7 +85,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema ARCHIVE;
-    /// What the archive sends to a client: the control response stream (06 §2.2).
+    /// A message from the archive to a client on the control response stream (06 §2.2).
     pub enum ControlReply<'a> {
         ControlResponse<'a>,
         RecordingDescriptor<'a>,
@@ -95,7 +98,7 @@ sbe::dispatch! {
 
 sbe::dispatch! {
     schema ARCHIVE;
-    /// What the archive tells anyone: the recording events stream (06 §2.5).
+    /// A message that the archive publishes on the recording events stream (06 §2.5).
     pub enum RecordingEvent<'a> {
         RecordingStarted<'a>,
         RecordingProgress,

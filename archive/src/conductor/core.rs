@@ -43,7 +43,7 @@ use crate::{
     worker::{Link, Lost},
 };
 
-/// Why an archive can't go on.
+/// An error that stops the archive.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Fatal {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub(super) enum Fatal {
     Worker(#[from] Lost),
 }
 
-/// The archive's tables. Verbs stand beside their kind of request.
+/// The state of a running archive conductor. Its request handlers are in the sibling modules.
 pub(super) struct Core {
     pub(super) context: Context,
     pub(super) settings: ArchiveSettings,
@@ -60,20 +60,21 @@ pub(super) struct Core {
     pub(super) aeron: Aeron,
     pub(super) catalog: Catalog,
     pub(super) file: CatalogFile,
-    /// Changes to the catalog that need room on the disk, in order.
+    /// The queue of catalog edits that need disk space.
     pub(super) edits: VecDeque<Edit>,
-    /// Answers, with their relevant ids, that wait for the catalog's file.
+    /// Responses, with their relevant ids, that are held until the catalog file reaches a mark.
     pub(super) unanswered: VecDeque<(Mark, Asked, i64)>,
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
     pub(super) guards: AccessControl,
     pub(super) control: Vec<Subscription>,
     pub(super) sessions: IdMap<ControlSession>,
-    /// By registration id.
+    /// The recording subscriptions, by registration id.
     pub(super) subscriptions: IdMap<RecordingSubscription>,
     pub(super) recorders: Vec<Recorder>,
     pub(super) recorder: Link<RecordingSession>,
-    /// What ended recordings left for recovery, until the catalog's file has their stop.
+    /// The progress slots of stopped recordings. Recovery needs each one until the catalog file has
+    /// the stop position.
     pub(super) leaving: Vec<(Mark, ProgressSlot)>,
     pub(super) replays: Vec<Replay>,
     pub(super) replayer: Link<ReplaySession>,
@@ -81,7 +82,7 @@ pub(super) struct Core {
     pub(super) listings: BTreeMap<i64, Listing>,
     pub(super) truncations: Vec<Truncation>,
     pub(super) removals: Vec<Removal>,
-    /// The ids of purged recordings of which some file could not be deleted.
+    /// The ids of purged recordings that have a file which could not be deleted.
     pub(super) undeleted: BTreeSet<i64>,
     pub(super) sealer: Sealer,
     pub(super) attachments: Vec<Attachment>,
@@ -163,7 +164,7 @@ impl Core {
         }
     }
 
-    /// One turn of everything.
+    /// Runs one duty cycle, and returns the work count.
     pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, Fatal> {
         self.now = cycle.now;
         self.mark.beat(self.now);
@@ -178,9 +179,10 @@ impl Core {
         work += self.turn_migrations(cycle);
         work += self.turn_sealer(cycle);
         work += self.turn_answers();
-        // Before answers go out: who has one finds the counters as far.
+        // Update the counters first, so that a client that receives a response sees them current.
         self.show_counters();
-        // Behind the recorders: no position is answered that they have not left for recovery.
+        // Send responses after the recorders have run, so that every reported position has been
+        // saved for recovery.
         work += self.turn_sessions();
         work += self.file.work(cycle.files, cycle.chores)?;
         self.free_progress();
@@ -190,7 +192,8 @@ impl Core {
         Ok(work)
     }
 
-    /// One turn of closing: recordings end, what was cut goes, the catalog is written, then it is over.
+    /// Runs one duty cycle of the shutdown, which stops recordings, finishes deletions and flushes
+    /// the catalog. Returns whether the shutdown is complete.
     pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, Fatal> {
         self.now = cycle.now;
         self.mark.beat(self.now);
@@ -321,7 +324,7 @@ impl Core {
         }
     }
 
-    /// Keeps what went wrong for tools: in the errors' counter, and in the mark file.
+    /// Adds an error to the error counter and to the error log in the mark file.
     pub(super) fn count_error(&mut self, text: &str) {
         self.counters.errors += 1;
         self.mark.record(text, self.now);
@@ -331,17 +334,17 @@ impl Core {
         self.file.stage(changes)
     }
 
-    /// The session, if it is still there: answers to one that is gone go nowhere.
+    /// Returns a control session if it still exists. Responses to a closed session are dropped.
     pub(super) fn session(&mut self, id: i64) -> Option<&mut ControlSession> {
         self.sessions.get_mut(id)
     }
 
-    /// A recording that is asked for.
+    /// Returns a recording, or the error response for an unknown id.
     pub(super) fn recording(&self, id: i64) -> Result<&Recording, Refusal> {
         self.catalog.get(id).ok_or_else(|| Refusal::unknown(id))
     }
 
-    /// How far an active recording is recorded.
+    /// Returns the recorded position of an active recording.
     pub(super) fn recorded_position(&self, recording_id: i64) -> Option<i64> {
         Some(self.recorder_of(recording_id)?.words.position())
     }

@@ -24,12 +24,12 @@ const READS: [i32; 3] = [
     type_id::REPLAYER_TOTAL_READ_TIME,
 ];
 
-/// The conductor's counters, and what they count.
+/// The conductor's counters and their current values.
 #[derive(Debug)]
 pub(super) struct Counters {
     pub(super) errors: i64,
     cycles: Cycles,
-    /// Errors, control sessions, recordings, replays.
+    /// The counters for errors, control sessions, recordings and replays, in that order.
     gauges: [Gauge; 4],
 }
 
@@ -41,7 +41,7 @@ struct Adder<'a> {
 }
 
 impl Counters {
-    /// Gives recorder and replayer theirs, too.
+    /// Adds the conductor's counters, and also those of the recorder and the replayer.
     pub(super) fn add(aeron: &Aeron, archive_id: i64, setup: &mut ArchiveSetup) -> Self {
         let ArchiveSetup {
             settings,
@@ -113,7 +113,7 @@ impl Adder<'_> {
 }
 
 impl Core {
-    /// Once in every turn.
+    /// Publishes the current counter values. Called once per duty cycle.
     pub(super) fn show_counters(&mut self) {
         self.counters.cycles.show(self.now.mono_ns);
         let [errors, sessions, recordings, replays] = &mut self.counters.gauges;
@@ -123,7 +123,7 @@ impl Core {
         replays.show(self.replays.len() as i64);
     }
 
-    /// The counter that tells who a control session's client is.
+    /// Adds the counter whose label identifies a control session's client.
     pub(super) fn session_counter(&self, id: i64, client_info: &str, image: &ImageInfo) -> Gauge {
         let (source, session_id) = (image.source_identity(), image.session_id());
         let client = format!("{client_info} sourceIdentity={source} sessionId={session_id}");

@@ -14,32 +14,32 @@ use crate::{
     io_failure::code_of,
 };
 
-/// A change that waits for its turn.
+/// A queued catalog edit.
 #[derive(Debug)]
 pub(super) enum Edit {
-    /// A new recording, of that image.
+    /// Adds a new recording for an image.
     Record {
         subscription_id: i64,
         image: Box<Image>,
     },
-    /// Another channel for a recording.
+    /// Changes the channel of a recording.
     Channel {
         asked: Asked,
         id: i64,
         original: String,
         stripped: String,
     },
-    /// A replication's destination becomes what the source is.
+    /// Prepares a replication's destination from the descriptor of its source.
     Destine {
         replication_id: i64,
         source: Box<Recording>,
     },
-    /// The entries of purged recordings are removed, if there are enough of them.
+    /// Removes the entries of purged recordings, if there are enough of them.
     Compact,
 }
 
 impl Core {
-    /// Makes the changes that there is room for.
+    /// Applies queued edits in order, until one has to wait for disk space.
     pub(super) fn turn_edits(&mut self) -> usize {
         let mut work = 0;
         while let Some(edit) = self.edits.pop_front() {
@@ -148,7 +148,7 @@ impl Core {
                 image,
             } => self.refuse_image(subscription_id, *image, refusal),
             Edit::Channel { asked, .. } => self.refuse(asked, refusal),
-            // The next purge tries again.
+            // The next purge retries the compaction.
             Edit::Compact => {}
             Edit::Destine { replication_id, .. } => {
                 if let Some(at) = self.replication_at(replication_id) {

@@ -4,14 +4,14 @@
 use taranis_runtime::sbe::Message;
 use taranis_transport::client::ExclusivePublication;
 
-/// Offers of one event: the first may find its term full.
+/// The number of times an event is offered. The first offer may fail on a term rotation.
 const OFFERS: usize = 3;
 
-/// The stream of recording events.
+/// The publisher of the recording events stream.
 #[derive(Debug)]
 pub(super) struct Events {
     publication: ExclusivePublication,
-    /// As long as the longest event so far.
+    /// The encoding buffer, which grows to the longest event so far.
     buffer: Vec<u8>,
 }
 
@@ -23,7 +23,7 @@ impl Events {
         }
     }
 
-    /// Whether the event was taken.
+    /// Offers an event, and returns whether the publication accepted it.
     pub(super) fn publish(&mut self, event: &impl Message) -> bool {
         self.buffer.resize(event.encoded_len(), 0);
         self.publication.is_connected()

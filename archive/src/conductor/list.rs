@@ -17,10 +17,10 @@ use crate::{
     error::ErrorCode,
 };
 
-/// Entries looked at for one listing in one turn.
+/// The maximum number of catalog entries that one listing examines per duty cycle.
 const ENTRIES_PER_TURN: usize = 64;
 
-/// A listing that goes on over several turns.
+/// A listing of recordings, which may span several duty cycles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Listing {
     correlation_id: i64,
@@ -68,7 +68,8 @@ impl Core {
         Ok(())
     }
 
-    /// In the order they were asked for, and all at once: each is a subscription of the driver's, so there are few.
+    /// Lists recording subscriptions in the order of their creation. All are sent at once, since
+    /// each is a subscription in the driver and there are few of them.
     pub(super) fn list_subscriptions(
         &mut self,
         asked: Asked,
@@ -188,7 +189,7 @@ impl Core {
         Ok(())
     }
 
-    /// Goes on with every listing whose client takes what it gets.
+    /// Continues every listing whose session can accept more responses.
     pub(super) fn turn_listings(&mut self) -> usize {
         let mut work = 0;
         for (session_id, mut listing) in std::mem::take(&mut self.listings) {
@@ -206,7 +207,7 @@ impl Core {
         session.is_some_and(ControlSession::has_room)
     }
 
-    /// Whether there is more to list.
+    /// Sends the next descriptors of a listing, and returns whether there is more to list.
     fn go_on(&mut self, session_id: i64, listing: &mut Listing) -> bool {
         let mut last = None;
         let mut matching = Vec::new();
@@ -245,7 +246,7 @@ impl Core {
         !is_over
     }
 
-    /// Sends a recording's descriptor; whether there is such a recording.
+    /// Sends a recording's descriptor, and returns whether the recording exists.
     fn describe(&mut self, session_id: i64, correlation_id: i64, recording_id: i64) -> bool {
         let Some(length) = self.catalog.message_length(recording_id) else {
             return false;

@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{catalog::Recording, error::ErrorCode, frame_check::FrameCheck};
 
-/// A truncation whose position lies inside a segment: a request that meets no frame there changes nothing.
+/// A truncation inside a segment that is waiting for its frame check. If no frame starts at the
+/// position, the request fails and nothing changes.
 #[derive(Debug)]
 pub(super) struct Truncation {
     asked: Asked,
@@ -26,7 +27,7 @@ impl Truncation {
         self.recording.id
     }
 
-    /// Takes a completion, if it is this truncation's. Gives it back otherwise.
+    /// Handles a completion that belongs to this truncation, and returns any other.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -87,7 +88,8 @@ impl Core {
         Ok(())
     }
 
-    /// Moves the stop position, also to where it is: what a kill left behind it goes then.
+    /// Moves the stop position and removes the data after it. This runs even if the position is
+    /// unchanged, to remove data left by a crash.
     fn cut(&mut self, asked: Asked, recording: &Recording, position: i64) -> Result<(), Refusal> {
         let changes = self.catalog.stop_moved(recording.id, position)?;
         self.stage(changes);

@@ -24,12 +24,12 @@ use crate::{
     segment::{SegmentFiles, SegmentName},
 };
 
-/// A migration under way: steps, each begun when the one before is on the disk.
+/// A segment migration in progress. Each step starts when the previous one is durable.
 #[derive(Debug)]
 pub(super) struct Migration {
     asked: Asked,
     what: Move,
-    /// Whether the source comes behind the destination.
+    /// Whether the source is appended to the destination, rather than prepended.
     is_append: bool,
     steps: VecDeque<Step>,
     ticket: Option<Ticket>,
@@ -41,18 +41,19 @@ pub(super) struct Migration {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// Nothing has changed.
+    /// Nothing has changed yet.
     Preparing,
-    /// Its note is on the disk.
+    /// The intent file is on disk.
     Noted,
-    /// The disk failed after that: both recordings are left alone, and the next start finishes it.
+    /// An I/O error occurred after the intent file was written. Both recordings stay locked, and
+    /// the next startup completes the migration.
     Stuck,
 }
 
 #[derive(Debug)]
 enum Step {
     List,
-    /// A file is opened to be synced.
+    /// Opens a segment file so that it can be synced.
     Open(SegmentName),
     Sync(File),
     Note,
@@ -73,7 +74,7 @@ impl Migration {
         self.standing == Standing::Stuck
     }
 
-    /// Takes a completion, if it is this migration's. Gives it back otherwise.
+    /// Handles a completion that belongs to this migration, and returns any other.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         if self
             .ticket
@@ -111,7 +112,8 @@ impl Core {
             start: src.start_position,
             stop: stop.position,
         };
-        // Where they stop need not be on the disk yet, and the note is read by it: both entries are forced there as they are.
+        // Recovery interprets the intent file using the stop positions, which may not be on disk
+        // yet. Rewrite both entries unchanged to force them to disk.
         for (id, start) in [(src_id, what.start), (dst_id, dst.start_position)] {
             self.move_start(id, start)?;
         }
@@ -131,7 +133,7 @@ impl Core {
 
     pub(super) fn turn_migrations(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut migrations = self.migrations.iter();
-        // One at a time, which leaves chores for recorders.
+        // Run one migration at a time, to leave capacity for the recorders' blocking operations.
         let next = migrations.position(|one| !one.is_stuck());
         let Some(at) = next.filter(|at| self.can_go_on(&self.migrations[*at])) else {
             return 0;
@@ -163,7 +165,8 @@ impl Core {
         1
     }
 
-    /// Files that were cut off before must be gone, or they would be taken for ones in the way.
+    /// Returns whether a migration can take its next step. Pending deletions must finish first, or
+    /// their files would be mistaken for conflicting segments.
     fn can_go_on(&self, migration: &Migration) -> bool {
         let Move { src, dst, .. } = migration.what;
         migration.ticket.is_none()
@@ -241,13 +244,14 @@ impl Core {
         Ok(())
     }
 
-    /// All further steps, if the files are as they must be.
+    /// Checks the directory listing, and queues all remaining steps of the migration.
     fn plan(&self, migration: &mut Migration, entries: &[Entry]) -> Result<(), Refusal> {
         let (what, directory, steps) = (migration.what, &self.context.dir, &mut migration.steps);
         let files = SegmentFiles::among(entries).map_err(Refusal::generic)?;
         let [of_src, of_dst]: [BTreeSet<i64>; 2] =
             [what.src, what.dst].map(|id| files.of(id).map(|(base, _)| base).collect());
-        // After a power cut only a recording's last files are looked at for losses, and those before the seam are no longer its last.
+        // After a power failure, only a recording's last segments are checked for lost data. The
+        // segments before the join will no longer be the last, so sync them now.
         let (recording_id, before) = if migration.is_append {
             (what.dst, &of_dst)
         } else {
@@ -319,7 +323,8 @@ fn must_be_alike(src: &Recording, dst: &Recording) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The position at which one ends and the other begins, between two files of both.
+/// Returns the position at which the two recordings adjoin, which must be a segment boundary in
+/// both.
 fn must_join(src: &Recording, dst: &Recording) -> Result<i64, Refusal> {
     let (from, to) = (src.descriptor(), dst.descriptor());
     let seam = if from.stop_position == to.start_position {

@@ -52,7 +52,7 @@ use self::{core::Core, start::Starting};
 
 const ROLE: &str = "archive-conductor";
 
-/// The archive's conductor, with its own Aeron client inside.
+/// The archive conductor agent, which embeds its own Aeron client.
 pub struct ArchiveConductor {
     phase: Phase,
 }
@@ -66,8 +66,8 @@ enum Phase {
 }
 
 impl ArchiveConductor {
-    /// The whole archive as one agent, whatever its `threading_mode`, over what setting up found on disk.
-    /// It connects to the driver by itself.
+    /// Creates one agent that runs the whole archive, regardless of `threading_mode`. The agent
+    /// connects to the media driver by itself.
     pub fn new(setup: ArchiveSetup) -> Self {
         Self {
             phase: Phase::Starting(Box::new(Starting::new(setup))),
@@ -87,7 +87,7 @@ impl Agent for ArchiveConductor {
         Ok(())
     }
 
-    /// Recorded bytes go through the system's page cache, which waits for a disk now and then.
+    /// Returns true, because writes through the page cache sometimes block on the disk.
     fn may_be_held_up(&self) -> bool {
         true
     }
@@ -121,7 +121,8 @@ impl Agent for ArchiveConductor {
             Phase::Running { client, core } => {
                 client.do_work(cycle)?;
                 if core.close_turn(cycle).map_err(Fault::stop)? {
-                    // Or the driver would keep the archive's streams until it misses the client.
+                    // Close the client, or the driver would keep the archive's streams until the
+                    // client times out.
                     return client.close_work(cycle);
                 }
                 Ok(WorkStatus::Worked(1))

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{codecs::SourceLocation, control::channel, error::ErrorCode};
 
-/// An extension that was asked for.
+/// The parameters of a request to extend a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extend {
     pub(super) recording_id: i64,
@@ -26,15 +26,15 @@ pub(super) struct Extend {
 pub(super) struct RecordingSubscription {
     pub(super) asked: Asked,
     key: String,
-    /// As it was asked for.
+    /// The channel as given in the request.
     pub(super) original: String,
     pub(super) stripped: String,
     state: SubscriptionState,
     pub(super) extends: Option<i64>,
     pub(super) auto_stop: bool,
-    /// No further image is recorded.
+    /// Whether the subscription has stopped recording new images.
     is_stopped: bool,
-    /// Images that nobody records, or not any more.
+    /// The images that were rejected or are no longer recorded.
     unrecorded: Vec<Image>,
 }
 
@@ -46,7 +46,7 @@ enum SubscriptionState {
 }
 
 impl RecordingSubscription {
-    /// The subscription, once the driver has added it.
+    /// Returns the subscription, once the driver has added it.
     pub(super) fn added(&self) -> Option<&Subscription> {
         match &self.state {
             SubscriptionState::Adding(_) | SubscriptionState::Failed => None,
@@ -54,17 +54,18 @@ impl RecordingSubscription {
         }
     }
 
-    /// Whether no further image is recorded.
+    /// Returns whether the subscription has stopped recording new images.
     pub(super) fn is_stopped(&self) -> bool {
         self.is_stopped
     }
 
-    /// Takes an image that is not recorded: for the driver it is one of the subscription's until it ends.
+    /// Keeps an image that is not recorded. The driver counts it as subscribed until it ends, so it
+    /// must be drained.
     pub(super) fn leave_unrecorded(&mut self, image: Image) {
         self.unrecorded.push(image);
     }
 
-    /// Moves on what is not recorded, or its publisher would wait for us.
+    /// Drains the unrecorded images, so that they do not back-pressure their publishers.
     fn pass_over_unrecorded(&mut self) -> usize {
         self.unrecorded.retain(|image| !image.is_closed());
         let images = self.unrecorded.iter_mut();
@@ -91,7 +92,7 @@ impl Core {
             .map(drop)
     }
 
-    /// Gives the id of the recording's subscription.
+    /// Starts extending a recording, and returns the id of the recording subscription.
     pub(super) fn extend_recording(
         &mut self,
         asked: Asked,
@@ -118,21 +119,21 @@ impl Core {
         self.subscribe(asked, stream, location, (Some(id), extend.auto_stop))
     }
 
-    /// A disk that does not say how much room it has is tried.
+    /// Fails if free disk space is at or below the threshold. Succeeds if it cannot be determined.
     fn must_have_storage(&self) -> Result<(), Refusal> {
         let threshold = self.settings.low_storage_space_threshold.0;
         if threshold > 0
             && let Ok(usable) = self.names.free_bytes(&self.context.dir)
             && usable <= threshold
         {
-            // Aeron's words, which have the relation the wrong way round.
+            // This is Aeron's message, in which the comparison is the wrong way round.
             let words = format!("low storage threshold={threshold} <= usableSpace={usable}");
             return Err(Refusal::new(ErrorCode::StorageSpace, words));
         }
         Ok(())
     }
 
-    /// Nobody records it, nor cuts it.
+    /// Fails if the recording is active, or is being extended or truncated.
     pub(super) fn must_be_extensible(&self, id: i64) -> Result<(), Refusal> {
         if self.is_active(id) || self.is_being_extended(id) {
             let words = format!("cannot extend active recording {id}");
@@ -220,7 +221,8 @@ impl Core {
         Ok(())
     }
 
-    /// Stops what records it, and what was asked to go on with it and has not begun: whoever asked may be dead, and nobody else knows by which id to stop that.
+    /// Stops a recording, and also any requested extension that has not started. The client that
+    /// requested the extension may have died, and no other client knows its subscription id.
     pub(super) fn stop_recording_by_identity(
         &mut self,
         asked: Asked,
@@ -237,7 +239,7 @@ impl Core {
                 was_registered |= !std::mem::replace(&mut one.is_stopped, true);
             }
         });
-        // One that has a subscription ends with it.
+        // A replication that already has a subscription ends when that subscription stops.
         for replication in &mut self.replications {
             let is_on_its_way = replication.subscription_id().is_none();
             if is_on_its_way && replication.dst_recording_id() == Some(id) {
@@ -261,7 +263,7 @@ impl Core {
         }
     }
 
-    /// Nothing more is recorded; what was taken is written.
+    /// Stops all recordings. Data that was already read from the images is still written.
     pub(super) fn stop_all_recordings(&mut self) {
         self.subscriptions
             .for_each_mut(|_, subscription| subscription.is_stopped = true);
@@ -272,7 +274,7 @@ impl Core {
         self.recorder_of(recording_id).is_some()
     }
 
-    /// One turn of all subscriptions and recorders.
+    /// Runs one duty cycle for all recording subscriptions, recorders and replications.
     pub(super) fn turn_recorders(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut work = self.turn_subscriptions();
         work += self.turn_edits();
@@ -289,7 +291,7 @@ impl Core {
         work
     }
 
-    /// Subscriptions that are there now, and their new images.
+    /// Responds for subscriptions that the driver has added or rejected, and handles new images.
     fn turn_subscriptions(&mut self) -> usize {
         let mut added = Vec::new();
         let mut images = Vec::new();
@@ -336,7 +338,8 @@ impl Core {
         work
     }
 
-    /// Subscriptions that were stopped and record nothing any more go; not before whoever asked for them has an answer.
+    /// Drops stopped subscriptions that have no recorder left. One that is still being added is
+    /// kept until its request has been answered.
     fn drop_subscriptions(&mut self) {
         let recorders = &self.recorders;
         self.subscriptions.retain(|id, subscription| {

@@ -30,7 +30,7 @@ use crate::{
     segment::Geometry,
 };
 
-/// One image being recorded.
+/// The conductor's state for one image that is being recorded.
 #[derive(Debug)]
 pub(super) struct Recorder {
     pub(super) recording_id: i64,
@@ -39,13 +39,13 @@ pub(super) struct Recorder {
     asked: Asked,
     pub(super) image: ImageInfo,
     counter: CounterState,
-    /// Until it goes to the recorder.
+    /// The recording session, until it is handed to the recorder.
     session: Option<Box<RecordingSession>>,
-    /// From here on the catalog file knows of the recording: not before is anything acknowledged.
+    /// The mark at which the catalog file contains this recording. Nothing is acknowledged earlier.
     known: Mark,
     signal: RecordingSignal,
     join_position: i64,
-    /// Of the last recording event.
+    /// The position in the last published recording event.
     told_position: i64,
     auto_stop: bool,
 }
@@ -54,20 +54,22 @@ pub(super) struct Recorder {
 enum CounterState {
     Adding(Pending<Counter>),
     Added,
-    /// The recording ends before it was announced.
+    /// The counter could not be added, so the recording ends without a start signal.
     Refused(Refusal),
 }
 
-/// The recording as the catalog has it, what its client will be told, and when the catalog's file has it too.
+/// A recording that has begun: its catalog entry, the signal for its client, and the mark at which
+/// the entry is in the catalog file.
 type Begun = (Recording, RecordingSignal, Mark);
 
 impl Recorder {
-    /// Nothing more is taken; what was taken is written.
+    /// Stops reading from the image. Data that was already read is still written.
     pub(super) fn stop(&self) {
         self.words.stop();
     }
 
-    /// What is not taken now is told later, with the position of then. Returns whether something was told.
+    /// Publishes a progress event if the position has advanced, and returns whether it did. If the
+    /// offer fails, a later call publishes the position at that time.
     pub(super) fn tell_progress(&mut self, events: &mut Events) -> bool {
         let progress = RecordingProgress {
             recording_id: self.recording_id,
@@ -93,13 +95,13 @@ impl Recorder {
         });
     }
 
-    /// Its session, if that will never go to the recorder.
+    /// Takes the session if it will never be handed to the recorder, because its counter failed.
     fn take_refused(&mut self) -> Option<Box<RecordingSession>> {
         let is_refused = matches!(self.counter, CounterState::Refused(_));
         self.session.take_if(|_| is_refused)
     }
 
-    /// Why it ends, unless it was to.
+    /// Returns the error that ended the recording, or `None` if it ended normally.
     fn refusal(&self, writer: &Writer) -> Option<Refusal> {
         if let CounterState::Refused(refusal) = &self.counter {
             return Some(refusal.clone());
@@ -108,7 +110,7 @@ impl Recorder {
         Some(Refusal::new(failed.code(), failed.to_string()))
     }
 
-    /// What its client is told.
+    /// Builds a recording signal for the client.
     fn signalling(&self, signal: RecordingSignal, position: i64) -> Signal {
         Signal {
             correlation_id: self.asked.correlation_id,
@@ -138,7 +140,7 @@ impl Core {
         }
     }
 
-    /// The catalog has room for the recording of that image.
+    /// Starts a new recording of an image, once the catalog has space for its entry.
     pub(super) fn record_new(&mut self, subscription_id: i64, image: Image) {
         let subscription = self.subscriptions.get(subscription_id);
         let Some(subscription) = subscription.filter(|one| !one.is_stopped()) else {
@@ -149,7 +151,7 @@ impl Core {
         self.begin(subscription_id, image, begun);
     }
 
-    /// Nothing is left behind the end of the recording that the image goes on with.
+    /// Extends a recording with an image, once stale data after the stop position has been removed.
     pub(super) fn extend_with(&mut self, subscription_id: i64, image: Image) {
         let subscription = self.subscriptions.get(subscription_id);
         let Some(subscription) = subscription.filter(|one| !one.is_stopped()) else {
@@ -168,7 +170,7 @@ impl Core {
         }
     }
 
-    /// Tells who asked for the subscription.
+    /// Leaves an image unrecorded, and sends the error to the client that started the subscription.
     pub(super) fn refuse_image(&mut self, subscription_id: i64, image: Image, refusal: &Refusal) {
         let Some(subscription) = self.subscriptions.get_mut(subscription_id) else {
             return;
@@ -215,8 +217,8 @@ impl Core {
         Ok((recording, RecordingSignal::Start, known))
     }
 
-    /// A truncation that was cut short has left bytes behind the recording's end: they would be taken for the extension's
-    /// by the next recovery, and their files be in its way.
+    /// Removes data after the stop position before an extension. An interrupted truncation may have
+    /// left some. Recovery would mistake it for the extension's, and its files would conflict.
     fn clear_way(&mut self, subscription_id: i64, recording: &Recording, image: Image) {
         let stop = image.info().join_position();
         let then = Then::Extend {
@@ -226,7 +228,7 @@ impl Core {
         self.remove(recording.id, Doomed::behind(recording, stop), then);
     }
 
-    /// Whether the image goes on where the recording stopped (07 §4.5).
+    /// Checks that the image continues the recording exactly where it stopped (07 §4.5).
     fn check_extension(&self, id: i64, image: &Image) -> Result<Recording, Refusal> {
         let recording = self.recording(id)?;
         self.must_be_extensible(id)?;
@@ -336,7 +338,8 @@ impl Core {
         });
     }
 
-    /// Counters that are there now: the recording begins, and its client is told.
+    /// Starts each recording whose catalog entry and position counter are ready, and signals its
+    /// client.
     pub(super) fn turn_counters(&mut self) -> usize {
         let mut begun = Vec::new();
         for recorder in &mut self.recorders {
@@ -373,7 +376,7 @@ impl Core {
         work
     }
 
-    /// Recorders that have written all they will.
+    /// Finishes the recordings whose sessions have ended.
     pub(super) fn end_recorders(&mut self) -> usize {
         let mut work = 0;
         while let Some(session) = self.next_over() {
@@ -392,7 +395,7 @@ impl Core {
         refused.or_else(|| self.recorder.take_back())
     }
 
-    /// The catalog says where it stopped, then its client hears of it (07 §4.3).
+    /// Stores the stop position in the catalog, and then signals the client (07 §4.3).
     fn end_recording(&mut self, recorder: &Recorder, session: RecordingSession) {
         let position = session.writer.recorded().position();
         let stop = Stop {
@@ -407,7 +410,7 @@ impl Core {
                 self.report_error(&format!("recording {id}: {error}"));
             }
         }
-        // A segment that could not be created has cost no byte that was recorded.
+        // A failure to create a segment file loses no recorded data, so sealing is still allowed.
         if session
             .writer
             .failed()
@@ -474,7 +477,7 @@ impl Core {
         1
     }
 
-    /// What recorders left for recovery is of no use any more once the file has their stop.
+    /// Frees the progress slots of recordings whose stop position is now in the catalog file.
     pub(super) fn free_progress(&mut self) {
         let Self {
             leaving,

@@ -34,39 +34,40 @@ use crate::{
     segment::SegmentName,
 };
 
-/// What of a recording goes.
+/// The part of a recording's data that a removal deletes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Doomed {
-    /// From that byte of that segment on, everything becomes zero.
+    /// A segment, and the offset from which it is zeroed.
     tail: Option<(SegmentName, u64)>,
-    /// Segments whose bases lie in here are deleted.
+    /// The range of base positions whose segments are deleted.
     bases: Range<i64>,
 }
 
-/// Who waits for a removal. Whoever asked for it is told as soon as the files are counted, as there may be thousands.
+/// The operation that waits for a removal. A request is answered as soon as the files have been
+/// counted, because deleting thousands of them takes long.
 #[derive(Debug)]
 pub(super) enum Then {
-    /// Whoever cut the recording, and may go on with it as soon as it is told.
+    /// A truncation. The client may extend the recording as soon as it has the response.
     Cut(Asked),
-    /// Whoever purged it, or segments of it.
+    /// A purge of the recording or of some of its segments.
     Purged(Asked),
-    /// The image that the recording goes on with. It waits for all that was to be removed there before.
+    /// An extension with this image. It waits for all earlier removals that overlap its range.
     Extend {
         subscription_id: i64,
         image: Box<Image>,
     },
 }
 
-/// A removal under way.
+/// A removal of recorded data that is in progress.
 #[derive(Debug)]
 pub(super) struct Removal {
     recording_id: i64,
     doomed: Doomed,
-    /// From here on the catalog's file no longer names it.
+    /// The mark at which the catalog file no longer refers to the data.
     known: Mark,
     then: Then,
     directory: PathBuf,
-    /// Those that are still to be deleted.
+    /// The files that remain to be deleted.
     files: VecDeque<PathBuf>,
     count: i64,
     state: State,
@@ -75,19 +76,19 @@ pub(super) struct Removal {
 
 #[derive(Debug)]
 enum State {
-    /// For the catalog's file.
+    /// Waiting for the catalog file to be written, and for conflicting operations to finish.
     Waiting,
     Zeroing(Option<Ticket>),
     Listing(Option<Ticket>),
-    /// It is known how many files go.
+    /// The number of files to delete is known.
     Counted,
-    /// The first of the files.
+    /// Deleting the first file in `files`.
     Deleting(Option<Ticket>),
-    /// The last of the files gets a name that is no segment's.
+    /// Renaming the last file, so that its name is no longer that of a segment.
     Renaming(Ticket),
 }
 
-/// What a turn of a removal came to.
+/// The result of one duty cycle of a removal.
 enum Removing {
     Worked(usize),
     Counted,
@@ -98,12 +99,12 @@ impl Doomed {
     /// All files of the recording.
     pub(super) const EVERYTHING: Self = Self::segments(i64::MIN..i64::MAX);
 
-    /// The segments with these bases.
+    /// Selects the segments whose base positions are in `bases`.
     pub(super) const fn segments(bases: Range<i64>) -> Self {
         Self { tail: None, bases }
     }
 
-    /// Everything from a position on.
+    /// Selects all data from `position` on.
     pub(super) fn behind(recording: &Recording, position: i64) -> Self {
         let base = recording.segment_base(position);
         if position == base || position == recording.start_position {
@@ -119,7 +120,8 @@ impl Doomed {
         }
     }
 
-    /// Names an older archive was about to delete count as those they had.
+    /// Returns whether a file is to be deleted. A file that was already renamed for deletion counts
+    /// under its original name.
     fn has(&self, recording_id: i64, entry: &Entry) -> bool {
         let name = SegmentName::parse(&entry.name).ok().flatten();
         name.or_else(|| SegmentName::parse_deleted(&entry.name))
@@ -134,7 +136,7 @@ impl Removal {
         self.recording_id
     }
 
-    /// Takes a completion, if it is this removal's. Gives it back otherwise.
+    /// Handles a completion that belongs to this removal, and returns any other.
     pub(super) fn ended(&mut self, completion: Completion) -> Option<Completion> {
         let ours = Some(completion.ticket);
         match (&self.state, completion.outcome) {
@@ -196,7 +198,7 @@ impl Removal {
         ));
     }
 
-    /// The first failure is told; files behind it go all the same.
+    /// Records a failure and continues with the remaining files. Only the first one is reported.
     fn fail(&mut self, words: String) {
         if self.failed.is_none() {
             tracing::warn!("{words}");
@@ -205,12 +207,12 @@ impl Removal {
         self.state = State::Deleting(None);
     }
 
-    /// Whether whoever asked for it waits for the answer.
+    /// Returns whether the client is still waiting for the response.
     fn is_unanswered(&self) -> bool {
         !matches!(self.state, State::Deleting(_) | State::Renaming(_))
     }
 
-    /// `may_begin`: whether nothing is in its way.
+    /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.
     fn turn(&mut self, may_begin: bool, chores: &mut BlockingOps) -> Removing {
         match &mut self.state {
             State::Waiting if may_begin => self.state = State::Zeroing(None),
@@ -260,7 +262,8 @@ impl Removal {
     }
 }
 
-/// The name of a segment file that is about to go: as older archives have it, which nobody takes for a segment.
+/// Returns the name that a segment file gets before it is deleted. Older archives use the same
+/// suffix, so the file is never mistaken for a segment.
 fn deleted_name(path: &Path) -> PathBuf {
     if is_segment(path) {
         path.with_extension("rec.del")
@@ -274,7 +277,7 @@ fn is_segment(path: &Path) -> bool {
 }
 
 impl Core {
-    /// Removes what the catalog, as it is now, does not name any more.
+    /// Queues the removal of data that the in-memory catalog no longer refers to.
     pub(super) fn remove(&mut self, recording_id: i64, doomed: Doomed, then: Then) {
         self.removals.push(Removal {
             recording_id,
@@ -289,7 +292,8 @@ impl Core {
         });
     }
 
-    /// Whether a recording is being cut, and nobody was told where yet: nothing may be built on its end.
+    /// Returns whether a truncation or migration is moving the recording's stop position and has
+    /// not been answered yet. Nothing may rely on that position meanwhile.
     pub(super) fn is_being_cut(&self, id: i64) -> bool {
         self.truncations.iter().any(|one| one.recording_id() == id)
             || self.migrations.iter().any(|one| one.moves_stop_of(id))
@@ -298,7 +302,7 @@ impl Core {
             })
     }
 
-    /// Whether an image waits to go on with a recording, and nobody has stopped that.
+    /// Returns whether an image is waiting to extend the recording, and its subscription is active.
     pub(super) fn is_being_extended(&self, id: i64) -> bool {
         self.is_removing(id, |one| match one.then {
             Then::Extend {
@@ -315,7 +319,7 @@ impl Core {
         self.migrations.iter().any(|one| one.involves(id))
     }
 
-    /// Whether any file of a recording may be about to go.
+    /// Returns whether a removal of the recording's files is queued or in progress.
     pub(super) fn is_losing_files(&self, id: i64) -> bool {
         self.is_removing(id, |_| true)
     }
@@ -325,7 +329,7 @@ impl Core {
         removals.any(|one| one.recording_id == id && is_it(one))
     }
 
-    /// One change to a recording's files at a time.
+    /// Fails if another operation is changing the recording's files. Only one may run at a time.
     pub(super) fn must_be_at_rest(&self, id: i64) -> Result<(), Refusal> {
         let is_purged = self.is_removing(id, |one| matches!(one.then, Then::Purged(_)));
         let what = if self.is_migrating(id) {
@@ -372,8 +376,9 @@ impl Core {
         work
     }
 
-    /// Files go one by one, whatever they were removed for: the next segment of a recorder waits behind them. Where the fewest
-    /// are left they go first, so that an extension does not wait for another recording's.
+    /// Deletes one file at a time across all removals, because a recorder's next segment queues
+    /// behind the deletions. The removal with the fewest files left goes first, so that an
+    /// extension does not wait for another recording's files.
     fn delete_next(&mut self, chores: &mut BlockingOps) {
         let mut removals = self.removals.iter();
         if removals.any(|one| matches!(one.state, State::Deleting(Some(_)) | State::Renaming(_))) {
@@ -387,7 +392,8 @@ impl Core {
         }
     }
 
-    /// An extension's files are not to be taken for what was cut before. What goes below its start is not in its way.
+    /// Returns whether an extension must wait for an earlier removal, which could otherwise delete
+    /// the extension's new files. Removals below the extension's start do not conflict.
     fn is_behind_another(&self, at: usize) -> bool {
         let (before, this) = (&self.removals[..at], &self.removals[at]);
         matches!(this.then, Then::Extend { .. })
@@ -407,7 +413,8 @@ impl Core {
                 self.undeleted.insert(id);
             }
             None => self.edits.push_back(Edit::Compact),
-            // Zeroing the tail has allocated its blocks again, or the sealer has stood back.
+            // Seal again: zeroing the tail has reallocated its blocks, or the sealer skipped the
+            // recording during the removal.
             Some(_) => self.seal_later(id),
         }
         let failed = removal.failed.map(Refusal::generic);

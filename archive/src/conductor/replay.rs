@@ -17,14 +17,14 @@ use crate::{
     replayer::{Bound, ReplaySettings},
 };
 
-/// Follow a live recording.
+/// The replay length that means "follow an active recording".
 const AND_FOLLOW: i64 = -1;
-/// Stop at the end that is known now.
+/// The replay length that means "stop at the current end".
 const AND_STOP: i64 = -2;
-/// Bytes of one read of a replay at most.
+/// The maximum length of one file read of a replay.
 const READ_MAX: usize = 256 * 1024;
 
-/// A replay that was asked for.
+/// The parameters of a replay request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReplayAsk<'a> {
     pub(super) recording_id: i64,
@@ -34,7 +34,7 @@ pub(super) struct ReplayAsk<'a> {
     stream_id: i32,
     file_io_max_length: i32,
     limit_counter_id: Option<i32>,
-    /// The image that it was asked for on, with a token.
+    /// For a request with a replay token, the id of the image that it arrived on.
     pub(super) answers_image: Option<i64>,
 }
 
@@ -82,7 +82,7 @@ impl Core {
         let id = ask.recording_id;
         let recording = self.recording(id)?.clone();
         let bound = self.bound_of(ask)?;
-        // By its counter, or by the recording while it is active.
+        // The limit is the bounding counter's value, or else the position of an active recording.
         let limit = match &bound {
             Some(bound) => Some(bound.position()),
             None => self.recorded_position(id),
@@ -143,7 +143,8 @@ impl Core {
         bound.map(Some)
     }
 
-    /// Where a recording starts and where it ends so far, frames begin for certain, or will.
+    /// Returns a check that a frame starts at `begin`. None is needed at the start position or the
+    /// current recorded position, which are always frame boundaries.
     fn check_of(&self, recording: &Recording, begin: i64) -> Option<FrameCheck> {
         let recorded = self.recorded_position(recording.id);
         let is_certain = begin == recording.start_position || recorded == Some(begin);
@@ -178,7 +179,7 @@ fn begin_of(ask: &ReplayAsk<'_>, recording: &Recording) -> Result<i64, Refusal> 
     }
 }
 
-/// Behind the last byte of the replay; `i64::MAX` when it follows what is still to come.
+/// Returns the end position of the replay, or `i64::MAX` if it follows future data.
 fn end_of(
     ask: &ReplayAsk<'_>,
     recording: &Recording,
@@ -240,7 +241,8 @@ fn read_length(
         .max(usize::try_from(mtu).unwrap_or(0)))
 }
 
-/// The channel of a replay: the asked one, placed where the recording's stream is (07 §7.2).
+/// Builds the replay channel from the requested one, with the recording's term length, MTU and
+/// initial position (07 §7.2).
 fn replay_channel(
     asked: &ChannelUri,
     recording: &Recording,

@@ -20,24 +20,24 @@ use crate::{
     segment::SegmentName,
 };
 
-/// A replay, from its request until the replayer has given it back.
+/// The conductor's state for a replay, from its request until the replayer returns the session.
 #[derive(Debug)]
 pub(super) struct Replay {
-    /// -1 until it has its publication.
+    /// The replay session id, or -1 until the publication has been added.
     pub(super) id: i64,
     pub(super) recording: Recording,
     pub(super) words: ReplayWords,
     asked: Asked,
     stream: (String, i32),
     preparing: Option<Preparing>,
-    /// Who asked it to stop.
+    /// The stop requests that are waiting for this replay to end.
     stoppers: Vec<Asked>,
 }
 
-/// What a replay needs before it goes to the replayer.
+/// The state of a replay before it is handed to the replayer.
 #[derive(Debug)]
 pub(super) struct Preparing {
-    /// Whether a frame begins where it begins, where that is not certain.
+    /// The check that a frame starts at the replay's position, if one is needed.
     pub(super) check: Option<FrameCheck>,
     pub(super) publication: PendingPublication,
     pub(super) settings: ReplaySettings,
@@ -57,12 +57,12 @@ impl Replay {
         }
     }
 
-    /// Whether it needs the files of that recording.
+    /// Returns whether this replay still needs the files of the given recording.
     pub(super) fn reads(&self, recording_id: i64) -> bool {
         self.recording.id == recording_id && !self.words.is_aborted()
     }
 
-    /// Aeron's name of its state.
+    /// Returns Aeron's name for the replay's state.
     pub(super) fn state_name(&self) -> &'static str {
         if self.words.has_connected() {
             "REPLAY"
@@ -71,13 +71,13 @@ impl Replay {
         }
     }
 
-    /// Where it is published, in Aeron's words.
+    /// Describes the replay's publication in Aeron's format.
     pub(super) fn stream(&self) -> String {
         let ((channel, stream_id), session_id) = (&self.stream, self.id as i32);
         format!("sessionId={session_id} streamId={stream_id} channel={channel}")
     }
 
-    /// Takes a completion, if it is this one's. Gives it back otherwise.
+    /// Handles a completion that belongs to this replay, and returns any other.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -93,7 +93,7 @@ impl Replay {
         self.preparing.as_mut()?.check.as_mut()
     }
 
-    /// Its publication, in the turn in which it can begin.
+    /// Advances the preparation, and returns the publication once the replay can start.
     fn prepare(
         &mut self,
         cycle: &mut Cycle<'_>,
@@ -124,7 +124,8 @@ impl Replay {
 }
 
 impl Core {
-    /// Answered when they are over: the next request finds their places free and their publications closed.
+    /// Stops the matching replays, and responds once they have ended. The client's next request
+    /// then finds their slots free and their publications closed.
     pub(super) fn stop_replays(
         &mut self,
         asked: Asked,
@@ -176,7 +177,7 @@ impl Core {
         work
     }
 
-    /// How far a recording may be read now, and whether that is for good.
+    /// Returns the position up to which a recording can be read, and whether that is final.
     fn readable_of(&self, recording_id: i64) -> (i64, bool) {
         if let Some(position) = self.recorded_position(recording_id) {
             return (position, false);

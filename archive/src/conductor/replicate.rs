@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// "None" of ids and positions in requests, signals and answers.
+/// The null value for ids and positions in requests, signals and responses.
 const NULL: i64 = -1;
 
 impl Core {
@@ -76,7 +76,8 @@ impl Core {
         Ok(())
     }
 
-    /// How to reach the source: the request's control channel, and this archive's own settings for everything else.
+    /// Builds the client settings for the source archive, from the request's channels and this
+    /// archive's own settings.
     fn source_context(
         &self,
         request: &ReplicateRequest2<'_>,
@@ -114,8 +115,9 @@ impl Core {
         Ok(())
     }
 
-    /// One turn of all replications. Between the recorders' turns and their ends: what a recorder has just written counts,
-    /// and a recording's stop is told after its replication's end.
+    /// Runs one duty cycle of all replications. It must run after the recorder and before
+    /// recordings are ended, so that it sees the latest writes, and its end signal precedes the
+    /// stop signal.
     pub(super) fn turn_replications(&mut self) -> usize {
         let mut work = 0;
         let mut at = 0;
@@ -145,7 +147,7 @@ impl Core {
         work
     }
 
-    /// Does what a replication wants; whether it is over.
+    /// Acts on the result of a replication's duty cycle, and returns whether the replication ended.
     fn on_replicating(&mut self, at: usize, turned: Replicating) -> bool {
         let done = match turned {
             Replicating::Worked(_) => Ok(()),
@@ -187,7 +189,7 @@ impl Core {
         true
     }
 
-    /// Tells why a replication ends, and ends it; its place in the table is the caller's to free.
+    /// Reports an error and ends the replication. The caller must remove it from `replications`.
     pub(super) fn fail_replication(&mut self, at: usize, refusal: &Refusal) {
         let asked = asked_of(&self.replications[at]);
         let (id, words) = (asked.correlation_id, &refusal.words);
@@ -196,7 +198,8 @@ impl Core {
         self.end_replication(at, None);
     }
 
-    /// Makes the destination of what the source has (07 §8.2, descriptor handling).
+    /// Creates or prepares the destination recording from the source's descriptor (07 §8.2,
+    /// descriptor handling).
     pub(super) fn destine(&mut self, at: usize, source: Recording) -> Result<(), Refusal> {
         let order = &self.replications[at].order;
         let mtu = source.mtu_length;
@@ -232,7 +235,8 @@ impl Core {
         Ok(())
     }
 
-    /// A destination that is there goes on at its stop; an empty one becomes what the source is.
+    /// Prepares an existing destination. Copying resumes at its stop position, unless it is empty,
+    /// in which case it takes over the source's descriptor.
     fn continued(
         &mut self,
         id: i64,
@@ -258,7 +262,7 @@ impl Core {
         Ok((copying, self.stage(changes)))
     }
 
-    /// Tells of a new destination; gives the position if there is nothing to be copied.
+    /// Signals a newly created destination. Returns the stop position if there is nothing to copy.
     fn on_destined(&mut self, at: usize, copying: Copying) -> Result<Option<i64>, Refusal> {
         if self.replications[at].order.dst_recording_id.is_none() {
             self.signal_of(at, copying.position, RecordingSignal::Replicate);
@@ -288,7 +292,7 @@ impl Core {
         Ok(())
     }
 
-    /// Ends a replication; its place in the table is the caller's to free.
+    /// Ends a replication. The caller must remove it from `replications`.
     fn end_replication(&mut self, at: usize, synced: Option<i64>) {
         if let Some(position) = synced {
             self.signal_of(at, position, RecordingSignal::Sync);
@@ -299,7 +303,7 @@ impl Core {
         self.tell_of_end(at, synced.is_some());
     }
 
-    /// Ends a replication whose recording goes on with the live stream.
+    /// Ends a replication whose recording continues from the live stream.
     fn end_merged(&mut self, at: usize, position: i64) {
         self.signal_as(at, NULL, position, RecordingSignal::Merge);
         self.tell_of_end(at, false);
@@ -310,7 +314,7 @@ impl Core {
         self.replications[at].close(is_finished);
     }
 
-    /// All replications end: the archive closes.
+    /// Ends all replications when the archive shuts down.
     pub(super) fn end_replications(&mut self) {
         for at in 0..self.replications.len() {
             self.end_replication(at, None);
@@ -342,7 +346,7 @@ impl Core {
     }
 }
 
-/// An older request, as the newest one says it (06 §2.1).
+/// Converts the oldest form of the replicate request to the current one (06 §2.1).
 pub(super) fn of_plain<'a>(request: &ReplicateRequest<'a>) -> ReplicateRequest2<'a> {
     of_tagged(&TaggedReplicateRequest {
         control_session_id: request.control_session_id,
@@ -357,7 +361,7 @@ pub(super) fn of_plain<'a>(request: &ReplicateRequest<'a>) -> ReplicateRequest2<
     })
 }
 
-/// As [`of_plain`].
+/// Converts a tagged replicate request to the current form.
 pub(super) fn of_tagged<'a>(request: &TaggedReplicateRequest<'a>) -> ReplicateRequest2<'a> {
     ReplicateRequest2 {
         control_session_id: request.control_session_id,
@@ -378,7 +382,8 @@ pub(super) fn of_tagged<'a>(request: &TaggedReplicateRequest<'a>) -> ReplicateRe
     }
 }
 
-/// A response channel has no destinations that could be set by hand (07 §8.1).
+/// Rejects a live destination or tags on a response channel, which does not support manual
+/// destinations (07 §8.1).
 fn check_supported(request: &ReplicateRequest2<'_>, channel: &ChannelUri) -> Result<(), Refusal> {
     if !channel.has_control_mode_response() {
         return Ok(());
@@ -393,7 +398,8 @@ fn check_supported(request: &ReplicateRequest2<'_>, channel: &ChannelUri) -> Res
     Err(Refusal::generic(words))
 }
 
-/// Tags of the recording's channel and subscription, where it is tagged or merges: each is the replication's id unless given.
+/// Returns the channel and subscription tags for a tagged or merging replication. Each defaults to
+/// the replication id.
 fn tags_of(request: &ReplicateRequest2<'_>, id: i64) -> Option<(i64, i64)> {
     let tags = [request.channel_tag_id, request.subscription_tag_id];
     if tags == [NULL, NULL] && request.live_destination.is_empty() {
@@ -417,7 +423,7 @@ fn asked_of(session: &ReplicationSession) -> Asked {
     }
 }
 
-/// The subscription and the recorder that a replication feeds.
+/// Returns the current state of the subscription and the recorder that a replication feeds.
 fn seen<'a>(
     subscription_id: Option<i64>,
     subscriptions: &'a taranis_runtime::idmap::IdMap<RecordingSubscription>,
@@ -434,7 +440,8 @@ fn seen<'a>(
             session_id: recorder.image.session_id(),
             is_over: recorder.image.is_closed() || recorder.image.is_end_of_stream(),
             is_closed: recorder.image.is_closed(),
-            // After the look at the end: the recorder may get there meanwhile.
+            // Read the position after the end flags, since the recorder may reach the end
+            // meanwhile.
             position: recorder.words.position(),
             term_length: recorder.image.shape().term_length(),
             transports: recorder.image.active_transport_count(),
@@ -450,7 +457,8 @@ impl From<Failure> for Refusal {
 }
 
 impl super::setup::ArchiveSettings {
-    /// Where answers of other archives are received: as set, or at the control channel's host.
+    /// Returns the channel for responses from other archives: the configured one, or else an
+    /// ephemeral port on the control channel's host.
     fn response_channel(&self) -> Result<String, Refusal> {
         if !self.control_response_channel.is_empty() {
             return Ok(self.control_response_channel.clone());

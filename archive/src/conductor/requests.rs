@@ -22,10 +22,10 @@ use crate::{
 
 pub(super) use crate::control::Asked;
 
-/// Requests taken from one control stream in one turn.
+/// The maximum number of fragments read from one control image per duty cycle.
 const REQUESTS_PER_TURN: usize = 10;
 
-/// Why a request is refused.
+/// The error code and message with which a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) code: ErrorCode,
@@ -71,7 +71,7 @@ impl From<ClientError> for Refusal {
 }
 
 impl Core {
-    /// Takes requests from all control streams.
+    /// Polls all control streams for requests.
     pub(super) fn take_requests(&mut self) -> usize {
         let mut taken = 0;
         let mut control = std::mem::take(&mut self.control);
@@ -87,7 +87,8 @@ impl Core {
         let mut taken = 0;
         for image in subscription.images() {
             let image_id = image.info().correlation_id();
-            // They need to know more of the image, which the poll holds.
+            // Connect requests are handled after the poll, because they need the image that it
+            // borrows.
             let mut connects = Vec::new();
             taken += image.controlled_poll(REQUESTS_PER_TURN, |message| {
                 match ControlRequest::decode(message.payload) {
@@ -106,7 +107,7 @@ impl Core {
         taken
     }
 
-    /// Sessions whose request image is gone end.
+    /// Closes the sessions whose request image has gone.
     fn end_orphaned_sessions(&mut self) {
         let Self {
             control, sessions, ..
@@ -183,7 +184,8 @@ impl Core {
         }
     }
 
-    /// Any other request: of a session that is known and by the image it connected on, or with a token, or dropped.
+    /// Handles a request other than connect, close or challenge response. It must have a valid
+    /// replay token, or arrive on the image that its session connected on. Otherwise it is dropped.
     fn on_session_request(&mut self, request: &ControlRequest<'_>, image_id: i64) {
         let Some(asked) = asked(request) else { return };
         if let Some((mut ask, token)) = replay_by_token(request) {
@@ -239,7 +241,7 @@ impl Core {
         }
     }
 
-    /// Whether a session's client is allowed to ask for that (06 §5.6).
+    /// Returns whether the session's client is authorised to make this request (06 §5.6).
     fn may(&mut self, session_id: i64, request: &ControlRequest<'_>) -> bool {
         let Self {
             guards, sessions, ..
@@ -351,7 +353,7 @@ impl Core {
         }
     }
 
-    /// Requests that copy recordings, or change those which are there.
+    /// Dispatches the requests that replicate or modify recordings.
     fn maintain(&mut self, asked: Asked, request: &ControlRequest<'_>) -> Result<(), Refusal> {
         match request {
             ControlRequest::TruncateRecordingRequest(one) => {
@@ -386,7 +388,7 @@ impl Core {
             ControlRequest::MigrateSegmentsRequest(one) => {
                 self.migrate_segments(asked, one.src_recording_id, one.dst_recording_id)
             }
-            // A keep-alive has done its work by coming.
+            // A keep-alive needs no handling, since its arrival has already activated the session.
             _ => Ok(()),
         }
     }
@@ -397,7 +399,7 @@ impl Core {
         }
     }
 
-    /// Tells a session what has become of a recording.
+    /// Sends a recording signal to a control session, if it still exists.
     pub(super) fn tell(&mut self, session_id: i64, signal: Signal) {
         if let Some(session) = self.session(session_id) {
             session.signal(signal);
@@ -410,8 +412,8 @@ impl Core {
         }
     }
 
-    /// Answers as soon as the catalog's file says what the catalog says now: whoever is told may build on it, and a kill must
-    /// not take it back.
+    /// Responds once the catalog file has all current changes. The client may rely on the response,
+    /// so a crash must not undo the change.
     pub(super) fn ok_once_written(&mut self, asked: Asked, relevant_id: i64) {
         let known = self.file.mark();
         self.unanswered.push_back((known, asked, relevant_id));
@@ -430,7 +432,7 @@ impl Core {
     }
 }
 
-/// A connect request of either form, as the newer one says it.
+/// Decodes a connect request of either form as an `AuthConnectRequest`.
 fn connect_of(message: &[u8]) -> Option<AuthConnectRequest<'_>> {
     match ControlRequest::decode(message).ok()? {
         ControlRequest::AuthConnectRequest(request) => Some(request),
@@ -446,7 +448,7 @@ fn connect_of(message: &[u8]) -> Option<AuthConnectRequest<'_>> {
     }
 }
 
-/// Whether a source is on the archive's own driver.
+/// Returns whether the publication is on the archive's own media driver.
 pub(super) fn is_local(location: SourceLocation) -> bool {
     location == SourceLocation::Local
 }

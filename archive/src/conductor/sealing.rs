@@ -38,7 +38,7 @@ pub(super) struct Sealer {
     is_closing: bool,
 }
 
-/// The result of a turn.
+/// The result of one duty cycle of the sealer.
 pub(super) enum Sealing {
     Worked(usize),
     /// All bytes of this recording are on disk.
@@ -63,7 +63,7 @@ enum Step {
     Open,
     Sync(File),
     Failed(IoFailure),
-    /// The files cannot be opened now, which says nothing about their bytes.
+    /// The files cannot be opened now, which does not mean that any data was lost.
     GivenUp,
 }
 
@@ -79,7 +79,7 @@ impl Sealer {
 
     /// Queues a recording that has stopped, or whose files have changed.
     pub(super) fn add(&mut self, recording: &Recording, now_ns: i64) {
-        // Nobody extends a snapshot.
+        // Snapshots are never extended, so they need no delay.
         if is_snapshot(&recording.original_channel) {
             self.enqueue(recording.id, now_ns);
         } else {
@@ -93,7 +93,7 @@ impl Sealer {
         self.queue.insert(at, (id, due_ns));
     }
 
-    /// Ends all delays, because the archive shuts down.
+    /// Makes all queued recordings due at once, because the archive is shutting down.
     pub(super) fn close(&mut self) {
         self.is_closing = true;
     }
@@ -109,7 +109,8 @@ impl Sealer {
         queued.chain(current).collect()
     }
 
-    /// Returns whether blocks of a recording are being freed. Nothing may change its files meanwhile.
+    /// Returns whether a recording's unused blocks are being freed. Its files must not be changed
+    /// meanwhile.
     pub(super) fn is_trimming(&self, id: i64) -> bool {
         self.job.as_ref().is_some_and(|job| {
             job.recording.id == id && matches!(job.step, Step::Sync(_)) && job.ticket.is_some()
@@ -154,7 +155,8 @@ impl Sealer {
                 if let Step::Sync(file) = step {
                     cycle.files.release(file);
                 }
-                // A stuck migration never ends. Other operations queue the recording themselves.
+                // Do not requeue a busy recording during shutdown: a stuck migration never ends,
+                // and other operations requeue the recording themselves.
                 if !(is_busy && self.is_closing) {
                     self.enqueue(id, now_ns + DELAY_NS);
                 }

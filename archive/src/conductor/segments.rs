@@ -20,19 +20,20 @@ use crate::{
     segment::{SegmentFiles, SegmentName},
 };
 
-/// Bytes of a segment that are looked at in one go, for its first frame.
+/// The number of bytes read at once while searching a segment for its first frame.
 const PIECE: usize = 64 << 10;
 
-/// Segments before a recording's start are looked for, one behind the other from there downwards, to be part of it again.
+/// A request to attach segments that is in progress. It examines the segments before the
+/// recording's start one by one, going backwards, and moves the start to include each.
 #[derive(Debug)]
 pub(super) struct Attachment {
     asked: Asked,
     recording: Recording,
     files: SegmentFiles,
     buffer: Region,
-    /// Base of the segment that is looked at.
+    /// The base position of the segment being examined.
     base: i64,
-    /// Offset in it of the piece that is looked at.
+    /// The file offset of the chunk being examined.
     offset: usize,
     attached: i64,
     state: State,
@@ -41,20 +42,20 @@ pub(super) struct Attachment {
 #[derive(Debug)]
 enum State {
     List(Option<Ticket>),
-    /// The segment below is next.
+    /// The preceding segment is to be examined next.
     Next,
     Open(Option<Ticket>),
     Read(File, Option<Ticket>),
-    /// The piece is in the buffer.
+    /// A chunk has been read into the buffer.
     Piece(File),
     Failed(String),
 }
 
-/// What a look at a piece of a segment came to.
+/// The result of searching one chunk of a segment for a frame.
 enum Seen {
-    /// No frame up to its end.
+    /// The chunk contains no frame.
     Nothing,
-    /// The first frame lies at this offset of the segment, and is the recording's.
+    /// The first frame is at this file offset, and belongs to the recording.
     Frame(usize),
 }
 
@@ -76,7 +77,7 @@ impl Attachment {
         self.recording.id
     }
 
-    /// Takes a completion, if it is this one's. Gives it back otherwise.
+    /// Handles a completion that belongs to this attachment, and returns any other.
     pub(super) fn ended(
         &mut self,
         completion: Completion,
@@ -114,7 +115,7 @@ impl Attachment {
         None
     }
 
-    /// Looks for the first frame in the piece, and at whether it is one of the recording's.
+    /// Finds the first frame in the buffered chunk, and checks that it belongs to the recording.
     fn look(&self) -> Result<Seen, String> {
         for at in (0..PIECE).step_by(FRAME_ALIGNMENT as usize) {
             let mut bytes = [0; HEADER];
@@ -140,7 +141,7 @@ impl Attachment {
         Ok(Seen::Nothing)
     }
 
-    /// Goes on with the segment below; whether there is none.
+    /// Moves on to the preceding segment. Returns true if there is none.
     fn next_segment(&mut self) -> bool {
         let length = i64::from(self.recording.geometry.segment_length());
         let below = self.base - length;
@@ -169,7 +170,8 @@ fn adopt(token: FileToken, files: &mut FileOps) -> State {
 }
 
 impl Core {
-    /// Whether the start may move there; refusals in Aeron's order (07 §5.4).
+    /// Checks that the recording's start may move to `new_start`. The checks run in the same order
+    /// as in Aeron (07 §5.4).
     fn check_detach(&self, recording: &Recording, new_start: i64) -> Result<(), Refusal> {
         let generic = |words: String| Err(Refusal::generic(words));
         if new_start != recording.segment_base(new_start) {
@@ -276,7 +278,7 @@ impl Core {
         over
     }
 
-    /// Whether it is over.
+    /// Advances one attachment, and returns whether it has finished.
     fn turn_attachment(&mut self, attachment: &mut Attachment, cycle: &mut Cycle<'_>) -> bool {
         match &mut attachment.state {
             State::List(ticket @ None) => {

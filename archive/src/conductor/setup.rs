@@ -38,84 +38,90 @@ use crate::{
 };
 
 settings! {
-    /// How an archive is reached, and how much it does at a time.
+    /// The archive's channels, limits, timeouts and threading mode.
     pub struct ArchiveSettings {
-        /// Channel of control requests from anywhere.
+        /// The UDP channel on which the archive receives control requests from remote clients.
         pub control_channel: String = "", env "AERON_ARCHIVE_CONTROL_CHANNEL",
             allowed "a UDP channel with an endpoint, as aeron:udp?endpoint=localhost:8010"
             if |channel: &String| channel.is_empty() || is_udp_with_endpoint(channel);
-        /// Whether requests from anywhere are taken; without, only those on the same machine are.
+        /// Whether the archive listens on `control_channel`. If not, it only accepts requests on
+        /// the local control channel.
         pub control_channel_enabled: bool = "true", env "AERON_ARCHIVE_CONTROL_CHANNEL_ENABLED", allowed "true or false";
-        /// Stream of control requests from anywhere.
+        /// The stream id for control requests from remote clients.
         pub control_stream_id: i32 = "10", env "AERON_ARCHIVE_CONTROL_STREAM_ID", allowed "a 32-bit number";
-        /// Channel of control requests on the same machine.
+        /// The channel on which the archive receives control requests from local clients.
         pub local_control_channel: String = "aeron:ipc?term-length=64k", env "AERON_ARCHIVE_LOCAL_CONTROL_CHANNEL",
             allowed "an IPC channel";
-        /// Stream of control requests on the same machine.
+        /// The stream id for control requests from local clients.
         pub local_control_stream_id: i32 = "10", env "AERON_ARCHIVE_LOCAL_CONTROL_STREAM_ID",
             allowed "a 32-bit number";
-        /// Channel on which other archives answer this one's replications; empty: at the control channel's host.
+        /// The channel on which source archives respond during a replication. If empty, an
+        /// ephemeral port on the control channel's host is used.
         pub control_response_channel: String = "", env "AERON_ARCHIVE_CONTROL_RESPONSE_CHANNEL",
             allowed "a channel, or nothing";
-        /// Stream on which other archives answer this one's replications.
+        /// The stream id on which source archives respond during a replication.
         pub control_response_stream_id: i32 = "20", env "AERON_ARCHIVE_CONTROL_RESPONSE_STREAM_ID",
             allowed "a 32-bit number";
-        /// For how long a single step of a replication, or reaching the other archive, may take.
+        /// The timeout for connecting to a source archive, and for each step of a replication.
         pub message_timeout: Nanos = "10s", env "AERON_ARCHIVE_MESSAGE_TIMEOUT",
             allowed "a duration from 1us" if |v: &Nanos| v.0 >= 1_000;
-        /// Channel for replications from other archives.
+        /// The default channel on which a replication receives the source archive's replay.
         pub replication_channel: String = "aeron:udp?endpoint=localhost:0", env "AERON_ARCHIVE_REPLICATION_CHANNEL",
             allowed "a UDP channel";
-        /// Id of the archive; empty: made of the driver's first correlation id.
+        /// The id of the archive. If empty, a correlation id from the media driver is used.
         pub archive_id: Option<i64> = "", env "AERON_ARCHIVE_ID", allowed "a 64-bit number";
-        /// Recordings at a time.
+        /// The maximum number of concurrent recordings.
         pub max_concurrent_recordings: usize = "20", env "AERON_ARCHIVE_MAX_CONCURRENT_RECORDINGS",
             allowed "a number from 1" if |v: &usize| *v >= 1;
-        /// Replays at a time.
+        /// The maximum number of concurrent replays.
         pub max_concurrent_replays: usize = "20", env "AERON_ARCHIVE_MAX_CONCURRENT_REPLAYS",
             allowed "a number from 1" if |v: &usize| *v >= 1;
-        /// How long a client may take to connect, and to take its answers.
+        /// The time that a client has to connect, to subscribe to a replay, and to accept a
+        /// response.
         pub connect_timeout: Nanos = "5s", env "AERON_ARCHIVE_CONNECT_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Between two pings, which tell whether a client still takes its answers.
+        /// The interval between the pings that check whether a client still reads its responses.
         pub session_liveness_check_interval: Nanos = "1s", env "AERON_ARCHIVE_SESSION_LIVENESS_CHECK_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Whether the logs of answers are sparse files, where the client's channel does not say.
+        /// Whether the log buffers of response streams are sparse files, unless the client's
+        /// channel specifies it.
         pub control_term_buffer_sparse: bool = "true", env "AERON_ARCHIVE_CONTROL_TERM_BUFFER_SPARSE", allowed "true or false";
-        /// Term length of answers, where the client's channel does not say.
+        /// The term length of response streams, unless the client's channel specifies it.
         pub control_term_buffer_length: Bytes = "64k", env "AERON_ARCHIVE_CONTROL_TERM_BUFFER_LENGTH",
             allowed "a power of two from 64k to 1g" if |v: &Bytes| v.0.is_power_of_two() && (65_536..=1 << 30).contains(&v.0);
-        /// MTU of answers, where the client's channel does not say.
+        /// The MTU of response streams, unless the client's channel specifies it.
         pub control_mtu_length: Bytes = "1408", env "AERON_ARCHIVE_CONTROL_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if |v: &Bytes| (64..=65_504).contains(&v.0) && v.0.is_multiple_of(32);
-        /// How long a replay's publication stays after its end.
+        /// How long a replay's publication lingers after the replay has ended.
         pub replay_linger_timeout: Nanos = "5s", env "AERON_ARCHIVE_REPLAY_LINGER_TIMEOUT", allowed "a duration";
-        /// No recording starts or is extended while the disk has no more room than this; 0: it is not looked at.
+        /// Requests to start or extend a recording are rejected while free disk space is at or
+        /// below this size. 0 disables the check.
         pub low_storage_space_threshold: Bytes = "128m", env "AERON_ARCHIVE_LOW_STORAGE_SPACE_THRESHOLD", allowed "a size";
-        /// Whether start, progress and stop of recordings are published.
+        /// Whether the archive publishes an event when a recording starts, advances or stops.
         pub recording_events_enabled: bool = "false", env "AERON_ARCHIVE_RECORDING_EVENTS_ENABLED", allowed "true or false";
-        /// Channel of recording events.
+        /// The channel on which recording events are published.
         pub recording_events_channel: String = "", env "AERON_ARCHIVE_RECORDING_EVENTS_CHANNEL",
             allowed "a channel, or nothing" if |channel: &String| channel.is_empty() || ChannelUri::parse(channel).is_ok();
-        /// Stream of recording events.
+        /// The stream id on which recording events are published.
         pub recording_events_stream_id: i32 = "30", env "AERON_ARCHIVE_RECORDING_EVENTS_STREAM_ID", allowed "a 32-bit number";
-        /// Directory of the mark file; empty: the archive's.
+        /// The directory of the mark file. If empty, the archive directory is used.
         pub mark_file_dir: Option<PathBuf> = "", env "AERON_ARCHIVE_MARK_FILE_DIR", allowed "a path, or nothing";
-        /// Length of the error log in the mark file.
+        /// The length of the error log in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_ARCHIVE_ERROR_BUFFER_LENGTH",
             allowed "1m to 1g" if |v: &Bytes| (1 << 20..=1 << 30).contains(&v.0);
-        /// Duty cycles that take longer are counted.
+        /// Conductor duty cycles that take longer than this are counted.
         pub conductor_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_CONDUCTOR_CYCLE_THRESHOLD", allowed "a duration";
-        /// Whether recorder and replayer have their turns inside the conductor's, or threads of their own.
+        /// Whether the recorder and the replayer run inside the conductor's duty cycle (`SHARED`)
+        /// or as separate agents (`DEDICATED`).
         pub threading_mode: ArchiveThreadingMode = "SHARED", env "AERON_ARCHIVE_THREADING_MODE", allowed "SHARED or DEDICATED";
-        /// Duty cycles of a dedicated recorder that take longer are counted.
+        /// Duty cycles of a dedicated recorder that take longer than this are counted.
         pub recorder_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_RECORDER_CYCLE_THRESHOLD", allowed "a duration";
-        /// Duty cycles of a dedicated replayer that take longer are counted.
+        /// Duty cycles of a dedicated replayer that take longer than this are counted.
         pub replayer_cycle_threshold: Nanos = "100ms", env "AERON_ARCHIVE_REPLAYER_CYCLE_THRESHOLD", allowed "a duration";
     }
 }
 
-/// An archive that was set up: what it found on disk, and how it is to run.
+/// An archive that is ready to start, with its settings and the state recovered from disk.
 pub struct ArchiveSetup {
     pub(super) context: Context,
     pub(super) settings: ArchiveSettings,
@@ -132,40 +138,42 @@ pub struct ArchiveSetup {
     pub(super) token_key: Option<tokens::Key>,
 }
 
-/// An archive that can't be set up. Nothing was changed.
+/// The reason why an archive could not be set up.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SetupError {
-    /// The catalog.
+    /// The catalog could not be opened.
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    /// Another archive lives in the directory, or its mark file can't be used.
+    /// Another archive is running in the directory, or the mark file cannot be used.
     #[error(transparent)]
     Mark(#[from] ArchiveMarkError),
-    /// A recording that was cut off.
+    /// A recording that was interrupted by a crash could not be repaired.
     #[error(transparent)]
     Repair(#[from] RepairError),
-    /// Recording events have nowhere to go.
+    /// Recording events are enabled, but no channel is configured for them.
     #[error(
         "recording_events_enabled=true needs a recording_events_channel, as aeron:udp?control-mode=dynamic|control=localhost:8030"
     )]
     NoEventsChannel,
-    /// What recorders leave behind for recovery.
+    /// The progress file, in which recorders save positions for recovery, could not be used.
     #[error("{}: {cause}", path.display())]
     Progress {
-        /// The file.
+        /// The path of the progress file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         cause: io::Error,
     },
 }
 
 impl ArchiveSetup {
-    /// Takes the directory over, opens the catalog and gives every recording that was cut off its stop position. Blocks: before
-    /// the first turn. `owners`: the process, and who held the directory's lock before it.
+    /// Takes over the archive directory, opens the catalog and gives every interrupted recording a
+    /// stop position. This blocks, so call it before the first duty cycle.
+    ///
+    /// `owners` identifies this process and the previous holders of the directory's lock.
     ///
     /// # Errors
-    /// [`SetupError`]. The directory is free again.
+    /// [`SetupError`]. The directory is then released again.
     pub fn open(
         (context, settings): (Context, ArchiveSettings),
         client: client::Context,
@@ -183,7 +191,8 @@ impl ArchiveSetup {
                 path: directory.clone(),
                 error,
             })?;
-        // Before the mark file, whose refusal of an old format would not say what to do.
+        // Check this before the mark file, whose error for an old format does not say how to
+        // convert.
         catalog::setup::must_not_be_old(disk, directory)?;
         let described = (&settings, &*client.aeron_dir);
         let mark =
@@ -212,15 +221,17 @@ impl ArchiveSetup {
 }
 
 impl ArchiveSetup {
-    /// Has clients prove who they are, and looks at what they may do. Those in the same node, too, and other archives.
+    /// Enables authentication and authorisation of clients. This also applies to clients in the
+    /// same node and to other archives.
     #[must_use]
     pub fn guarded_by(mut self, guards: AccessControl) -> Self {
         self.guards = guards;
         self
     }
 
-    /// Has the archive's thread store its signs of life into memory alone, where it waits for no disk: what comes out is for a
-    /// [`MarkAgent`](taranis_runtime::mem::mark_file::MarkAgent), which copies them into the mark file.
+    /// Makes the archive's thread write its heartbeat only to memory, so that it never blocks on
+    /// the disk. Pass the result to a [`MarkAgent`](taranis_runtime::mem::mark_file::MarkAgent),
+    /// which copies the heartbeat to the mark file.
     pub fn relay_mark(&mut self) -> MarkRelay {
         self.mark.relay()
     }
@@ -253,7 +264,7 @@ fn recover(
     let rules = Rules {
         torn_tail: match context.durability() {
             Durability::Taken => context.torn_tail,
-            // What was acknowledged is on the disk: a frame that may be torn was not.
+            // All acknowledged data was synced, so a possibly torn frame was never acknowledged.
             Durability::OnDisk => TornTail::Cut,
         },
         checksum,
@@ -272,7 +283,8 @@ fn recover(
     Ok((catalog, progress, repaired))
 }
 
-/// Beside the catalog: it outlives the process, and says nothing after a restart of the machine.
+/// Returns the path of the progress file. Its contents survive a process crash, but are ignored
+/// after a reboot.
 fn progress_path(directory: &Path) -> PathBuf {
     directory.join(progress::FILE_NAME)
 }

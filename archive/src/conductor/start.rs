@@ -18,10 +18,10 @@ use crate::{
     recorder::RecPos,
 };
 
-/// Between two looks at what the archive before has left.
+/// The interval between checks for counters left by a previous archive.
 const LOOK_NS: i64 = 10_000_000;
 
-/// Why an archive could not start.
+/// The reason why an archive could not start.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartFailed {
     #[error(transparent)]
@@ -39,7 +39,7 @@ pub(super) struct Starting {
 enum Step {
     Begin,
     Connect(Box<Connect>),
-    /// Until the driver has missed the archive before this one.
+    /// Waiting for the driver to time out a previous archive with the same id.
     Await {
         client: Box<ClientConductor>,
         aeron: Aeron,
@@ -53,7 +53,7 @@ enum Step {
     Failed,
 }
 
-/// What an archive runs with once it has started.
+/// The Aeron client and the conductor state of an archive that has started.
 pub(super) type Started = (Box<ClientConductor>, Box<Core>);
 
 struct Subscribe {
@@ -66,7 +66,7 @@ struct Subscribe {
     events: Option<Events>,
 }
 
-/// A control stream, and the subscription to it once it was asked for.
+/// The channel and stream id of a control stream, and its subscription once it is requested.
 type Wanted = ((String, i32), Option<Pending<Subscription>>);
 
 impl Starting {
@@ -77,7 +77,7 @@ impl Starting {
         }
     }
 
-    /// One step, if it can be taken. What the archive runs with, with the last.
+    /// Takes one startup step if possible. Returns the running state after the last step.
     pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<Option<Started>, StartFailed> {
         let step = std::mem::replace(&mut self.step, Step::Failed);
         self.step = match step {
@@ -155,12 +155,13 @@ impl Starting {
         Ok(None)
     }
 
-    /// Has the archive's signs of life given while its thread is held up.
+    /// Has the heartbeat thread continue the archive's heartbeat while the archive's thread is
+    /// stalled.
     pub(super) fn keep_up(&self, heartbeats: &Heartbeats) {
         self.setup().mark.keep_up(heartbeats);
     }
 
-    /// The archive ends before it has started.
+    /// Marks the archive as terminated when it is closed before startup has finished.
     pub(super) fn close(&self) {
         if let Some(setup) = &self.setup {
             setup.mark.signal_terminated();
@@ -173,8 +174,9 @@ impl Starting {
             .expect("the setup is there until the archive runs")
     }
 
-    /// This archive's id, if there are counters of recordings under it: one that was killed has left them, and whoever looked for
-    /// ours would find them first. An id that is not configured is a new one.
+    /// Returns this archive's id if recording position counters already exist for it. A killed
+    /// archive leaves such counters, and clients would find them before ours. An id that is not
+    /// configured is always new.
     fn id_of_another(&self, aeron: &Aeron) -> Option<i64> {
         let id = self.setup().settings.archive_id?;
         RecPos::is_any_of(aeron.counters(), id).then_some(id)
@@ -271,7 +273,7 @@ impl Starting {
 }
 
 impl Subscribe {
-    /// Whether all streams are there.
+    /// Returns whether all control subscriptions and the events publication have been added.
     fn poll(&mut self) -> Result<bool, StartFailed> {
         for ((channel, stream_id), pending) in &mut self.pending {
             match pending {

@@ -4,13 +4,14 @@ use taranis_runtime::{agent::Agent, config::Setting};
 
 use super::{ArchiveConductor, ArchiveSetup, ROLE};
 
-/// Where recorder and replayer have their turns.
+/// The way in which the recorder and the replayer are run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ArchiveThreadingMode {
-    /// Inside the conductor's. Aeron's INVOKER is this, with the conductor in an invoker.
+    /// Both run inside the conductor's duty cycle. Aeron's `INVOKER` mode is the same, with the
+    /// conductor run by an invoker.
     Shared,
-    /// They are agents of their own.
+    /// Each runs as a separate agent.
     Dedicated,
 }
 
@@ -33,11 +34,12 @@ impl Setting for ArchiveThreadingMode {
 }
 
 impl ArchiveSetup {
-    /// The archive's agents with their roles: `archive-recorder` and `archive-replayer` if its `threading_mode` is
-    /// [`ArchiveThreadingMode::Dedicated`], then `archive-conductor`.
+    /// Returns the archive's agents with their role names: `archive-recorder` and
+    /// `archive-replayer` if `threading_mode` is [`ArchiveThreadingMode::Dedicated`], and then
+    /// `archive-conductor`.
     ///
-    /// Any of them may go on any thread. Keep this order where they share one, so that the conductor closes first: the others
-    /// wait up to 10 s for it to end their sessions.
+    /// Each agent may run on any thread. Keep this order if they share one, so that the conductor
+    /// closes first. The others wait up to 10 s for it to end their sessions.
     pub fn into_agents(mut self) -> Vec<(&'static str, Box<dyn Agent>)> {
         let mut agents = match self.settings.threading_mode {
             ArchiveThreadingMode::Shared => Vec::new(),

@@ -19,24 +19,24 @@ use super::{
 };
 use crate::codecs::ControlRequest;
 
-/// Tokens that hold at one time.
+/// The maximum number of replay tokens that are valid at once.
 const TOKENS_MAX: usize = 4096;
 
-/// The secret from which all tokens and session ids of an archive follow.
+/// The secret seed from which an archive generates all tokens and session ids.
 pub(super) type Key = [u8; 32];
 
-/// A key from the kernel. A simulated machine has no such file.
+/// Reads a random key from `/dev/urandom`, which a simulated machine does not have.
 pub(super) fn system_key(disk: &dyn Disk) -> Option<Key> {
     let mut key = Key::default();
     let read = disk.read_at(Path::new("/dev/urandom"), 0, &mut key).ok()?;
     (read == key.len()).then_some(key)
 }
 
-/// Those that were given out, the oldest first.
+/// The replay tokens that have been issued, oldest first, and their generator.
 #[derive(Debug)]
 pub(super) struct Tokens {
     given: VecDeque<Token>,
-    /// A cipher: no number of tokens tells the next.
+    /// A cryptographic generator, so that past tokens do not reveal the next one.
     rng: ChaCha20Rng,
 }
 
@@ -49,7 +49,8 @@ struct Token {
 }
 
 impl Tokens {
-    /// Without a key they follow from the agent's seed, so that a simulated run repeats.
+    /// Creates the generator. Without a key it uses the agent's seed, so that simulations are
+    /// reproducible.
     pub(super) fn new(key: Option<Key>, mut seeded: Rng) -> Self {
         let key = key.unwrap_or_else(|| std::array::from_fn(|_| seeded.u8(..)));
         Self {
@@ -58,13 +59,13 @@ impl Tokens {
         }
     }
 
-    /// Never -1, which stands for none.
+    /// Returns a random non-negative value. It is never -1, which means "no token".
     fn draw(&mut self) -> i64 {
         (self.rng.next_u64() >> 1).cast_signed()
     }
 
-    /// Returns a random id of a control session or a replication. It is positive, and has so many
-    /// bits that it neither repeats nor can be guessed.
+    /// Returns a random id for a control session or a replication. It is positive, and long enough
+    /// that it neither repeats nor can be guessed.
     pub(super) fn draw_id(&mut self) -> i64 {
         self.draw().max(1)
     }
@@ -77,7 +78,7 @@ impl Tokens {
     }
 }
 
-/// The replay that a request asks for with a token, if it does.
+/// Returns the replay and its token, if the request is a replay by token on a response channel.
 pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(ReplayAsk<'a>, i64)> {
     let (ask, token) = match request {
         ControlRequest::ReplayRequest(one) => (ReplayAsk::of(one), one.replay_token),
@@ -114,7 +115,8 @@ impl Core {
         Ok(())
     }
 
-    /// The session that a token was given to, while both last.
+    /// Returns the session that a token was issued to, unless the token has expired or the session
+    /// has closed.
     pub(super) fn session_of_token(&mut self, value: i64, recording_id: i64) -> Option<i64> {
         self.tokens.expire(self.now.mono_ns);
         let mut given = self.tokens.given.iter();

@@ -12,19 +12,20 @@ use crate::codecs::{
 };
 use crate::error::ErrorCode;
 
-/// How far the authenticator is with a client.
+/// The state of a client's authentication.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// It has its credentials.
+    /// The authenticator has the client's credentials and has not decided yet.
     Asked,
-    /// This is to be sent.
+    /// This challenge must be sent to the client.
     ToChallenge(Vec<u8>),
     Challenged,
     Rejected,
 }
 
 impl ControlSession {
-    /// The client answers its challenge; from now on its session is asked for under the answer's correlation id.
+    /// Passes the client's challenge response to the authenticator. The connect response will carry
+    /// the correlation id of this message.
     pub(crate) fn answer_challenge(
         &mut self,
         response: &ChallengeResponse<'_>,
@@ -38,7 +39,7 @@ impl ControlSession {
         }
     }
 
-    /// One step towards the verdict on a client that listens.
+    /// Advances the authentication of a client whose response stream is connected.
     pub(super) fn judge(
         &mut self,
         mut publication: Box<ExclusivePublication>,
@@ -85,7 +86,7 @@ impl ControlSession {
         work
     }
 
-    /// Again and again until the client goes, or its time is up.
+    /// Resends the rejection periodically, until the client disconnects or the session times out.
     fn say_rejected(&mut self, publication: &mut ExclusivePublication, now_ns: i64) -> usize {
         if !self.is_time_to_answer(now_ns) {
             return 0;
@@ -99,7 +100,7 @@ impl ControlSession {
         usize::from(publication.offer(&response).is_ok())
     }
 
-    /// Whether the authenticator is still to be asked, or to hear, about this session.
+    /// Returns whether authentication of this session is still in progress.
     fn is_undecided(&self) -> bool {
         match &self.state {
             State::Adding(_) | State::Connecting(_) => true,
@@ -108,7 +109,7 @@ impl ControlSession {
         }
     }
 
-    /// Tells the authenticator, once, that nothing more will be asked about this session.
+    /// Notifies the authenticator, once, that it will not be called again for this session.
     pub(crate) fn settle(&mut self, has_ended: bool, authenticator: &mut dyn Authenticator) {
         if self.is_introduced && (has_ended || !self.is_undecided()) {
             self.is_introduced = false;

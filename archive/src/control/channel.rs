@@ -3,7 +3,7 @@
 
 use taranis_transport::uri::{ChannelUri, Media, UriError, keys};
 
-/// Parameters that make a channel the channel it is, in the order they are written.
+/// The URI parameters that a stripped channel keeps, in the order in which they are written.
 const STRIPPED: [&str; 23] = [
     keys::TAGS,
     keys::ENDPOINT,
@@ -30,7 +30,7 @@ const STRIPPED: [&str; 23] = [
     keys::STREAM_ID,
 ];
 
-/// Parameters by which two recordings of a stream are the same.
+/// The URI parameters that distinguish two recording subscriptions with the same stream id.
 const KEY: [&str; 5] = [
     keys::ENDPOINT,
     keys::INTERFACE,
@@ -39,7 +39,7 @@ const KEY: [&str; 5] = [
     keys::TAGS,
 ];
 
-/// A channel with only what makes it that channel, and no prefix.
+/// Returns the channel with only its identifying parameters, and without a prefix.
 pub fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
     let mut stripped = ChannelUri::new(channel.media());
     for key in STRIPPED {
@@ -50,7 +50,7 @@ pub fn stripped(channel: &ChannelUri) -> Result<ChannelUri, UriError> {
     Ok(stripped)
 }
 
-/// The key of a recording's subscription (07 §3.1).
+/// Returns the key that identifies a recording subscription (07 §3.1).
 pub fn recording_key(channel: &ChannelUri, stream_id: i32) -> String {
     let mut key = format!("{stream_id}:{}?", channel.media().name());
     for name in KEY {
@@ -62,7 +62,7 @@ pub fn recording_key(channel: &ChannelUri, stream_id: i32) -> String {
     key
 }
 
-/// The channel to subscribe to for a recording: local UDP streams are spied on (07 §3.3).
+/// Returns the channel to subscribe to for a recording. A local UDP stream uses a spy (07 §3.3).
 pub fn recorded(channel: &ChannelUri, is_local: bool) -> Result<ChannelUri, UriError> {
     let mut recorded = stripped(channel)?;
     if is_local && channel.media() == Media::Udp {
@@ -71,7 +71,7 @@ pub fn recorded(channel: &ChannelUri, is_local: bool) -> Result<ChannelUri, UriE
     Ok(recorded)
 }
 
-/// The channel of a session's answers (06 §5.3).
+/// Returns the channel for a session's responses, with defaults for omitted parameters (06 §5.3).
 pub fn response(
     channel: &ChannelUri,
     term_length: u64,
@@ -90,7 +90,8 @@ pub fn response(
     Ok(response)
 }
 
-/// Has a response channel answer that image of requests; any other stays as it is.
+/// Links a channel in response mode to the request image `image_id`. Any other channel is returned
+/// unchanged.
 pub(crate) fn answering(mut channel: ChannelUri, image_id: i64) -> Result<ChannelUri, UriError> {
     if channel.has_control_mode_response() {
         channel.put(keys::RESPONSE_CORRELATION_ID, &image_id.to_string())?;

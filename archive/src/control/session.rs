@@ -21,43 +21,43 @@ use crate::{
     publication::PendingPublication,
 };
 
-/// How often the answer to a connect request is repeated until the client speaks.
+/// The interval at which the connect response is resent until the client sends a request.
 const RESEND_NS: i64 = 200_000_000;
-/// Answers that may wait for a client; one that lets more pile up is gone.
+/// The maximum number of queued responses. A session that exceeds it is closed.
 const QUEUE_MAX: usize = 4096;
 
-/// Who asked: control session and correlation id.
+/// Identifies a request by its control session id and correlation id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) session_id: i64,
     pub(crate) correlation_id: i64,
 }
 
-/// A client that has asked for a session.
+/// The parameters of a new control session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Connecting {
-    /// Of the session that it gets.
+    /// The id of the new session.
     pub(crate) id: i64,
-    /// The image that it asked on.
+    /// The id of the image on which the connect request arrived.
     pub(crate) request_image_id: i64,
     pub(crate) correlation_id: i64,
-    /// Of the protocol it speaks.
+    /// The client's protocol version.
     pub(crate) version: i32,
-    /// How long it may take to connect, and to take its answers.
+    /// The time that the client has to connect, and to accept a response.
     pub(crate) timeout_ns: i64,
     pub(crate) ping_interval_ns: i64,
 }
 
-/// A control session.
+/// The archive's state for one client's control session.
 #[derive(Debug)]
 pub(crate) struct ControlSession {
     pub(crate) id: i64,
-    /// Image of the requests: the session ends with it.
+    /// The id of the image that carries the requests. The session ends when that image closes.
     pub(crate) request_image_id: i64,
     pub(super) connect_correlation_id: i64,
-    /// As whom its client was authenticated.
+    /// The principal that the client was authenticated as.
     pub(crate) principal: Vec<u8>,
-    /// The authenticator has it in mind.
+    /// Whether the authenticator holds state for this session.
     pub(super) is_introduced: bool,
     pub(super) state: State,
     deadline_ns: Option<i64>,
@@ -68,7 +68,8 @@ pub(crate) struct ControlSession {
     queue: VecDeque<Vec<u8>>,
     version_is_wrong: Option<String>,
     counter: Gauge,
-    /// Registration id of the publication, until the counter refers to it.
+    /// The registration id of the response publication, until it is stored in the session's
+    /// counter.
     unreferred: Option<i64>,
 }
 
@@ -76,15 +77,15 @@ pub(crate) struct ControlSession {
 pub(super) enum State {
     Adding(PendingPublication),
     Connecting(Box<ExclusivePublication>),
-    /// The client listens, and is being looked at.
+    /// The response stream is connected, and the client is being authenticated.
     Judged(Box<ExclusivePublication>, Standing),
-    /// The connect request was answered; the client has not spoken yet.
+    /// The connect request was answered, but the client has not sent another request yet.
     Authenticated(Box<ExclusivePublication>),
     Active(Box<ExclusivePublication>),
     Done,
 }
 
-/// Why a session ended.
+/// The reason why a session ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionEnd {
     pub(crate) why: String,
@@ -130,7 +131,8 @@ impl ControlSession {
         }
     }
 
-    /// Has its counter say which session it is, and which publication answers it (07 §11).
+    /// Stores the session id and the response publication's registration id in the session's
+    /// counter (07 §11).
     pub(crate) fn show(&mut self, counters: &CountersReader) {
         let Some(publication_id) = self.unreferred else {
             return;
@@ -142,7 +144,7 @@ impl ControlSession {
         }
     }
 
-    /// Shows the client's credentials to the authenticator.
+    /// Passes the client's credentials to the authenticator, unless the client's version is wrong.
     pub(crate) fn introduce(
         &mut self,
         credentials: &[u8],
@@ -155,7 +157,8 @@ impl ControlSession {
         }
     }
 
-    /// A request came: the client has heard the answer to its first one. Whether the session takes requests.
+    /// Activates the session when a request arrives, which shows that the client has received the
+    /// connect response. Returns whether the session accepts requests.
     pub(crate) fn activate(&mut self) -> bool {
         if self.version_is_wrong.is_some() {
             return false;
@@ -172,7 +175,7 @@ impl ControlSession {
         }
     }
 
-    /// One turn; an end when the session is over.
+    /// Runs one duty cycle. Returns the work count, or the reason why the session has ended.
     pub(crate) fn turn(
         &mut self,
         now: Now,
@@ -248,7 +251,8 @@ impl ControlSession {
         }
     }
 
-    /// The client gets its session, unless it speaks another version: then it is only told so.
+    /// Accepts the client. A client with an incompatible version only gets an error response, and
+    /// its session then times out.
     pub(super) fn accept(&mut self, publication: Box<ExclusivePublication>) {
         self.state = State::Authenticated(publication);
         if self.version_is_wrong.is_none() {
@@ -256,7 +260,7 @@ impl ControlSession {
         }
     }
 
-    /// Whether the answer to the connect request is due again.
+    /// Returns whether the connect response is due to be sent again, and if so restarts the timer.
     pub(super) fn is_time_to_answer(&mut self, now_ns: i64) -> bool {
         let is_due = now_ns >= self.resend_ns;
         if is_due {
@@ -265,7 +269,7 @@ impl ControlSession {
         is_due
     }
 
-    /// The answer to the connect request, again and again until the client speaks.
+    /// Sends the connect response, and repeats it periodically until the client sends a request.
     pub(super) fn answer_connect(&mut self, now_ns: i64) -> usize {
         if !self.is_time_to_answer(now_ns) {
             return 0;
@@ -278,7 +282,7 @@ impl ControlSession {
         let State::Authenticated(publication) = &mut self.state else {
             return 0;
         };
-        // One that is not taken is repeated.
+        // If the offer fails, the next resend makes up for it.
         usize::from(publication.offer(&response).is_ok())
     }
 
@@ -338,12 +342,12 @@ impl ControlSession {
         self.queue.push_back(event.to_vec());
     }
 
-    /// A message that is encoded already.
+    /// Queues a message that is already encoded.
     pub(crate) fn send(&mut self, message: Vec<u8>) {
         self.queue.push_back(message);
     }
 
-    /// Whether more may be queued: listings go on only then.
+    /// Returns whether the response queue is short enough for a listing to continue.
     pub(crate) fn has_room(&self) -> bool {
         self.queue.len() < 64
     }
@@ -352,7 +356,7 @@ impl ControlSession {
         self.state = State::Done;
     }
 
-    /// Sends what waits, in order, until the client's window is full.
+    /// Sends queued messages in order, until the publication is back-pressured.
     fn drain(&mut self, now_ns: i64) -> Result<usize, SessionEnd> {
         let State::Active(publication) = &mut self.state else {
             return Ok(0);
@@ -379,7 +383,8 @@ impl ControlSession {
                 "more than {QUEUE_MAX} responses wait for the client"
             )));
         }
-        // A client that takes something is there, however much still waits. Where there is nothing to take, the ping says.
+        // A client that accepts any message is alive, however many are still queued. If the queue
+        // is empty, the ping checks liveness.
         if sent > 0 {
             self.deadline_ns = None;
         } else if !self.queue.is_empty() {
@@ -402,7 +407,7 @@ impl ControlSession {
         };
         match publication.offer(&ping) {
             Ok(_) => self.deadline_ns = None,
-            // The term was full, which says nothing about the client.
+            // A term rotation says nothing about the client, so retry at once.
             Err(Refused::AdminAction) => self.ping_ns = now_ns,
             Err(_) => self.deadline_ns = self.deadline_ns.or(Some(now_ns + self.timeout_ns)),
         }

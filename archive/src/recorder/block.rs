@@ -4,21 +4,23 @@
 use taranis_runtime::mem::Span;
 use taranis_transport::log::{Block, frame::HEADER_LENGTH};
 
-/// A run of whole frames of one term, or one padding frame: a [`Block`] of an image, by name.
+/// A sequence of whole frames from one term, or one padding frame. It refers to the memory of an
+/// image's [`Block`] without borrowing it.
 #[derive(Clone, Debug)]
 pub struct Piece {
-    /// Position of its first frame.
+    /// The position of the first frame.
     pub position: i64,
-    /// Position behind its last frame.
+    /// The position after the last frame.
     pub next_position: i64,
-    /// The bytes that have a meaning: everything, or a padding frame's header.
+    /// The bytes to write: all frames, or only the header of a padding frame.
     pub span: Span,
-    /// Whether it is a padding frame.
+    /// Whether this is a padding frame.
     pub is_padding: bool,
 }
 
 impl Piece {
-    /// The frames of a block. Its reader must not be moved past them before they are recorded.
+    /// Refers to the frames of `block`. The image's position must not pass them until they are
+    /// recorded.
     pub fn of(block: &Block<'_>) -> Self {
         Self {
             position: block.position(),
@@ -28,7 +30,7 @@ impl Piece {
         }
     }
 
-    /// Whether the span has as many bytes as there are frames.
+    /// Returns whether the span's length is consistent with the positions.
     pub(super) fn is_well_formed(&self) -> bool {
         let length = self.next_position.saturating_sub(self.position);
         let meaningful = if self.is_padding {

@@ -10,7 +10,7 @@ use crate::{
     frame::{FrameHeader, HEADER, put_session_id},
 };
 
-/// Room for copies, one per write that may be under way.
+/// Buffers for checksummed copies of frames, one for each write that can be in flight.
 #[derive(Debug)]
 pub(super) struct Copies {
     checksum: Checksum,
@@ -21,9 +21,9 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// Copies of at most `length_max` bytes.
+    /// Creates buffers for copies of at most `length_max` bytes.
     pub(super) fn new(checksum: Checksum, length_max: usize) -> Self {
-        // Room to lie in its page as its position does in the file's.
+        // The extra page lets a copy have the same offset within a page as it has in the file.
         let slot_length = length_max.next_multiple_of(PAGE) + PAGE;
         Self {
             checksum,
@@ -34,8 +34,8 @@ impl Copies {
         }
     }
 
-    /// Copies whole frames so that they lie in their page as `file_offset` does, with each data frame's checksum in place of
-    /// its session id.
+    /// Copies whole frames into a free slot, at the same offset within a page as `file_offset`, and
+    /// replaces each data frame's session id with its checksum. Returns the slot and the copy.
     pub(super) fn copy(&mut self, frames: &Span, file_offset: u64) -> (usize, Span) {
         let slot = self
             .in_use
@@ -59,11 +59,12 @@ impl Copies {
     }
 }
 
-/// Replaces the session id of each data frame by its checksum.
+/// Replaces the session id of each data frame with the frame's checksum.
 pub(super) fn put_checksums(frames: &mut [u8], checksum: Checksum) {
     let mut rest = frames;
     while let Some(header) = FrameHeader::read(rest) {
-        // Lengths were checked when the frames were taken; the memory is another process's all the same.
+        // The lengths were checked when the frames were read, but another process can modify the
+        // term buffer, so check them again.
         let step = usize::try_from(aligned(header.length)).unwrap_or(0);
         if step < HEADER || step > rest.len() {
             return;
@@ -91,7 +92,8 @@ mod tests {
         frame
     }
 
-    /// 06 §3.2: payload and alignment padding are covered, padding frames are left alone.
+    /// The checksum covers the payload and its alignment padding, and padding frames are left
+    /// unchanged (06 §3.2).
     #[test]
     fn a_data_frames_session_id_becomes_its_checksum() {
         let mut frames = [frame(b"abc", 1), frame(b"defg", 0), frame(&[7; 40], 1)].concat();

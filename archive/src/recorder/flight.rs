@@ -9,34 +9,35 @@ use taranis_runtime::{
 
 use crate::io_failure::{NO_SPACE, failure_of};
 
-/// Writes of one recording that may be under way.
+/// The maximum number of in-flight writes per recording.
 pub(super) const WRITES_MAX: usize = 4;
-/// How often the rest of a write that came back short is tried.
+/// The maximum number of attempts to finish a short write.
 const TRIES_MAX: u32 = 16;
 
-/// Writes under way. They complete in any order; what is recorded is the part before the first that has not.
+/// The in-flight writes of a recording. They may complete in any order, and only the data before
+/// the first incomplete write counts as recorded.
 #[derive(Debug)]
 pub(super) struct Flight {
     writes: VecDeque<UnderWay>,
     durability: Durability,
-    /// What a direct write's rest must begin at a multiple of.
+    /// The alignment at which the remainder of a short direct write must start.
     block: usize,
 }
 
-/// A write that is wanted.
+/// A request to write a span of memory to a segment file.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) file: File,
     pub(super) span: Span,
-    /// Byte of the file.
+    /// The file offset.
     pub(super) at: u64,
-    /// Everything before this position is recorded when this write and those before it are complete.
+    /// The recorded position once this write and all earlier ones have completed.
     pub(super) recorded_to: i64,
-    /// What it holds until it is complete.
+    /// The buffer that the write holds until it completes.
     pub(super) hold: Hold,
 }
 
-/// One that is under way.
+/// An in-flight write and its progress.
 #[derive(Debug)]
 struct UnderWay {
     write: Write,
@@ -45,26 +46,26 @@ struct UnderWay {
     tries: u32,
 }
 
-/// Memory of the recorder's that a write is made from.
+/// The recorder's buffer that a write takes its data from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
-    /// None: it is the term buffer.
+    /// None, because the data comes straight from the term buffer.
     Term,
-    /// A page, given back at the end.
+    /// A full page, which is released when the write completes.
     Page(usize),
-    /// A page that is not full yet and stays in use.
+    /// A partly filled page, which stays in use after the write.
     OpenPage,
-    /// A copy of frames with their checksums.
+    /// A checksummed copy of frames.
     Copy(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteState {
-    /// To be staged: new, short, or refused by a full queue.
+    /// The write must be submitted. It is new, was short, or found the queue full.
     Waiting,
     Staged(Ticket),
     Complete,
-    /// Nothing of it is with the system any more, and never will be.
+    /// The write failed. It is no longer in the kernel and will not be retried.
     Failed,
 }
 
@@ -77,7 +78,7 @@ impl Flight {
         }
     }
 
-    /// From now on writes go to a file that takes whole blocks of this many bytes.
+    /// Sets the block size to which later writes must be aligned.
     pub(super) fn set_block(&mut self, block: usize) {
         self.block = block;
     }
@@ -86,8 +87,8 @@ impl Flight {
         self.writes.is_empty()
     }
 
-    /// How many more writes may be added. While the disk is waited for there is no room: what comes meanwhile goes with the next write, so that one flush
-    /// serves it all.
+    /// Returns how many more writes may be added. With synced writes, this is 0 while one is in
+    /// flight, so that data arriving meanwhile is batched into one write and one fsync.
     pub(super) fn room(&self) -> usize {
         if self.durability == Durability::OnDisk && !self.writes.is_empty() {
             return 0;
@@ -95,12 +96,12 @@ impl Flight {
         WRITES_MAX - self.writes.len()
     }
 
-    /// Whether the page that is not full yet is being written.
+    /// Returns whether a write of the partly filled page is in flight.
     pub(super) fn has_open_page(&self) -> bool {
         self.writes.iter().any(|it| it.write.hold == Hold::OpenPage)
     }
 
-    /// Adds a write, and stages it if there is room.
+    /// Adds a write, and submits it if the queue of file operations has space.
     pub(super) fn add(&mut self, write: Write, files: &mut FileOps) {
         self.writes.push_back(UnderWay {
             write,
@@ -111,7 +112,7 @@ impl Flight {
         self.stage(files);
     }
 
-    /// Stages what waits; returns how many.
+    /// Submits the waiting writes, and returns how many were submitted.
     pub(super) fn stage(&mut self, files: &mut FileOps) -> usize {
         let mut staged = 0;
         for write in &mut self.writes {
@@ -133,7 +134,7 @@ impl Flight {
             .any(|write| write.state == WriteState::Staged(ticket))
     }
 
-    /// An operation ended. What it held comes back when its write is complete.
+    /// Handles a completion. If its write is now complete, returns the buffer that the write held.
     pub(super) fn ended(
         &mut self,
         ticket: Ticket,
@@ -153,7 +154,8 @@ impl Flight {
         }
     }
 
-    /// Drops the complete writes at the front; gives the position that everything before is recorded to, if it moved.
+    /// Removes the completed writes at the front, and returns the new recorded position if there
+    /// were any.
     pub(super) fn contiguous(&mut self) -> Option<i64> {
         let mut recorded = None;
         while let Some(front) = self.writes.front()
@@ -165,7 +167,7 @@ impl Flight {
         recorded
     }
 
-    /// Whether an operation is with the system: its memory is not ours before it ends.
+    /// Returns whether a write is in the kernel. Its buffer must not be reused until it completes.
     pub(super) fn is_staged(&self) -> bool {
         self.writes
             .iter()
@@ -184,7 +186,7 @@ impl UnderWay {
             .ok()
     }
 
-    /// Counts what was moved; returns whether that is all.
+    /// Accounts for the bytes written, and returns whether the write is complete.
     fn ended(&mut self, outcome: &Outcome, block: usize) -> Result<bool, IoFailure> {
         match outcome {
             Outcome::Moved(0) => return Err(NO_SPACE),

@@ -7,16 +7,17 @@ use taranis_runtime::io::{BlockingOp, BlockingOps, IoFailure, Outcome, Ticket};
 
 use crate::io_failure::failure_of;
 
-/// How many of a recording's last files a power cut could take whole, because their directory was not synced since they were made.
+/// Tracks a recording's new segment files whose directory entries are not yet synced. A power
+/// failure could lose those files entirely.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     unsynced: usize,
-    /// And how many of them it is for.
+    /// The directory sync in progress, and the number of files that it covers.
     under_way: Option<(Ticket, usize)>,
 }
 
 impl Names {
-    /// A file was made.
+    /// Records that a segment file was created.
     pub(super) fn added(&mut self) {
         self.unsynced += 1;
     }
@@ -29,7 +30,8 @@ impl Names {
         self.under_way.is_some_and(|(own, _)| own == ticket)
     }
 
-    /// Asks for the sync that is wanted, with the name of the newest file. Returns the work done.
+    /// Submits a directory sync if one is needed, using the path of the newest file. Returns the
+    /// work count.
     pub(super) fn work(
         &mut self,
         newest: impl FnOnce() -> PathBuf,
@@ -43,7 +45,7 @@ impl Names {
         usize::from(self.under_way.is_some())
     }
 
-    /// The sync ended.
+    /// Handles the completion of a directory sync.
     pub(super) fn ended(&mut self, outcome: &Outcome) -> Result<(), IoFailure> {
         let Some((_, count)) = self.under_way.take() else {
             return Ok(());

@@ -13,31 +13,31 @@ use crate::{
     segment::{Geometry, SegmentName},
 };
 
-/// The file of one segment.
+/// An open segment file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenSegment {
-    /// Position of its first byte.
+    /// The stream position of the file's first byte.
     pub(super) base: i64,
     pub(super) file: File,
     pub(super) access: FileAccess,
-    /// Nothing but zeros was in it when it was opened.
+    /// Whether the file was just created, and so contained only zeros.
     pub(super) is_new: bool,
 }
 
 impl OpenSegment {
-    /// Byte of the file at which a position lies.
+    /// Returns the file offset of a stream position.
     pub(super) fn offset(&self, position: i64) -> u64 {
         (position - self.base).unsigned_abs()
     }
 }
 
-/// Opens one segment after the other.
+/// Opens the segment files of a recording in sequence.
 #[derive(Debug)]
 pub(super) struct SegmentOpener {
     recording_id: i64,
     geometry: Geometry,
     access: FileAccess,
-    /// The page cache will do where the file system knows no way past it.
+    /// Whether to fall back to buffered I/O if the file system does not support direct I/O.
     may_buffer: bool,
     durability: Durability,
     state: State,
@@ -46,7 +46,8 @@ pub(super) struct SegmentOpener {
 
 #[derive(Clone, Copy, Debug)]
 enum State {
-    /// A file is to be opened; without a ticket while the queue for chores is full.
+    /// A file is being opened. There is no ticket until the queue of blocking operations has
+    /// accepted the request.
     Opening {
         base: i64,
         opening: Opening,
@@ -56,19 +57,19 @@ enum State {
     Closed,
 }
 
-/// Which file it is.
+/// Whether a segment file is created or reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Opening {
-    /// It must not be there.
+    /// The file is created, and must not exist yet.
     New,
-    /// The recording stopped in it. One that has no byte of the recording yet need not be there: a recording that is empty, or
-    /// stopped with its last file.
+    /// The recording stopped in this segment. The file may be missing if it would hold no data,
+    /// because the recording is empty or stopped on a segment boundary.
     Existing { has_bytes: bool },
 }
 
 impl SegmentOpener {
-    /// Opens that segment first; all of them as `access` says. What is recorded in a file is as durable as `durability` says, and so is its
-    /// name.
+    /// Creates an opener that starts with the segment `first` and opens all files with `access`.
+    /// `durability` applies both to the recorded data and to the files' directory entries.
     pub(super) fn new(
         first: SegmentName,
         geometry: Geometry,
@@ -91,12 +92,12 @@ impl SegmentOpener {
         }
     }
 
-    /// Files are opened for direct writes, unless that is refused.
+    /// Opens files for direct I/O, with a fallback to buffered I/O if that is not supported.
     pub(super) fn prefer_direct(&mut self) {
         (self.access, self.may_buffer) = (FileAccess::Direct, true);
     }
 
-    /// The open file.
+    /// Returns the segment that is currently open.
     #[inline]
     pub(super) fn open(&self) -> Option<OpenSegment> {
         match self.state {
@@ -105,7 +106,7 @@ impl SegmentOpener {
         }
     }
 
-    /// What is under way.
+    /// Returns the ticket of the open operation in progress.
     pub(super) fn ticket(&self) -> Option<Ticket> {
         match self.state {
             State::Opening { ticket, .. } => ticket,
@@ -113,17 +114,18 @@ impl SegmentOpener {
         }
     }
 
-    /// The names of the files that were made.
+    /// Returns the tracker of directory syncs for newly created files.
     pub(super) fn names(&mut self) -> &mut Names {
         &mut self.names
     }
 
-    /// How many of the last files may not be there after a power cut.
+    /// Returns how many of the latest files could be missing after a power failure.
     pub(super) fn unsynced_names(&self) -> usize {
         self.names.unsynced()
     }
 
-    /// Asks for the file that is to be opened, if that was not done, and has the names of new ones synced. Returns the work done.
+    /// Submits the pending open operation, or a directory sync for new files. Returns the work
+    /// count.
     pub(super) fn work(&mut self, directory: &Path, chores: &mut BlockingOps) -> usize {
         let name = |base| SegmentName {
             recording_id: self.recording_id,
@@ -153,7 +155,8 @@ impl SegmentOpener {
         }
     }
 
-    /// The open segment is full: the next one is to be made. Gives the file, which is the caller's to release.
+    /// Moves on to create the next segment, because the open one is full. Returns the full file,
+    /// which the caller must release.
     pub(super) fn roll(&mut self) -> Option<File> {
         let State::Open(open) = self.state else {
             return None;
@@ -166,7 +169,8 @@ impl SegmentOpener {
         Some(open.file)
     }
 
-    /// The chore ended: the file is open, or another has to be asked for, or there is none.
+    /// Handles the completion of an open operation. Returns the segment, or `None` if the operation
+    /// will be retried in another way.
     pub(super) fn ended(
         &mut self,
         outcome: Outcome,
@@ -201,7 +205,7 @@ impl SegmentOpener {
         Err(failure)
     }
 
-    /// Closes what is open.
+    /// Closes the open file, if there is one.
     pub(super) fn close(&mut self, files: &mut FileOps) {
         if let State::Open(open) = self.state {
             files.release(open.file);

@@ -5,21 +5,22 @@ use taranis_runtime::mem::{Region, Span};
 
 use super::flight::WRITES_MAX;
 
-/// What direct writes are made of.
+/// The unit of size and alignment for direct writes.
 pub(super) const PAGE: usize = 4096;
-/// One page per write, and the one that is being filled.
+/// The number of page buffers: one per in-flight write, plus the one being filled.
 const PAGES: usize = WRITES_MAX + 1;
 
-/// The page that the position lies in, while it is being filled: zero beyond the position.
+/// The page buffers of a recording. The open page contains the current position, and is zero after
+/// it.
 #[derive(Debug)]
 pub(super) struct OpenPages {
     region: Region,
     in_use: [bool; PAGES],
-    /// The page being filled.
+    /// The index of the page being filled.
     open: usize,
-    /// Bytes of it that are filled: 0 to 4,095.
+    /// The number of filled bytes in the open page, from 0 to 4,095.
     filled: usize,
-    /// Whether some of them were never staged.
+    /// Whether the open page has bytes that were not yet submitted for writing.
     dirty: bool,
 }
 
@@ -36,7 +37,7 @@ impl OpenPages {
         }
     }
 
-    /// Bytes filled of the page that the position lies in.
+    /// Returns the number of filled bytes in the open page.
     pub(super) fn filled(&self) -> usize {
         self.filled
     }
@@ -45,26 +46,26 @@ impl OpenPages {
         self.dirty
     }
 
-    /// Begins a page in which `filled` bytes are zeros, or written already.
+    /// Resets the open page. Its first `filled` bytes are either zeros or already in the file.
     pub(super) fn begin(&mut self, filled: usize) {
         self.filled = filled;
         self.dirty = false;
         self.zero();
     }
 
-    /// The page, to be read from the file that the recording goes on in.
+    /// Returns the open page as the target for reading it from the file that is being extended.
     pub(super) fn load(&self) -> Span {
         self.span(self.open)
     }
 
-    /// It is read: what is filled stays.
+    /// Finishes reading the open page from the file, by zeroing everything after the filled bytes.
     pub(super) fn loaded(&self) {
         self.region
             .zero(self.open * PAGE + self.filled, PAGE - self.filled)
             .expect("every page lies inside the region");
     }
 
-    /// Appends bytes; no more than there is room for.
+    /// Appends bytes to the open page. They must fit.
     pub(super) fn append(&mut self, bytes: &Span) {
         let mut copy = [0; PAGE];
         let copy = &mut copy[..bytes.len()];
@@ -76,18 +77,18 @@ impl OpenPages {
         self.dirty = true;
     }
 
-    /// Leaves bytes zero.
+    /// Skips `count` bytes, which stay zero.
     pub(super) fn skip(&mut self, count: usize) {
         self.filled += count;
     }
 
-    /// The page as it is, to be written while it stays open.
+    /// Returns the partly filled page for writing. The page stays open.
     pub(super) fn write_open(&mut self) -> Span {
         self.dirty = false;
         self.span(self.open)
     }
 
-    /// The page that is full now, and a new one in its place.
+    /// Returns the index and the memory of the page that is now full, and opens a new page.
     pub(super) fn write_full(&mut self) -> (usize, Span) {
         let full = self.open;
         self.open = self
@@ -100,7 +101,7 @@ impl OpenPages {
         (full, self.span(full))
     }
 
-    /// A full page is written.
+    /// Releases a full page after its write has completed.
     pub(super) fn give_back(&mut self, page: usize) {
         self.in_use[page] = false;
     }

@@ -25,8 +25,8 @@
 //! a power failure, which recovery detects by the page cache id.
 //!
 //! On file systems where a store to a mapping could need space on a full disk
-//! ([`RegionSource::open_own`]), the file holds no positions, only the id. Those file systems report
-//! which ranges of a segment file were written, so recovery can still judge the last frame
+//! ([`RegionSource::open_own`]), the file holds no positions, only the id. Those file systems
+//! report which ranges of a segment file were written, so recovery can still judge the last frame
 //! reliably.
 
 use std::{collections::BTreeMap, io, path::Path};
@@ -35,30 +35,31 @@ use taranis_runtime::mem::{OutOfRegion, Region, RegionSource, Word64};
 
 use super::Recorded;
 
-/// Name of the file in the archive's directory.
+/// The name of the progress file in the archive directory.
 pub const FILE_NAME: &str = "archive-recorded.dat";
-/// Recordings that have a slot at one time. Those beyond are recovered by Aeron's rule.
+/// The number of slots. A recording that gets none is recovered by Aeron's rule, which scans its
+/// frames.
 pub const SLOTS: usize = 1024;
 
 const VERSION: i64 = 1;
 const HEADER_LENGTH: usize = 64;
 const BOOT_ID_AT: usize = 8;
-/// Slots have cache lines of their own: recorders on several threads may write to them.
+/// Each slot has its own cache line, because recorders on several threads may write to slots.
 const SLOT_LENGTH: usize = 64;
 const TAG_AT: usize = 8;
 const POSITION_AT: usize = 16;
 const LENGTH: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
 
-/// The slots of the recordings that are being recorded.
+/// The progress file, which has a slot for each active recording.
 ///
 /// # Threading
-/// Claiming belongs to one agent; a claimed slot to the recorder that writes the recording.
+/// One agent claims and frees slots. A claimed slot belongs to the recorder of its recording.
 #[derive(Debug)]
 pub struct Progress {
     slots: Vec<Words>,
 }
 
-/// The slot of one recording. Freed by [`Progress::free`].
+/// One recording's slot in the progress file. Release it with [`Progress::free`].
 #[derive(Debug)]
 pub struct ProgressSlot {
     index: usize,
@@ -74,11 +75,11 @@ struct Words {
 }
 
 impl Progress {
-    /// Makes the file anew, in place of the one that recovery has read, or on a full disk out of it. Without a boot id it will
-    /// say nothing to anybody.
+    /// Creates a new progress file in place of the one that recovery has read. On a full disk, the
+    /// old file is cleared and reused. Without a `boot_id`, recovery will ignore the file.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any I/O error.
     pub fn create(
         names: &dyn RegionSource,
         path: &Path,
@@ -89,7 +90,7 @@ impl Progress {
             Err(refused) => emptied(names, path).ok_or(refused)?,
         };
         let progress = Self::over(&region, boot_id).map_err(io::Error::other)?;
-        // What a full disk keeps of the archive before is of runs that have ended.
+        // If this fails on a full disk, the remaining old slots only describe runs that have ended.
         let _ = region.write_out();
         Ok(progress)
     }
@@ -106,7 +107,8 @@ impl Progress {
         Ok(Self { slots })
     }
 
-    /// A slot for one run of a recording, written up to `position` already. `None` when all are taken.
+    /// Claims a slot for one run of a recording, which is already written up to `position`. Returns
+    /// `None` if all slots are in use.
     pub fn claim(&mut self, recording_id: i64, tag: i64, position: i64) -> Option<ProgressSlot> {
         let index = self.slots.iter().position(|words| !words.taken)?;
         let words = &mut self.slots[index];
@@ -120,7 +122,7 @@ impl Progress {
         })
     }
 
-    /// The recording's stop position is in the catalog, for certain: nothing is left to recover.
+    /// Frees a slot. Call this only once the recording's stop position is in the catalog file.
     pub fn free(&mut self, slot: &ProgressSlot) {
         let words = &mut self.slots[slot.index];
         words.id.store_release(0);
@@ -128,7 +130,7 @@ impl Progress {
     }
 }
 
-/// The file of the archive before, which has its pages, with nothing in it.
+/// Opens and zeroes the previous archive's file, whose blocks are already allocated.
 fn emptied(names: &dyn RegionSource, path: &Path) -> Option<Region> {
     let region = names.open_own(path).ok()?;
     if region.len() != LENGTH {
@@ -139,7 +141,7 @@ fn emptied(names: &dyn RegionSource, path: &Path) -> Option<Region> {
 }
 
 impl ProgressSlot {
-    /// Says how far the recording was written. Before the rec-pos counter says so.
+    /// Saves the recorded position. Call this before updating the `rec-pos` counter.
     #[inline]
     pub fn advance(&self, recorded: Recorded) {
         self.position.store_release(recorded.position());
@@ -158,7 +160,7 @@ impl Words {
     }
 }
 
-/// What the recorders of an archive that is gone left behind.
+/// The recorded positions that a previous archive saved in the progress file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
     recorded: BTreeMap<(i64, i64), i64>,
@@ -166,15 +168,15 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Reads the file, at start, before [`Progress::create`] replaces it. There is none where the file is missing, of
-    /// another version or of another start of the machine.
+    /// Reads the progress file at startup, before [`Progress::create`] replaces it. The result is
+    /// empty if the file is missing, has another version, or was written before a reboot.
     ///
     /// # Errors
-    /// As the system reports it.
+    /// Any other I/O error.
     pub fn read(names: &dyn RegionSource, path: &Path, boot_id: Option<u128>) -> io::Result<Self> {
         match names.open(path) {
             Ok(region) => Ok(Self::of(&region, boot_id).unwrap_or_default()),
-            // Missing, or cut short when it was made.
+            // The file is missing, or its creation was interrupted.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -223,12 +225,13 @@ impl Evidence {
         })
     }
 
-    /// Whether the machine has not started anew since: nothing that was written can have been lost.
+    /// Returns whether the page cache has survived since the file was written, so that no completed
+    /// write can have been lost.
     pub fn is_of_this_boot(&self) -> bool {
         self.is_of_this_boot
     }
 
-    /// How far a run of a recording was written.
+    /// Returns the saved position of the recording's run with this tag.
     pub fn recorded(&self, recording_id: i64, tag: i64) -> Option<i64> {
         self.recorded.get(&(recording_id, tag)).copied()
     }
@@ -248,7 +251,8 @@ fn halves(boot_id: u128) -> (i64, i64) {
 mod tests {
     use super::*;
 
-    /// 07 §9, and the deviation: evidence is of one start of the machine, one recording and one run.
+    /// A saved position applies only to one boot, one recording and one run (a deviation from
+    /// 07 §9).
     #[test]
     fn the_next_start_finds_what_was_left_behind() {
         let region = Region::heap(LENGTH);

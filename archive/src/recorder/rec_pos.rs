@@ -10,9 +10,9 @@ use taranis_runtime::mem::counters::{Counter, CountersReader, ReadableCounter};
 
 use super::Recorded;
 
-/// Type id of the counter.
+/// The type id of the `rec-pos` counter.
 pub const TYPE_ID: i32 = 100;
-/// Longest source identity in a key.
+/// The maximum length of the source identity in a key.
 pub const SOURCE_IDENTITY_LENGTH_MAX: usize = KEY_LENGTH_MAX - SOURCE_IDENTITY_AT - 8;
 
 const KEY_LENGTH_MAX: usize = 112;
@@ -21,35 +21,35 @@ const SOURCE_IDENTITY_LENGTH_AT: usize = 12;
 const SOURCE_IDENTITY_AT: usize = 16;
 const LABEL_LENGTH_MAX: usize = 380;
 
-/// What the key of a rec-pos counter says.
+/// The fields in the key of a `rec-pos` counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecPosKey {
-    /// The recording.
+    /// The recording id.
     pub recording_id: i64,
-    /// Session of the publication.
+    /// The session id of the recorded publication.
     pub session_id: i32,
-    /// Where the publication is; cut off at [`SOURCE_IDENTITY_LENGTH_MAX`] bytes.
+    /// The source identity of the image, truncated to [`SOURCE_IDENTITY_LENGTH_MAX`] bytes.
     pub source_identity: String,
-    /// The archive.
+    /// The archive id.
     pub archive_id: i64,
 }
 
 impl RecPosKey {
-    /// The key as bytes.
+    /// Encodes the key.
     pub fn encode(&self) -> Vec<u8> {
         let source = self.source_identity.as_bytes();
         let source = &source[..source.len().min(SOURCE_IDENTITY_LENGTH_MAX)];
         let mut key = Vec::with_capacity(KEY_LENGTH_MAX);
         key.extend(self.recording_id.to_le_bytes());
         key.extend(self.session_id.to_le_bytes());
-        // At most 88.
+        // The length is at most 88, so the cast cannot truncate.
         key.extend((source.len() as i32).to_le_bytes());
         key.extend(source);
         key.extend(self.archive_id.to_le_bytes());
         key
     }
 
-    /// Reads a key. `None` for one that nobody can have written.
+    /// Decodes a key, or returns `None` if it is malformed.
     pub fn decode(key: &[u8]) -> Option<Self> {
         let recording_id = i64::from_le_bytes(*key.first_chunk()?);
         let session_id = i32::from_le_bytes(*key.get(SESSION_ID_AT..)?.first_chunk()?);
@@ -67,7 +67,7 @@ impl RecPosKey {
         })
     }
 
-    /// The label, which the channel is cut off for to fit.
+    /// Returns the counter's label. The channel is truncated if the label would be too long.
     pub fn label(&self, stream_id: i32, stripped_channel: &str) -> String {
         let before = format!(
             "rec-pos: {} {} {stream_id} ",
@@ -85,7 +85,8 @@ impl RecPosKey {
     }
 }
 
-/// The one reader of a recording's position: makes [`Recorded`] of what the recorder has said.
+/// A reader of a recording's `rec-pos` counter. It is the only way to obtain a [`Recorded`]
+/// position from a counter.
 ///
 /// ```compile_fail,E0451
 /// # fn forge(counter: taranis_runtime::mem::counters::ReadableCounter) {
@@ -98,14 +99,15 @@ pub struct RecPos {
 }
 
 impl RecPos {
-    /// The counter of an active recording of an archive.
+    /// Finds the counter of an active recording by archive id and recording id.
     pub fn find(counters: &CountersReader, archive_id: i64, recording_id: i64) -> Option<Self> {
         let is_it =
             |key: &RecPosKey| key.recording_id == recording_id && key.archive_id == archive_id;
         Self::find_where(counters, is_it).map(|(_, found)| found)
     }
 
-    /// Recording id and counter of what an archive records of a publication's session.
+    /// Finds an archive's active recording of a publication by its session id. Returns the
+    /// recording id and the counter.
     pub fn find_by_session(
         counters: &CountersReader,
         archive_id: i64,
@@ -116,17 +118,17 @@ impl RecPos {
         Some((key.recording_id, found))
     }
 
-    /// Whether any recording of an archive has its counter.
+    /// Returns whether any `rec-pos` counter exists for this archive id.
     pub(crate) fn is_any_of(counters: &CountersReader, archive_id: i64) -> bool {
         Self::find_where(counters, |key| key.archive_id == archive_id).is_some()
     }
 
-    /// How far the recording was written; `None` once it has stopped.
+    /// Returns the recorded position, or `None` once the recording has stopped.
     pub fn recorded(&self) -> Option<Recorded> {
         self.counter.get_if_alive().map(Recorded::completed)
     }
 
-    /// The counter's id.
+    /// Returns the counter's id.
     pub fn counter_id(&self) -> i32 {
         self.counter.id()
     }
@@ -146,11 +148,13 @@ impl RecPos {
             key_of(counter).filter(|key| is_it(key)).map(|_| id)
         })?;
         let counter = counters.readable(found)?;
-        // The driver stores it last; a handle from before would take the counter for gone as soon as it comes.
+        // The driver stores the registration id last. A handle created before then would treat the
+        // counter as freed as soon as the id is stored.
         if counter.registration_id() == 0 {
             return None;
         }
-        // Once more, now that the handle would notice: the id may have become another counter's in between.
+        // Check the key again now that the handle detects reuse, because the counter id may have
+        // been reassigned meanwhile.
         let key = key_of(counters.get(found)?).filter(|key| is_it(key))?;
         Some((key, Self { counter }))
     }
@@ -174,7 +178,7 @@ mod tests {
         }
     }
 
-    /// 06 §11
+    /// Keys have Aeron's layout, and long source identities are truncated (06 §11).
     #[test]
     fn keys_go_there_and_back_and_long_identities_are_cut_off() {
         let bytes = key().encode();
@@ -194,7 +198,7 @@ mod tests {
         }
     }
 
-    /// 06 §11
+    /// Labels have Aeron's format and respect the maximum length (06 §11).
     #[test]
     fn labels_fit() {
         let label = key().label(1001, "aeron:ipc");

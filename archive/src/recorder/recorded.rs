@@ -1,10 +1,10 @@
 //! A position type which proves that the local archive has recorded a stream up to that position.
 
-/// A position up to which the local archive has recorded a stream, in bytes.
+/// A position, in bytes, up to which the local archive has recorded a stream.
 ///
-/// An AppendPosition can be built from nothing else (spec 09 §19.1.4), so a follower can't acknowledge what it only
-/// received. Makers: the recorder when a write has completed, and the one reader of its `rec-pos` counter or stop
-/// position ([`RecPos`](super::RecPos)).
+/// An `AppendPosition` can only be built from this type (spec 09 §19.1.4), so a follower cannot
+/// acknowledge data that it has merely received. Values come only from the recorder, when a write
+/// has completed, and from the reader of its `rec-pos` counter ([`RecPos`](super::RecPos)).
 ///
 /// ```compile_fail,E0423
 /// let forged = taranis_archive::recorder::Recorded(4096);
@@ -16,15 +16,16 @@
 pub struct Recorded(i64);
 
 impl Recorded {
-    /// Of an empty stream nothing has to be recorded.
+    /// Position zero, which needs no proof because nothing precedes it.
     pub const NOTHING: Self = Self(0);
 
-    /// For the recorder's completion and the reader of the recording counter alone.
+    /// Creates a value. Only the recorder's writer and the reader of the `rec-pos` counter may call
+    /// this.
     pub(super) const fn completed(position: i64) -> Self {
         Self(position)
     }
 
-    /// The position in bytes.
+    /// Returns the position in bytes.
     #[must_use]
     pub const fn position(self) -> i64 {
         self.0

@@ -17,36 +17,37 @@ use taranis_transport::client::{Counter, Image};
 use super::{Piece, ProgressSlot, Writer};
 use crate::worker::{Session, Transfers};
 
-/// Where the halves of a recording meet.
+/// The atomic values that the conductor and the recorder share for one recording.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingWords {
     recorded: Word64,
     stop: Word64,
 }
 
-/// One image being written.
+/// The recorder's state for one image that is being recorded.
 #[derive(Debug)]
 pub(crate) struct RecordingSession {
     pub(crate) recording_id: i64,
     pub(crate) writer: Writer,
     pub(crate) image: Image,
     pub(crate) slot: Option<ProgressSlot>,
-    /// Of one that has begun.
+    /// The `rec-pos` counter, which is set when the recording starts.
     pub(crate) counter: Option<Counter>,
     pub(crate) words: RecordingWords,
-    /// Since when the next bytes are being written.
+    /// The time at which the current write started, for the write time counters.
     writing_since_ns: i64,
     is_stopping: bool,
     is_over: bool,
 }
 
 impl RecordingWords {
-    /// How far it is recorded, and left for recovery.
+    /// Returns the recorded position, which has also been saved for recovery.
     pub(crate) fn position(&self) -> i64 {
         self.recorded.load_acquire()
     }
 
-    /// Nothing more is taken; what was taken is written.
+    /// Asks the recorder to stop reading from the image. Data that was already read is still
+    /// written.
     pub(crate) fn stop(&self) {
         self.stop.store_release(1);
     }
@@ -88,7 +89,8 @@ impl RecordingSession {
         work + self.writer.work(cycle.files, cycle.chores)
     }
 
-    /// Who has seen the counter and then asks the conductor hears of no less.
+    /// Publishes the recorded position. The order ensures that a client that reads the counter and
+    /// then queries the conductor never gets a lower position.
     fn acknowledge(&mut self) {
         let recorded = self.writer.recorded();
         if let Some(slot) = &self.slot {
@@ -101,7 +103,7 @@ impl RecordingSession {
         self.image.commit(recorded.position());
     }
 
-    /// Whether nothing more will come.
+    /// Returns whether the recording must end, because the image has ended or a write has failed.
     fn is_at_end(&self) -> bool {
         let info = self.image.info();
         let has_all = self.writer.next_position() >= info.end_of_stream_position();

@@ -9,30 +9,30 @@ use crate::{
     context::{Context, WriteMode},
 };
 
-/// How a recording is written.
+/// The settings for writing one recording.
 #[derive(Clone, Debug)]
 pub struct WriterSettings {
-    /// The archive's directory.
+    /// The archive directory.
     pub directory: PathBuf,
-    /// Through the page cache or past it.
+    /// Whether writes are buffered or direct.
     pub mode: WriteMode,
-    /// When a write counts as complete.
+    /// The durability that a write must reach to be complete.
     pub durability: Durability,
-    /// What takes the place of data frames' session ids.
+    /// The checksum that replaces the session id in data frames.
     pub checksum: Option<Checksum>,
-    /// Most bytes of a buffered write.
+    /// The maximum length of a buffered write.
     pub io_length_max: usize,
 }
 
 impl WriterSettings {
-    /// What the archive's settings say.
+    /// Takes the writer's settings from the archive's settings.
     pub fn of(context: &Context) -> Self {
         Self {
             directory: context.dir.clone(),
             mode: context.write_mode,
             durability: context.durability(),
             checksum: context.record_checksum,
-            // In range by the setting's rule.
+            // The setting is validated, so the cast cannot truncate.
             io_length_max: context.file_io_max_length.0 as usize,
         }
     }

@@ -27,36 +27,41 @@ use crate::{
     segment::{Geometry, SegmentName},
 };
 
-/// Most bytes that are staged in one turn where writes go past the page cache, or are copied: a larger direct write keeps
-/// the thread in the kernel for long.
+/// The maximum number of bytes submitted per duty cycle for direct or checksummed writes. A larger
+/// direct write would keep the thread in the kernel for too long.
 pub const BYTES_PER_TURN: usize = 128 * 1024;
 
-/// Segment files of a recording that a power cut can take bytes of, whatever the sync level: the last ones. The one that is written, and
-/// the full ones before it that are on their way to the disk.
+/// The maximum number of a recording's last segment files that can lose data in a power failure, at
+/// any sync level. They are the open segment and the full ones that are not yet synced.
 pub const UNSYNCED_SEGMENTS: usize = 16;
 
-/// What a writer was doing if it failed to open or create a file.
+/// The value of `WriteFailed::doing` for a failure to open or create a file.
 pub(crate) const OPENING: &str = "opening a segment";
 
-/// Turns without a byte that are a pause. A publisher that is scheduled out for a moment makes none.
+/// The number of duty cycles without data that count as a pause in the stream. It is large enough
+/// that a briefly descheduled publisher does not cause one.
 const TURNS_OF_A_PAUSE: u32 = 64;
 
-/// Writes one recording's frames to its segment files.
+/// Writes the frames of one recording to its segment files.
 ///
-/// In each turn: [`Self::take`] the pieces that [`Self::limit`] has room for, from [`Self::next_position`] on;
-/// [`Self::work`]; give it the completions with [`Self::ended`]. [`Self::recorded`] follows the completed writes: the end of
-/// the contiguous part, at a frame's end. Say it in this order: [`ProgressSlot::advance`](super::ProgressSlot::advance), the
-/// rec-pos counter, the image's position.
+/// In each duty cycle, pass pieces from [`Self::next_position`] on to [`Self::take`] while
+/// [`Self::limit`] allows it, call [`Self::work`], and pass completions to [`Self::ended`].
+/// [`Self::recorded`] is the end of the contiguous completed writes, and is always a frame
+/// boundary. Publish it in this order: [`ProgressSlot::advance`](super::ProgressSlot::advance), the
+/// `rec-pos` counter, the image's position.
 ///
-/// * *buffered*: one write per piece, straight from the term buffer.
-/// * *direct*: whole pages straight from the term buffer; a page that is not whole goes through a page of the writer's,
-///   zero beyond the position, and is written when nothing else is under way: so under load it is written once, full.
-/// * A recording that is extended goes on in the file it has, in the same way: the page that it stopped in is read first.
-/// * A file that is full is synced, whatever the sync level: in the stream's next pause, or when some more are full. Only
-///   [`UNSYNCED_SEGMENTS`] may lack bytes after a power cut, so a recording that is faster than its disk for longer than that waits for it.
+/// * In *buffered* mode, each piece is one write, straight from the term buffer.
+/// * In *direct* mode, whole pages are written straight from the term buffer. A partial page is
+///   copied to a zero-padded buffer and written when no other write is in flight, so under load
+///   each page is written only once.
+/// * An extension continues in the existing file. In direct mode, it first reads the page in which
+///   the recording stopped.
+/// * A full segment is synced at any sync level, in the stream's next pause or once several more
+///   are full. At most [`UNSYNCED_SEGMENTS`] may be unsynced, so a recording that outruns its disk
+///   for longer than that has to wait.
 ///
 /// # Threading
-/// Belongs to the recorder.
+/// A writer belongs to the recorder.
 #[derive(Debug)]
 pub struct Writer {
     settings: WriterSettings,
@@ -64,16 +69,17 @@ pub struct Writer {
     geometry: Geometry,
     segment: SegmentOpener,
     full: VecDeque<FullSegment>,
-    /// Files that may lack bytes, with the open one.
+    /// The maximum number of unsynced segment files, including the open one.
     unsynced_max: usize,
-    /// Everything before was taken.
+    /// The position up to which frames have been taken from the image.
     taken: i64,
-    /// Where it was a turn ago, and how many turns it has been there.
+    /// The value of `taken` in the last duty cycle, and the number of idle cycles at that position.
     paused: (i64, u32),
     recorded: i64,
     bytes_left: usize,
     flight: Flight,
-    /// A direct write that ends may hold its file's extents while it waits for the disk, and with them this thread in the next write.
+    /// Whether only one piece may be in flight. A completing direct write may hold the file's
+    /// extent lock while it waits for the disk, which would block this thread in the next write.
     is_one_at_a_time: bool,
     loading: Loading,
     pages: Option<OpenPages>,
@@ -81,53 +87,53 @@ pub struct Writer {
     failed: Option<WriteFailed>,
 }
 
-/// A file that is written whole, on its way to the disk.
+/// A completely written segment file that is not yet synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FullSegment {
     file: File,
-    /// Position behind it.
+    /// The position after the segment's last byte.
     end: i64,
-    /// `None` while the queue for file operations was full.
+    /// The submitted sync, or `None` if it is not yet due or the queue was full.
     sync: Option<Ticket>,
 }
 
-/// Whether the page that the recording goes on in is here.
+/// The state of reading back the partial page in which an extension starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loading {
-    /// It is to be read.
+    /// The page must be read.
     Wanted,
     UnderWay(Ticket),
     Done,
 }
 
-/// A recording can't be written on: it ends at what is recorded.
+/// A write failure, which ends the recording at its recorded position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("recording {recording_id}: {doing} at position {position} failed: {failure}")]
 pub struct WriteFailed {
-    /// The recording.
+    /// The recording id.
     pub recording_id: i64,
-    /// What was being done.
+    /// The operation that failed.
     pub doing: &'static str,
-    /// Where the file's bytes begin, or the first that are not recorded.
+    /// The stream position at which the operation failed. For a sync, it is the end of the segment.
     pub position: i64,
-    /// What the system said.
+    /// The I/O error.
     pub failure: IoFailure,
 }
 
 impl WriteFailed {
-    /// Aeron's code for it.
+    /// Returns the archive error code for this failure.
     pub fn code(&self) -> ErrorCode {
         code_of(self.failure)
     }
 }
 
 impl Writer {
-    /// The writer of a new recording.
+    /// Creates the writer for a new recording.
     pub fn new(settings: WriterSettings, recording: &Recording) -> Self {
         Self::at(settings, recording, recording.start_position, Opening::New)
     }
 
-    /// The writer of a recording that goes on where it stopped.
+    /// Creates the writer that extends a recording from its stop position.
     pub fn extending(settings: WriterSettings, recording: &Recording, stop: i64) -> Self {
         let has_bytes = stop != recording.start_position && stop != recording.segment_base(stop);
         Self::at(settings, recording, stop, Opening::Existing { has_bytes })
@@ -172,14 +178,16 @@ impl Writer {
         }
     }
 
-    /// Fewer files than [`UNSYNCED_SEGMENTS`] may lack bytes. With 1, a full one is on the disk before the next gets any.
+    /// Lowers the limit on unsynced segment files from [`UNSYNCED_SEGMENTS`] to `count`. With 1, a
+    /// full segment is synced before anything is written to the next.
     #[must_use]
     pub fn with_unsynced_segments(mut self, count: usize) -> Self {
         self.unsynced_max = count.clamp(1, UNSYNCED_SEGMENTS);
         self
     }
 
-    /// Goes past the page cache if the file system lets it, one piece at a time. Before the first turn.
+    /// Uses direct I/O, one piece at a time, if the file system supports it. Call this before the
+    /// first duty cycle.
     pub(crate) fn prefer_direct(&mut self) {
         self.settings.mode = WriteMode::Direct;
         self.pages = Some(OpenPages::new());
@@ -187,7 +195,7 @@ impl Writer {
         self.segment.prefer_direct();
     }
 
-    /// A new turn, with its share of bytes.
+    /// Starts a duty cycle, and resets the number of bytes that may be taken in it.
     pub fn begin_turn(&mut self) {
         let is_waiting = self.segment.open().is_some() && self.flight.is_empty();
         self.paused = match self.paused {
@@ -202,12 +210,14 @@ impl Writer {
         };
     }
 
-    /// Most bytes of the next piece; `None` when nothing can be taken now. A padding frame may be longer.
+    /// Returns the maximum length of the next piece, or `None` if none can be taken now. A padding
+    /// frame may be longer.
     #[inline]
     pub fn limit(&self) -> Option<usize> {
         let open = self.segment.open()?;
         let is_direct = open.access == FileAccess::Direct;
-        // A direct piece may end in two writes: of the page before it, filled up, and of its own pages.
+        // A direct piece may need two writes: one for the partial page that it fills up, and one
+        // for its whole pages.
         let writes = if is_direct { 2 } else { 1 };
         let left_in_segment = self.geometry.next_base(open.base) - self.taken;
         let is_possible = self.failed.is_none()
@@ -222,37 +232,38 @@ impl Writer {
         is_possible.then_some(self.bytes_left)
     }
 
-    /// Where the next piece begins.
+    /// Returns the position at which the next piece must start.
     pub fn next_position(&self) -> i64 {
         self.taken
     }
 
-    /// How far the recording is written.
+    /// Returns the position up to which the recording has been written.
     #[inline]
     pub fn recorded(&self) -> Recorded {
         Recorded::completed(self.recorded)
     }
 
-    /// Why nothing more is written.
+    /// Returns the failure that stopped the writer, if any.
     pub fn failed(&self) -> Option<WriteFailed> {
         self.failed
     }
 
-    /// Whether everything that was taken is recorded, or never will be; its files stay there, and nothing is with the system.
+    /// Returns whether the writer can be closed: no write or open is in flight, and either it has
+    /// failed, or all data taken is recorded and its files' directory entries are synced.
     pub fn is_settled(&self) -> bool {
         let is_loading = matches!(self.loading, Loading::UnderWay(_));
         let is_opening = self.segment.ticket().is_some() || is_loading;
         let is_named = self.segment.unsynced_names() == 0 || self.failed.is_some();
-        // The next file is there before the recording ends.
+        // If the segment is full, the next one must be created before the recording ends.
         let is_full = self.segment.open().is_some_and(|open| self.is_full(&open));
         let is_written = self.recorded == self.taken && !is_full || self.failed.is_some();
         is_written && is_named && !is_opening && !self.flight.is_staged()
     }
 
-    /// Takes the frames from [`Self::next_position`] on.
+    /// Takes the frames at [`Self::next_position`] for writing.
     ///
     /// # Panics
-    /// For a piece that is not the next one, or when [`Self::limit`] had no room for one.
+    /// Panics if the piece is malformed or not the next one, or if [`Self::limit`] returns `None`.
     pub fn take(&mut self, piece: &Piece, files: &mut FileOps) {
         assert!(self.limit().is_some(), "there was no room for a piece");
         assert_eq!(piece.position, self.taken, "pieces are taken in order");
@@ -272,7 +283,8 @@ impl Writer {
         self.taken = piece.next_position;
     }
 
-    /// Opens files, and writes the page that is not whole when nothing else is under way. Once per turn, at its end.
+    /// Opens and syncs files, and writes the partial page if no other write is in flight. Call this
+    /// once at the end of each duty cycle.
     pub fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
         if self.failed.is_some() {
             return 0;
@@ -293,7 +305,7 @@ impl Writer {
         self.recorded == self.geometry.next_base(open.base)
     }
 
-    /// The open file is full. The next one is begun, unless too many before it are not on the disk yet.
+    /// Moves on from a full segment to the next, unless too many segments are still unsynced.
     fn roll(&mut self, files: &mut FileOps) -> usize {
         if self.full.len().max(self.segment.unsynced_names()) + 1 >= UNSYNCED_SEGMENTS {
             return 0;
@@ -316,7 +328,7 @@ impl Writer {
     fn sync_full(&mut self, files: &mut FileOps) -> usize {
         let (_, turns) = self.paused;
         let at_leisure = if turns < TURNS_OF_A_PAUSE {
-            // They wait for a pause: a disk that is flushed holds up what is written next.
+            // Defer some syncs until the stream pauses, because a disk flush stalls later writes.
             self.unsynced_max / 2
         } else {
             0
@@ -336,12 +348,12 @@ impl Writer {
     fn full_synced(&mut self, full: FullSegment, outcome: &Outcome, files: &mut FileOps) {
         files.release(full.file);
         if !matches!(outcome, Outcome::Done) {
-            // What it lacks is not known: the next start finds out.
+            // It is unknown which data was lost. The next startup checks for that.
             self.fail("syncing a segment", full.end, failure_of(outcome));
         }
     }
 
-    /// Takes the end of an operation, if it is one of this writer's. Gives it back otherwise.
+    /// Handles a completion that belongs to this writer, and returns any other.
     pub fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion> {
         if self.flight.owns(completion.ticket) {
             self.write_ended(completion.ticket, &completion.outcome);
@@ -375,12 +387,13 @@ impl Writer {
         None
     }
 
-    /// Closes the file. Only when it [is settled](Self::is_settled).
+    /// Closes the writer's files. Call this only when the writer [is settled](Self::is_settled).
     pub fn close(&mut self, files: &mut FileOps) {
-        // Behind their syncs: who extends the recording knows nothing of these files.
+        // Sync the full segments before closing them, because a later extension does not know that
+        // they are unsynced.
         for full in self.full.drain(..) {
             if full.sync.is_none() {
-                // Where the queue is full, the system writes them in its own time.
+                // If the queue is full, the kernel writes the file back in its own time.
                 let _ = files.sync(full.file);
             }
             files.release(full.file);
@@ -403,7 +416,8 @@ impl Writer {
         );
     }
 
-    /// Frames that lie in pages: fills the page before, gives the whole pages to the system, begins the next one.
+    /// Takes data frames in direct mode: fills the open page, submits the whole pages, and copies
+    /// the remainder into a new open page.
     fn take_pages(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let at = to.offset(piece.position);
         let (span, hold) = self.source(piece, at);
@@ -457,7 +471,8 @@ impl Writer {
         }
     }
 
-    /// A padding frame: its header is written; the file's bytes behind it are zeros since it was made.
+    /// Takes a padding frame in direct mode. Only its header is written, because the rest has been
+    /// zero since the file was created.
     fn take_padding(&mut self, piece: &Piece, to: OpenSegment, files: &mut FileOps) {
         let Some(pages) = &mut self.pages else { return };
         let at = to.offset(piece.position);
@@ -526,7 +541,7 @@ impl Writer {
         1
     }
 
-    /// What a piece is written from: the term buffer, or a copy with checksums.
+    /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.
     fn source(&mut self, piece: &Piece, at: u64) -> (Span, Hold) {
         match &mut self.copies {
             Some(copies) if !piece.is_padding => {

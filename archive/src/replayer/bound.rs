@@ -2,8 +2,8 @@
 
 use taranis_runtime::mem::counters::ReadableCounter;
 
-/// A counter of whoever asked for the replay: how far it may go now, and for good once the counter is gone (07 §7.3). Its id
-/// may be another counter's by then.
+/// The client's counter that limits a bounded replay (07 §7.3). Once the counter is freed, its last
+/// value is final, because its id may be reused for another counter.
 #[derive(Debug)]
 pub(crate) struct Bound {
     counter: ReadableCounter,
@@ -11,7 +11,7 @@ pub(crate) struct Bound {
 }
 
 impl Bound {
-    /// `None` for a counter that is gone already.
+    /// Creates a bound, or returns `None` if the counter has already been freed.
     pub(crate) fn new(counter: ReadableCounter) -> Option<Self> {
         let last = counter.get_if_alive()?;
         Some(Self { counter, last })
@@ -21,7 +21,7 @@ impl Bound {
         self.last
     }
 
-    /// How far the replay may go, and whether it never may go further.
+    /// Reads the counter. Returns the limit, and whether it is final because the counter was freed.
     pub(super) fn look(&mut self) -> (i64, bool) {
         let value = self.counter.get_if_alive();
         self.last = value.unwrap_or(self.last);

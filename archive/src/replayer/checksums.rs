@@ -9,26 +9,27 @@ use crate::{
     frame::{FrameHeader, HEADER},
 };
 
-/// The checks of one replay.
+/// The checksum verifier of one replay.
 #[derive(Debug)]
 pub(super) struct Checksums {
     checksum: Checksum,
-    /// Where the last read went, but for its first header.
+    /// The part of the log buffer that received the last read, excluding its first frame header.
     room: Option<Span>,
-    /// A log is shared memory, of which there are no slices.
+    /// A private copy of the frames, because the log buffer is shared memory and cannot be borrowed
+    /// as a slice.
     copy: Vec<u8>,
 }
 
-/// A frame that is not as it was recorded.
+/// A frame whose computed checksum differs from the recorded one.
 pub(super) struct Mismatch {
-    /// Bytes from the begin of the read.
+    /// The frame's offset from the start of the read.
     pub(super) offset: usize,
     pub(super) recorded: i32,
     pub(super) computed: i32,
 }
 
 impl Checksums {
-    /// For reads of at most that length.
+    /// Creates a verifier for reads of at most `read_length` bytes.
     pub(super) fn new(checksum: Checksum, read_length: usize) -> Self {
         Self {
             checksum,
@@ -41,7 +42,8 @@ impl Checksums {
         self.room = Some(room.clone());
     }
 
-    /// The first among the frames that would be published: whole data frames within `filled` bytes that begin before `wanted`.
+    /// Returns the first mismatch among the frames that would be published. Those are the whole
+    /// data frames within `filled` bytes that start before the offset `wanted`.
     pub(super) fn mismatch(
         &mut self,
         first: &FirstHeader,

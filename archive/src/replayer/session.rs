@@ -30,29 +30,30 @@ use crate::{
 
 const ALIGNMENT: usize = FRAME_ALIGNMENT as usize;
 
-/// What a replay is to do.
+/// The parameters of a replay.
 #[derive(Debug)]
 pub(crate) struct ReplaySettings {
     pub(crate) directory: PathBuf,
-    /// Where it is published.
+    /// The channel on which the replay is published.
     pub(crate) channel: String,
     pub(crate) stream_id: i32,
-    /// Where it begins.
+    /// The start position.
     pub(crate) position: i64,
-    /// Behind the last byte it may publish; `i64::MAX` to follow.
+    /// The end position, or `i64::MAX` to follow an active recording.
     pub(crate) end: i64,
-    /// Bytes of one read.
+    /// The maximum length of one file read.
     pub(crate) read_length: usize,
-    /// Until when a subscriber is waited for.
+    /// The deadline for a subscriber to connect.
     pub(crate) connect_deadline_ns: i64,
-    /// Never past that counter.
+    /// The limit counter of a bounded replay.
     pub(crate) bound: Option<Bound>,
-    /// Of a recording that is active: following it takes no turn of the conductor.
+    /// The shared position of an active recording, so that following it does not involve the
+    /// conductor.
     pub(crate) live: Option<RecordingWords>,
     pub(crate) checksum: Option<Checksum>,
 }
 
-/// The replayer's half of a replay.
+/// The replayer's state for one replay.
 #[derive(Debug)]
 pub(crate) struct ReplaySession {
     pub(crate) id: i64,
@@ -60,16 +61,19 @@ pub(crate) struct ReplaySession {
     recording: Recording,
     settings: ReplaySettings,
     position: i64,
-    /// Where the frame at the position ends, as far as is known: before that is readable, nothing is read.
+    /// The end of the next frame, or of its header if its length is unknown. No read starts until
+    /// the recording is readable up to here.
     next_end: i64,
-    /// How far a frame may reach that is published.
+    /// The position that published frames must not pass.
     readable_to: i64,
-    /// The first header of what is being read: kept out of the log until the rest is there.
+    /// The first frame header of the current read. It is kept out of the log buffer until the rest
+    /// has been read.
     header: Region,
     segment: Segment,
     publication: Loader,
     checksums: Option<Checksums>,
-    /// When the last read was begun, and its bytes from its end until they are counted.
+    /// The time at which the last read started. `uncounted` holds its length from its completion
+    /// until it is added to the counters.
     read_since_ns: i64,
     uncounted: Option<usize>,
     end: Option<ReplayEnd>,
@@ -83,12 +87,12 @@ enum Segment {
     Reading { base: i64, file: File, reads: Reads },
 }
 
-/// A stretch that is being read, in two pieces.
+/// A read in progress, which consists of two operations: the first header and the rest.
 #[derive(Clone, Copy, Debug)]
 struct Reads {
     header: Option<Ticket>,
     rest: Option<Ticket>,
-    /// Bytes that were read.
+    /// The number of bytes read so far.
     filled: usize,
 }
 
@@ -108,14 +112,14 @@ impl Reads {
     }
 }
 
-/// How a replay ended.
+/// The reason why a replay ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ReplayEnd {
-    /// All was published.
+    /// All requested data was published.
     Complete,
-    /// It was stopped, or nobody listens any more.
+    /// The replay was stopped, or its subscribers have gone.
     Abandoned,
-    /// It failed.
+    /// The archive failed, for example on a read error or corrupt data.
     Failed { code: ErrorCode, why: String },
     /// The client asked for a wrong position or channel, or did not subscribe in time.
     Refused { code: ErrorCode, why: String },
@@ -200,7 +204,8 @@ impl ReplaySession {
         }
     }
 
-    /// Closes its publication. Subscribers see an end of stream only where all of it was published.
+    /// Closes the publication. An incomplete replay revokes it, so that subscribers see a normal
+    /// end of stream only if everything was published.
     pub(crate) fn close(self) -> ReplayEnd {
         let end = self.end.unwrap_or(ReplayEnd::Abandoned);
         if end != ReplayEnd::Complete {
@@ -210,7 +215,8 @@ impl ReplaySession {
     }
 
     fn go_on(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
-        // Before the look at the abort: who sees the stop of a truncation sees that, too.
+        // Read the limit before the abort flag. A truncation sets the flag first, so seeing its new
+        // stop position implies seeing the abort.
         let (readable_to, is_final) = self.readable();
         if self.words.is_aborted() {
             return Err(ReplayEnd::Abandoned);
@@ -233,7 +239,8 @@ impl ReplaySession {
         }
     }
 
-    /// No further frame will ever be whole. That may be so before a bound, but not before the end of a recording.
+    /// Returns how the replay ends when no further whole frame will become readable. A bound may
+    /// fall inside a frame, but the end of a recording may not.
     fn at_end(&self) -> ReplayEnd {
         if self.position < self.readable_to && self.settings.bound.is_none() {
             return self.unexpected_end(0);
@@ -248,7 +255,8 @@ impl ReplaySession {
         ))
     }
 
-    /// How far recording and bound let it read, and whether for good.
+    /// Returns the position up to which the recording and the bound allow reading, and whether that
+    /// is final.
     fn readable(&mut self) -> (i64, bool) {
         let (mut recorded, is_final) = self.words.readable();
         if let Some(live) = &self.settings.live {
@@ -277,7 +285,7 @@ impl ReplaySession {
         Ok(0)
     }
 
-    /// Stages the next read, if there is room for what it brings.
+    /// Takes the next step towards a read, if the publication has space for the data.
     fn read(&mut self, files: &mut FileOps, chores: &mut BlockingOps) -> Result<usize, ReplayEnd> {
         let length = self.length_of_read();
         if length == 0 {
@@ -333,7 +341,8 @@ impl ReplaySession {
         Ok(1)
     }
 
-    /// What of one term may be read now: whole frames, also where the last reaches beyond the end of the replay.
+    /// Returns how many bytes of the current term may be read now. This allows for a last frame
+    /// that extends beyond the end of the replay.
     fn length_of_read(&self) -> usize {
         if self.publication.available_window().unwrap_or(0) <= 0 {
             return 0;
@@ -378,7 +387,7 @@ impl ReplaySession {
         mut reads: Reads,
         completion: &Completion,
     ) -> Result<(), ReplayEnd> {
-        // The other piece may have failed.
+        // The other half of the read may have failed.
         self.end.take().map_or(Ok(()), Err)?;
         let Outcome::Moved(length) = completion.outcome else {
             let failure = failure_of(&completion.outcome);
@@ -397,7 +406,7 @@ impl ReplaySession {
         self.publish(reads.filled)
     }
 
-    /// Publishes the whole frames of what was read; what is not taken is read again.
+    /// Publishes the whole frames that were read. Any remainder is read again later.
     fn publish(&mut self, length: usize) -> Result<(), ReplayEnd> {
         if self.words.is_aborted() {
             return Err(ReplayEnd::Abandoned);
@@ -415,12 +424,12 @@ impl ReplaySession {
             self.moved(loaded.length);
         }
         match loaded.next {
-            // The file is shorter than it is to be.
+            // The file is shorter than it should be.
             Next::Unread if loaded.length == 0 => Err(self.unexpected_end(0)),
             Next::Unread => Ok(()),
             Next::Cut(length) => {
                 let end = self.position + length as i64;
-                // All of a frame was asked for if its length was known.
+                // If the frame's length was already known, the read should have covered all of it.
                 let is_cut_again = end == self.next_end;
                 if loaded.length == 0 && (length as i64 > longest || is_cut_again) {
                     return Err(self.unexpected_end(0));
@@ -465,7 +474,7 @@ impl ReplaySession {
     }
 }
 
-/// A replay outlasts the refusals that pass.
+/// Ignores a temporary failure of the publication, and ends the replay on any other.
 fn bear(refused: Refused) -> Result<(), ReplayEnd> {
     match refused {
         Refused::Closed | Refused::NotConnected => Err(ReplayEnd::Abandoned),
@@ -474,7 +483,8 @@ fn bear(refused: Refused) -> Result<(), ReplayEnd> {
     }
 }
 
-/// A frame that many bytes behind a position, with its place in file and term, in Aeron's words.
+/// Formats the position `frame_offset` bytes after `position`, with its segment and term offsets,
+/// as in Aeron's error messages.
 pub(crate) fn place_of(recording: &Recording, position: i64, frame_offset: usize) -> String {
     let base = recording.segment_base(position);
     let term_offset = recording.geometry.shape().place(position).offset;

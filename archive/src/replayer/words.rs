@@ -8,12 +8,12 @@
 
 use taranis_runtime::mem::Word64;
 
-/// Clones are the same words.
+/// The atomic values of one replay. Clones share the same memory.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayWords {
     position: Word64,
     connected: Word64,
-    /// A position; inverted where the recording has stopped there.
+    /// The readable position, bitwise inverted if the recording has stopped there.
     readable: Word64,
     aborted: Word64,
 }
@@ -28,7 +28,7 @@ impl ReplayWords {
         }
     }
 
-    /// How far it has published.
+    /// Returns the position up to which the replay has published.
     pub(crate) fn position(&self) -> i64 {
         self.position.load_acquire()
     }
@@ -37,7 +37,7 @@ impl ReplayWords {
         self.position.store_release(position);
     }
 
-    /// Whether it has had a subscriber.
+    /// Returns whether a subscriber has ever connected.
     pub(crate) fn has_connected(&self) -> bool {
         self.connected.load_acquire() != 0
     }
@@ -48,13 +48,14 @@ impl ReplayWords {
         }
     }
 
-    /// How far the recording may be read, and whether it has stopped there.
+    /// Returns the position up to which the recording can be read, and whether it has stopped
+    /// there.
     pub(super) fn readable(&self) -> (i64, bool) {
         let word = self.readable.load_acquire();
         (word.max(!word), word < 0)
     }
 
-    /// Returns whether that is news.
+    /// Sets the readable position, and returns whether it has changed.
     pub(crate) fn set_readable(&self, (position, is_final): (i64, bool)) -> bool {
         let word = if is_final { !position } else { position };
         let is_news = self.readable.load_relaxed() != word;
@@ -64,7 +65,7 @@ impl ReplayWords {
         is_news
     }
 
-    /// Nothing that is read from now on is published.
+    /// Aborts the replay. Nothing that is read from now on is published.
     pub(crate) fn abort(&self) {
         self.aborted.store_volatile(1);
     }

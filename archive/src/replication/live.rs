@@ -9,21 +9,22 @@ use super::{
     steps::{Connected, Step, late},
 };
 
-/// Farthest that the live stream may be ahead when it is joined, in bytes; a quarter of a term if that is less.
+/// The maximum number of bytes by which the source may lead when the live destination is added. A
+/// quarter of the term length applies if that is smaller.
 const LIVE_ADD_WINDOW_MAX: i64 = 32 * 1024 * 1024;
-/// Times that the source may leave a question for its position unanswered in a row.
+/// The number of consecutive position queries that may time out before the replication fails.
 const ATTEMPTS: u8 = 3;
 
-/// The destinations of the recording subscription, where they are set by hand.
+/// The destinations of a recording subscription with `control-mode=manual`.
 #[derive(Debug, Default)]
 pub(super) struct Destinations {
-    /// The replay's.
+    /// The replay destination, once it has been added.
     replay: Option<String>,
     pending: Vec<Pending<()>>,
 }
 
 impl Destinations {
-    /// Adds the replay's destination, once.
+    /// Adds the replay destination, unless it was added before.
     pub(super) fn add(
         &mut self,
         subscription: &Subscription,
@@ -37,7 +38,7 @@ impl Destinations {
         Ok(())
     }
 
-    /// What the driver says of destinations that were added.
+    /// Polls for the driver's responses to added destinations, and fails if one was rejected.
     pub(super) fn poll(&mut self) -> Result<(), Failure> {
         let mut refused = None;
         self.pending.retain_mut(|pending| match pending.poll() {
@@ -57,7 +58,7 @@ impl Destinations {
         Ok(())
     }
 
-    /// Removes the replay's destination. The driver does it whether or not its answer is awaited.
+    /// Removes the replay destination, without waiting for the driver's response.
     fn remove_replay(&mut self, subscription: &Subscription) -> Result<(), Failure> {
         if let Some(destination) = self.replay.take() {
             let asked = subscription.async_remove_destination(&destination);
@@ -68,7 +69,7 @@ impl Destinations {
 }
 
 impl Connected {
-    /// How far the source is before the replay begins.
+    /// Queries the source's recorded position, before the replay of a live merge starts.
     pub(super) fn position(
         &mut self,
         order: &ReplicationOrder,
@@ -133,7 +134,8 @@ impl Connected {
         late(sent.is_some().into(), is_late, words)
     }
 
-    /// The source has said how far it is: joins the live stream when near, and leaves the replay when there.
+    /// Handles the response to a position query. Adds the live destination once the copy is close
+    /// to the source, and removes the replay destination once it has caught up.
     pub(super) fn join(
         &mut self,
         order: &ReplicationOrder,
@@ -188,7 +190,7 @@ impl Connected {
     }
 }
 
-/// The position of a recording that must be active: −1 says that it is not.
+/// Returns the source's recorded position, or fails if it is −1, which means not active.
 fn active(position: i64) -> Result<i64, Failure> {
     if position < 0 {
         let words = "cannot live merge without active source recording";

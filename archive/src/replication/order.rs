@@ -2,37 +2,39 @@
 
 use taranis_transport::uri::{ChannelUri, UriError, keys};
 
-/// What was asked for.
+/// The parameters of a replication request.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicationOrder {
     pub(crate) src_recording_id: i64,
-    /// The recording that goes on; a new one without.
+    /// The recording to extend, or `None` to create one.
     pub(crate) dst_recording_id: Option<i64>,
-    /// Where to stop, if before the source's end.
+    /// The position at which to stop, or `None` for the end of the source recording.
     pub(crate) stop_position: Option<i64>,
-    /// Where the source's replay is received.
+    /// The channel on which the source's replay is received.
     pub(crate) channel: ChannelUri,
-    /// Most bytes of one read of the source's.
+    /// The maximum length of one file read in the source archive.
     pub(crate) file_io_max_length: Option<i32>,
-    /// Session id of the replay, if not the recording's own.
+    /// The session id of the replay, or `None` for that of the recording.
     pub(crate) session_id: Option<i32>,
-    /// The stream to go on with once the replay has caught up.
+    /// The live destination to merge with once the replay has caught up.
     pub(crate) live_destination: Option<String>,
-    /// Tags of the recording subscription's channel and of itself, where its destinations are set by hand.
+    /// The channel tag and the subscription tag. If present, the recording subscription uses manual
+    /// destinations.
     pub(crate) tags: Option<(i64, i64)>,
-    /// Longest that any single step may take.
+    /// The timeout for each step.
     pub(crate) timeout_ns: i64,
 }
 
 impl ReplicationOrder {
-    /// Session id of the replay of a recording.
+    /// Returns the session id for the replay. A live merge always uses the recording's own.
     pub(crate) fn session_id_of(&self, recorded: i32) -> i32 {
         self.session_id
             .filter(|_| self.live_destination.is_none())
             .unwrap_or(recorded)
     }
 
-    /// The channel that is recorded: nothing but the one replay, and no second time.
+    /// Returns the channel to record from. It accepts only the replay's session, and does not
+    /// rejoin.
     pub(crate) fn recording_channel(&self, session_id: i32) -> Result<String, UriError> {
         let mut channel = self.channel.clone();
         channel.put(keys::REJOIN, "false")?;
@@ -45,7 +47,7 @@ impl ReplicationOrder {
         Ok(channel.to_string())
     }
 
-    /// The destination of the replay, where destinations are set by hand.
+    /// Returns the replay destination, if the subscription uses manual destinations.
     pub(crate) fn replay_destination(&self) -> Result<Option<String>, UriError> {
         if self.tags.is_none() {
             return Ok(None);
@@ -55,7 +57,7 @@ impl ReplicationOrder {
         Ok(Some(destination.to_string()))
     }
 
-    /// The channel the source is to replay to; `resolved` is where it is received.
+    /// Returns the channel that the source must replay to. `resolved` is the local socket address.
     pub(crate) fn replay_channel(
         &self,
         resolved: &str,
@@ -73,7 +75,7 @@ impl ReplicationOrder {
         Ok(channel.to_string())
     }
 
-    /// A response channel finds its session by itself.
+    /// Sets the session id, except on a response channel, which needs none to find its stream.
     fn name_session(&self, channel: &mut ChannelUri, session_id: i32) -> Result<(), UriError> {
         if self.channel.has_control_mode_response() {
             return Ok(());
@@ -100,7 +102,8 @@ mod tests {
         }
     }
 
-    /// 07 §8.2
+    /// The recording channel filters by session id, and the replay goes to the bound port
+    /// (07 §8.2).
     #[test]
     fn only_the_replays_session_is_recorded_and_it_is_sent_where_the_socket_is() {
         let order = order();
@@ -118,7 +121,7 @@ mod tests {
         assert_eq!(order.replay_destination().unwrap(), None);
     }
 
-    /// 07 §8.2
+    /// A live merge uses manual destinations and the recording's session id (07 §8.2).
     #[test]
     fn a_live_merge_sets_destinations_by_hand_and_keeps_the_recordings_session() {
         let live = ReplicationOrder {

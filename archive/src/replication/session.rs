@@ -15,16 +15,17 @@ use crate::{
     error::ErrorCode,
 };
 
-/// A replication. Its turns never wait; each step has the order's time-out.
+/// The state machine of one replication. It never blocks, and each step has a timeout.
 #[derive(Debug)]
 pub(crate) struct ReplicationSession {
-    /// In the answer to the request, and the correlation id of all that follows.
+    /// The replication id. The response carries it, and later signals and errors use it as their
+    /// correlation id.
     pub(crate) id: i64,
-    /// Who asked.
+    /// The id of the control session that requested the replication.
     pub(crate) control_session_id: i64,
     pub(crate) order: ReplicationOrder,
     state: State,
-    /// When the state was entered, or its request sent.
+    /// The time at which the current state was entered or its request was sent.
     since_ns: i64,
     is_aborted: bool,
 }
@@ -36,70 +37,72 @@ enum State {
     Done,
 }
 
-/// What is copied to where; known once the source has described its recording.
+/// The parameters of the copy, which are known once the source has described its recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Copying {
     pub(crate) dst_recording_id: i64,
-    /// Where the replay begins.
+    /// The position at which the replay starts.
     pub(crate) position: i64,
-    /// Where the source's recording stopped, if it had.
+    /// The stop position of the source recording, or `None` if it was active.
     pub(crate) src_stop: Option<i64>,
     pub(crate) session_id: i32,
     pub(crate) stream_id: i32,
 }
 
-/// What the conductor sees of the recording that a replication feeds.
+/// The current state of the local recording that a replication feeds, provided by the conductor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seen<'a> {
-    /// Its subscription, once the driver has added it.
+    /// The recording subscription, once the driver has added it.
     pub(crate) subscription: Option<&'a Subscription>,
-    /// The subscription is not there any more, or is about to go.
+    /// Whether the subscription has been stopped or removed.
     pub(crate) is_gone: bool,
     pub(crate) image: Option<Copied>,
-    /// The catalog's file has everything up to the mark that [`ReplicationSession::mark`] gave.
+    /// Whether the catalog file has reached the mark returned by [`ReplicationSession::mark`].
     pub(crate) is_written: bool,
 }
 
-/// How far the replay is recorded.
+/// The state of the image that a replication records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Copied {
     pub(crate) session_id: i32,
     pub(crate) position: i64,
-    /// Nothing more will come.
+    /// Whether the image has closed or reached the end of the stream.
     pub(crate) is_over: bool,
     pub(crate) is_closed: bool,
     pub(crate) term_length: i32,
-    /// Sources that are heard now.
+    /// The number of transports that are currently active.
     pub(crate) transports: i32,
 }
 
-/// What a turn came to.
+/// The result of one duty cycle of a replication.
 #[derive(Debug)]
 pub(crate) enum Replicating {
     Worked(usize),
-    /// This is what the source has: the conductor makes a destination of it, and says so by [`ReplicationSession::destined`].
+    /// The source has described its recording. The conductor must prepare the destination and then
+    /// call [`ReplicationSession::destined`].
     Found(Box<Recording>),
-    /// The destination is on disk, or on its way there as far as the sync level asks.
+    /// The destination's catalog entry has been written, as durably as the sync level requires.
     Destined(Copying),
-    /// The destination is to be extended by this channel; the conductor says so by [`ReplicationSession::extended`].
+    /// The conductor must extend the destination from this channel and then call
+    /// [`ReplicationSession::extended`].
     Extend {
         copying: Copying,
-        /// How far the source was, for a live merge.
+        /// The source's recorded position, for a live merge.
         live: Option<i64>,
         channel: String,
     },
-    /// The live stream feeds the recording from here on: the replication is over, the recording goes on.
+    /// The live stream now feeds the recording. The replication ends, and the recording continues.
     Merged {
         position: i64,
     },
-    /// It is over; with the position where it caught up with a stopped source.
+    /// The replication has ended. `synced` is its position if it caught up with a stopped source.
     Ended {
         synced: Option<i64>,
     },
     Failed(Failure),
 }
 
-/// Why a replication failed.
+/// The reason why a replication failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) code: ErrorCode,
@@ -107,7 +110,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// An error in the words of Aeron's exceptions.
+    /// Creates a generic error in the format of Aeron's exception messages.
     pub(super) fn error(problem: impl std::fmt::Display) -> Self {
         Self {
             code: ErrorCode::Generic,
@@ -146,7 +149,7 @@ impl ReplicationSession {
         }
     }
 
-    /// It ends in its next turn.
+    /// Makes the replication end in its next duty cycle.
     pub(crate) fn abort(&mut self) {
         self.is_aborted = true;
     }
@@ -155,12 +158,12 @@ impl ReplicationSession {
         self.is_aborted
     }
 
-    /// The recording subscription here, once it was asked for.
+    /// Returns the id of the local recording subscription, once it has been requested.
     pub(crate) fn subscription_id(&self) -> Option<i64> {
         self.step()?.subscription_id()
     }
 
-    /// The destination: the one asked for, or the one made.
+    /// Returns the id of the destination recording, whether it was requested or newly created.
     pub(crate) fn dst_recording_id(&self) -> Option<i64> {
         self.step()
             .and_then(Step::copying)
@@ -168,17 +171,17 @@ impl ReplicationSession {
             .or(self.order.dst_recording_id)
     }
 
-    /// What the catalog's file must have before the next step.
+    /// Returns the mark that the catalog file must reach before the next step.
     pub(crate) fn mark(&self) -> Option<Mark> {
         self.step()?.mark()
     }
 
-    /// The destination is in the catalog.
+    /// Notifies the replication that its destination is in the in-memory catalog.
     pub(crate) fn destined(&mut self, copying: Copying, known: Mark, now: Now) {
         self.enter(Step::Destined { copying, known }, now);
     }
 
-    /// The destination is recorded from that subscription.
+    /// Notifies the replication that this subscription now records into the destination.
     pub(crate) fn extended(
         &mut self,
         (copying, live): (Copying, Option<i64>),
@@ -194,7 +197,7 @@ impl ReplicationSession {
         self.enter(step, now);
     }
 
-    /// One turn.
+    /// Runs one duty cycle.
     pub(crate) fn turn(&mut self, aeron: &Aeron, now: Now, seen: Seen<'_>) -> Replicating {
         if self.is_aborted {
             return Replicating::Ended { synced: None };
@@ -236,7 +239,7 @@ impl ReplicationSession {
         }
     }
 
-    /// Ends what it has with the source.
+    /// Closes the session with the source archive, and stops its replay unless `is_finished`.
     pub(crate) fn close(&mut self, is_finished: bool) {
         let state = std::mem::replace(&mut self.state, State::Done);
         if let State::Connected(connected) = state {
@@ -259,7 +262,7 @@ impl ReplicationSession {
         }
     }
 
-    /// Where it caught up with a source that had stopped, if it has.
+    /// Returns the recorded position if the copy has caught up with a stopped source.
     fn synced(&self, image: Option<Copied>) -> Option<i64> {
         self.step()?.copying()?.synced(image?)
     }

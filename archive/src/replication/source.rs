@@ -9,10 +9,10 @@ use crate::{
     codecs::ControlResponseCode,
 };
 
-/// How often the source is listened to for errors while nothing is asked of it.
+/// The interval between polls for the source's errors while no request is outstanding.
 const LISTEN_NS: i64 = 100_000_000;
 
-/// A control session with the source.
+/// A control session with the source archive.
 #[derive(Debug)]
 pub(super) struct Source {
     session: Session,
@@ -20,13 +20,13 @@ pub(super) struct Source {
     route: Option<ResponseRoute>,
 }
 
-/// A request: not sent yet, or under way.
+/// The correlation id of a request, or `None` if it has not been sent yet.
 pub(super) type Asked = Option<i64>;
 
-/// What the source says about a recording.
+/// The source's response to a request for a recording's descriptor.
 #[derive(Debug)]
 pub(super) enum Described {
-    /// Nothing yet; so many messages came in.
+    /// There is no response yet. The value is the number of messages polled.
     Nothing(usize),
     Unknown,
     Recording(Box<Recording>),
@@ -41,7 +41,7 @@ impl Source {
         }
     }
 
-    /// Sends a request. `None` when the control stream does not take it now.
+    /// Sends a request. Returns `None` if the control stream cannot accept it now.
     pub(super) fn ask(
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
@@ -53,7 +53,8 @@ impl Source {
         }
     }
 
-    /// Asks for a replay to a subscription on a response channel. `None` while the way for that is being made.
+    /// Requests a replay to a subscription on a response channel. Returns `None` while the route is
+    /// still being set up.
     pub(super) fn ask_for_response(
         &mut self,
         subscription_id: i64,
@@ -69,7 +70,8 @@ impl Source {
             .map_err(Failure::error)
     }
 
-    /// The relevant id of the good answer to a request, if it came in.
+    /// Polls for a successful response, and returns its relevant id. Any error response is a
+    /// failure.
     pub(super) fn answer(&mut self, correlation_id: i64) -> Result<Option<i64>, Failure> {
         let mut answer = None;
         let mut refused = None;
@@ -88,7 +90,7 @@ impl Source {
         refused.map_or(Ok(answer), |response| Err(Failure::error(response.message)))
     }
 
-    /// What the answer to a question for one recording says.
+    /// Polls for the response to a request for one recording's descriptor.
     pub(super) fn described(&mut self, correlation_id: i64) -> Result<Described, Failure> {
         let mut described = None;
         let mut refused = None;
@@ -121,7 +123,8 @@ impl Source {
         }
     }
 
-    /// Listens for errors now and then, while nothing is asked: any of them ends the replication.
+    /// Periodically polls for errors while no request is outstanding. Any error ends the
+    /// replication.
     pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Failure> {
         if now_ns <= self.listened_ns + LISTEN_NS {
             return Ok(());
@@ -145,8 +148,8 @@ impl Source {
         refused.map_or(Ok(()), |response| Err(Failure::error(response.message)))
     }
 
-    /// Stops a replay, if one is still running there, and ends the session. What can't be sent any more is not missed: the
-    /// source notices that nobody listens.
+    /// Stops the given replay and closes the session. Send failures are ignored, because the source
+    /// notices that its subscriber has gone.
     pub(super) fn close(mut self, replay_id: Option<i64>) {
         if let Some(replay_id) = replay_id {
             let _ = self.session.stop_replay(replay_id);

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{catalog::Mark, client::Replay, error::ErrorCode};
 
-/// A replication whose source is connected.
+/// The state of a replication that has connected to its source archive.
 #[derive(Debug)]
 pub(super) struct Connected {
     pub(super) source: Source,
@@ -18,21 +18,22 @@ pub(super) struct Connected {
     pub(super) destinations: Destinations,
 }
 
-/// Where a replication is. `to` is the recording subscription, `asked` the request that is under way.
+/// The current step of a replication. `to` is the id of the recording subscription, and `asked` is
+/// the correlation id of the outstanding request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// The source is asked for its recording.
+    /// Requesting the recording's descriptor from the source.
     Describing { asked: Option<i64> },
-    /// The catalog's file is to know the destination before anybody is told of it.
+    /// Waiting for the destination to be in the catalog file, before any client learns of it.
     Destined { copying: Copying, known: Mark },
-    /// The source is asked how far it is, before a live merge.
+    /// Requesting the source's recorded position, before a live merge.
     Positioning {
         copying: Copying,
         asked: Option<i64>,
     },
-    /// The destination is to be extended; `live` is how far the source was.
+    /// Extending the destination. `live` is the source's recorded position, for a live merge.
     Extending { copying: Copying, live: Option<i64> },
-    /// The source is asked for a replay, once it is known where to.
+    /// Requesting a replay from the source, once the local endpoint is known.
     Replaying {
         copying: Copying,
         live: Option<i64>,
@@ -50,14 +51,14 @@ pub(super) enum Step {
         to: i64,
         replay_id: i64,
     },
-    /// The replay is to come as far as the source was.
+    /// Waiting for the copy to reach the position that the source reported.
     CatchingUp {
         copying: Copying,
         live: i64,
         to: i64,
         replay_id: i64,
     },
-    /// The live stream is to be joined; the source is asked again and again how far it is.
+    /// Joining the live stream, while repeatedly querying the source's recorded position.
     Joining {
         copying: Copying,
         to: i64,
@@ -97,7 +98,7 @@ impl Step {
         }
     }
 
-    /// The replay that runs at the source.
+    /// Returns the id of the replay that is running in the source archive.
     pub(super) fn replay_id(self) -> Option<i64> {
         match self {
             Self::Describing { .. }
@@ -119,7 +120,7 @@ impl Step {
         None
     }
 
-    /// Whether an answer of the source is awaited.
+    /// Returns whether a response from the source is outstanding.
     fn awaits_answer(self) -> bool {
         matches!(
             self,
@@ -187,7 +188,7 @@ impl Connected {
         }
     }
 
-    /// Errors of the source while nothing is asked of it.
+    /// Polls for errors from the source, unless a request is outstanding.
     pub(super) fn listen(&mut self, now_ns: i64) -> Result<(), Failure> {
         if self.step.awaits_answer() {
             return Ok(());
@@ -271,7 +272,8 @@ impl Connected {
         )
     }
 
-    /// Where the replay is received, once that is known. Adds the destination for it where they are set by hand.
+    /// Returns the local socket address that receives the replay, once it is bound. Adds the replay
+    /// destination first if the subscription uses manual destinations.
     fn bound(
         &mut self,
         order: &ReplicationOrder,
@@ -349,7 +351,8 @@ impl Connected {
     }
 }
 
-/// How far the copy is: it ends where it was to, with a source that had stopped, or with the replay.
+/// Checks the progress of the copy. The replication ends at the requested stop position, at the
+/// stop position of the source, or when the replay's image ends.
 fn replicate(order: &ReplicationOrder, copying: Copying, image: Option<Copied>) -> Replicating {
     let Some(image) = image else {
         return Replicating::Ended { synced: None };
@@ -364,7 +367,7 @@ fn replicate(order: &ReplicationOrder, copying: Copying, image: Option<Copied>) 
     Replicating::Worked(0)
 }
 
-/// What was done, or a failure if it took too long.
+/// Returns the work count, or fails with `words` if no work was done and the step has timed out.
 pub(super) fn late(
     done: usize,
     is_late: bool,
@@ -376,7 +379,7 @@ pub(super) fn late(
     Ok(Replicating::Worked(done))
 }
 
-/// The session of a replay's stream is the low half of its id.
+/// Returns the session id of a replay's stream, which is the low 32 bits of the replay's id.
 fn session_of(replay_id: i64) -> i32 {
     let [a, b, c, d, ..] = replay_id.to_le_bytes();
     i32::from_le_bytes([a, b, c, d])
@@ -392,7 +395,8 @@ mod tests {
 
     use super::*;
 
-    /// 07 §8.2, D-28: the end of the stream may be seen before the position is looked at, and swallows nothing.
+    /// A complete copy counts as synced even if the end of the stream is seen before the position
+    /// is checked (07 §8.2, D-28).
     #[test]
     fn a_copy_that_is_whole_is_in_sync_however_its_stream_ended() {
         let order = ReplicationOrder {

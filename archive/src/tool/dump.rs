@@ -19,19 +19,20 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordedFrame<'a> {
-    /// Where it begins.
+    /// The stream position at which the frame starts.
     pub position: i64,
-    /// Of its header: `0x80` where it begins a message, `0x40` where it ends one.
+    /// The header's flags: `0x80` marks the first fragment of a message, and `0x40` the last.
     pub flags: u8,
-    /// What follows its header.
+    /// The bytes after the header.
     pub payload: &'a [u8],
 }
 
 impl ArchiveTool<'_> {
-    /// Gives the data frames of a recording to `visit`, until that breaks off. One without a stop is read as far as it is whole.
+    /// Passes each data frame of a recording to `visit`, until it returns `Break`. A recording
+    /// without a stop position is read up to its last intact frame.
     ///
     /// # Errors
-    /// [`ToolError`] for an unknown id, and at the first frame or file that is not as it should be.
+    /// [`ToolError`] for an unknown id, and at the first invalid frame or file.
     pub fn dump(
         &self,
         id: i64,
@@ -63,7 +64,8 @@ impl ArchiveTool<'_> {
             checksum: None,
             now_ms: 0,
         };
-        // In this order, or a live recorder may have come to a file that is not listed.
+        // Read the saved positions before listing the files, or a running recorder may have
+        // advanced to a file that is not in the listing.
         let (evidence, files) = (self.evidence(), self.segment_files()?);
         plan(
             self.disk,

@@ -17,43 +17,43 @@ use crate::{
     mark::{self, LIVENESS_MS},
 };
 
-/// The archive that uses a directory, or did last.
+/// The contents of a mark file, which describe the archive that uses or last used a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MarkFacts {
-    /// Its id.
+    /// The archive id.
     pub archive_id: i64,
-    /// Its process.
+    /// The id of the archive's process.
     pub pid: i64,
-    /// When it started, in epoch milliseconds.
+    /// The start time in epoch milliseconds.
     pub start_ms: i64,
-    /// Its last sign of life; −1 once it has ended.
+    /// The time of the last heartbeat in epoch milliseconds, or −1 once the archive has terminated.
     pub activity_ms: i64,
-    /// Channel of its control requests.
+    /// The channel for control requests.
     pub control_channel: String,
-    /// Their stream.
+    /// The stream id for control requests.
     pub control_stream_id: i32,
-    /// Its driver's directory.
+    /// The directory of the archive's media driver.
     pub aeron_directory: String,
-    /// Its error log.
+    /// The entries of the error log.
     pub errors: Vec<LoggedError>,
 }
 
-/// One distinct error.
+/// One distinct error in the error log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedError {
-    /// How often it was seen.
+    /// The number of times that the error occurred.
     pub count: i32,
-    /// When first, in epoch milliseconds.
+    /// The time of the first occurrence, in epoch milliseconds.
     pub first_ms: i64,
-    /// When last.
+    /// The time of the last occurrence, in epoch milliseconds.
     pub last_ms: i64,
-    /// What it was.
+    /// The error message.
     pub text: String,
 }
 
 impl MarkFacts {
-    /// Whether its last sign of life is fresh.
+    /// Returns whether the last heartbeat is recent enough for the archive to count as running.
     pub fn is_active(&self, now_ms: i64) -> bool {
         now_ms.saturating_sub(self.activity_ms) < LIVENESS_MS
     }
@@ -89,7 +89,7 @@ impl MarkFacts {
 }
 
 impl ArchiveTool<'_> {
-    /// Reads the mark file, wherever it is.
+    /// Reads the mark file, following the link file if there is one.
     ///
     /// # Errors
     /// [`ToolError::File`].

@@ -25,17 +25,19 @@ use crate::{
     mark::{self, must_not_live},
 };
 
-/// Of the header and of each entry in format 2.
+/// The length of the catalog's header and of each entry in format 2.
 const SLOT_LENGTH: u32 = 1024;
-/// Aeron's name of the catalog that is to take the old one's place.
+/// The temporary name of the converted catalog, as in Aeron.
 const UPDATED_NAME: &str = "archive.catalog.updated";
 
 impl ArchiveTool<'_> {
-    /// Converts a directory of format 2, and says whether it was one. `owners` as for [`Self::take_over`]; without them nothing
-    /// is written. Where it is cut short it can be done again.
+    /// Converts a directory from format 2, and returns whether it had that format. `owners` is as
+    /// for [`Self::take_over`], and `None` makes this a dry run. An interrupted conversion can be
+    /// repeated.
     ///
     /// # Errors
-    /// [`ToolError::File`] for other formats than 2 and 3, and for a damaged catalog; [`ToolError::Live`].
+    /// [`ToolError::File`] for a format other than 2 or 3, or a corrupt catalog.
+    /// [`ToolError::Live`] if an archive is running.
     pub fn migrate(
         disk: &mut dyn Disk,
         names: &dyn RegionSource,
@@ -54,7 +56,8 @@ impl ArchiveTool<'_> {
             must_not_live(disk, names, directory, owners)?;
             let mark = mark::path_of(disk, directory).map_err(at(directory))?;
             set_version(disk, &mark).map_err(at(&mark))?;
-            // Last, as it tells whether there is something to do.
+            // Replace the catalog last, because its version shows whether the conversion is
+            // complete.
             replace_catalog(disk, directory, UPDATED_NAME, &new)?;
         }
         Ok(true)
@@ -78,12 +81,13 @@ fn converted(old: &[u8]) -> Result<Vec<u8>, BadCatalog> {
         at += u64::from(SLOT_LENGTH);
     }
     let new = [layout::encode_header(next_id), entries].concat();
-    // Nothing takes the old one's place that the other commands could not open.
+    // Check that the other commands can open the new catalog before it replaces the old one.
     Catalog::decode_damaged(new.clone())?;
     Ok(new)
 }
 
-/// Of a mark file, if there is one: its first field, behind the message header that newer files have (06 §3.3).
+/// Updates the version in the mark file, if there is one. The version is the first field, after the
+/// message header in newer files (06 §3.3).
 fn set_version(disk: &mut dyn Disk, mark: &Path) -> io::Result<()> {
     let file = match disk.read(mark) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

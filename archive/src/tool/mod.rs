@@ -39,45 +39,49 @@ use crate::{
     segment::BadSegmentName,
 };
 
-/// An archive's directory. Until it is [taken over](Self::take_over) nothing is written: what would change it says what it would do.
+/// Inspects and repairs an archive directory.
+///
+/// Nothing is written until the directory is [taken over](Self::take_over). Before that, methods
+/// that would change it perform a dry run and report what they would do.
 pub struct ArchiveTool<'a> {
     disk: &'a mut dyn Disk,
     names: &'a dyn RegionSource,
     directory: PathBuf,
     catalog: Catalog,
-    /// Entries that are valid in the file and describe no recording. No archive starts on them.
+    /// The ids of entries that are marked valid but have invalid descriptors. They prevent an
+    /// archive from starting.
     damaged: Vec<i64>,
     may_write: bool,
 }
 
-/// What kept a tool from its work.
+/// An error of the archive tool.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ToolError {
-    /// A file can't be read or written, or is no catalog.
+    /// A file cannot be read or written, or the catalog is corrupt.
     #[error(transparent)]
     File(#[from] CatalogError),
-    /// An archive is at work there.
+    /// An archive is running in the directory.
     #[error(transparent)]
     Live(#[from] ArchiveMarkError),
-    /// An entry is not there, or can't have that state.
+    /// An entry does not exist, or cannot be given the requested state.
     #[error(transparent)]
     Edit(#[from] RefusedEdit),
-    /// A file has a name that is none.
+    /// A segment file has a malformed name.
     #[error(transparent)]
     Name(#[from] BadSegmentName),
-    /// A recording has to be looked after first.
+    /// A recording is damaged, and must be repaired or marked invalid first.
     #[error("(recordingId={id}) {problem}")]
     Damaged {
-        /// The recording.
+        /// The recording id.
         id: i64,
-        /// What is wrong with it.
+        /// A description of the damage.
         problem: String,
     },
 }
 
 impl<'a> ArchiveTool<'a> {
-    /// Reads the catalog, also of an archive that runs.
+    /// Reads the catalog without changing anything, so the archive may be running.
     ///
     /// # Errors
     /// [`ToolError::File`].
@@ -100,10 +104,12 @@ impl<'a> ArchiveTool<'a> {
         })
     }
 
-    /// Reads the catalog again, to change it. `owners`: the caller, who holds the directory's lock, and who held it before.
+    /// Reads the catalog again and enables writing. `owners` identifies the caller, which must hold
+    /// the directory's lock, and the lock's previous holders.
     ///
     /// # Errors
-    /// [`ToolError::Live`] for an archive that knows nothing of the lock; [`ToolError::File`].
+    /// [`ToolError::Live`] if an archive that does not use the lock is running, or
+    /// [`ToolError::File`].
     pub fn take_over(self, owners: (Owner, Predecessors)) -> Result<Self, ToolError> {
         must_not_live(self.disk, self.names, &self.directory, owners)?;
         let mut tool = Self::open(self.disk, self.names, &self.directory)?;
@@ -113,15 +119,15 @@ impl<'a> ArchiveTool<'a> {
         Ok(tool)
     }
 
-    /// The catalog.
+    /// Returns the catalog.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
-    /// All entries of every state, or the one with that id.
+    /// Returns the state and descriptor of the entry with this id, or of all entries in any state.
     ///
     /// # Errors
-    /// [`ToolError::Edit`] for an id that no entry has.
+    /// [`ToolError::Edit`] for an unknown id.
     pub fn entries(
         &self,
         id: Option<i64>,
@@ -130,19 +136,22 @@ impl<'a> ArchiveTool<'a> {
         Ok(self.ids(id)?.into_iter().filter_map(entry).collect())
     }
 
-    /// Makes an invalid recording known to the archive again; whether that changed anything.
+    /// Marks a recording as valid, so that the archive uses it again. Returns whether that changed
+    /// anything.
     ///
     /// # Errors
-    /// [`ToolError::Edit`] for an entry that is unknown, deleted, or describes no recording; [`ToolError::File`].
+    /// [`ToolError::Edit`] for an entry that is unknown, deleted or has an invalid descriptor, or
+    /// [`ToolError::File`].
     pub fn mark_valid(&mut self, id: i64) -> Result<bool, ToolError> {
         let changes = self.catalog.marked_valid(id)?;
         self.write(changes)
     }
 
-    /// Makes a recording unknown to the archive, and keeps its files; whether that changed anything.
+    /// Marks a recording as invalid, so that the archive ignores it, and keeps its files. Returns
+    /// whether that changed anything.
     ///
     /// # Errors
-    /// [`ToolError::Edit`] for an entry that is unknown or deleted; [`ToolError::File`].
+    /// [`ToolError::Edit`] for an entry that is unknown or deleted, or [`ToolError::File`].
     pub fn mark_invalid(&mut self, id: i64) -> Result<bool, ToolError> {
         let changes = if self.damaged.contains(&id) {
             self.damaged.retain(|other| *other != id);
@@ -164,7 +173,7 @@ impl<'a> ArchiveTool<'a> {
         }
     }
 
-    /// Whether there was something to write.
+    /// Writes and syncs changes unless this is a dry run. Returns whether there were any.
     fn write(&mut self, changes: Changes) -> Result<bool, ToolError> {
         let is_change = !changes.is_empty();
         if is_change && self.may_write {
@@ -177,7 +186,7 @@ impl<'a> ArchiveTool<'a> {
     }
 }
 
-/// Puts a catalog in the place of the directory's at one stroke, by way of a file of that name.
+/// Atomically replaces the catalog file with `image`, using a temporary file called `name`.
 fn replace_catalog(
     disk: &mut dyn Disk,
     directory: &Path,

@@ -7,26 +7,28 @@ use crate::{
     segment::SegmentName,
 };
 
-/// Aeron's name of the catalog that is to take the old one's place.
+/// The temporary name of the compacted catalog, as in Aeron.
 const COMPACT_NAME: &str = "archive.catalog.compact";
 
-/// What was deleted.
+/// A summary of the entries and files that were deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tidied {
-    /// Entries, by their ids.
+    /// The recording ids of the deleted catalog entries.
     pub entries: Vec<i64>,
-    /// Segment files, by their names.
+    /// The names of the deleted segment files.
     pub files: Vec<String>,
-    /// Bytes of both.
+    /// The total length of the deleted entries and files in bytes.
     pub bytes: u64,
 }
 
 impl ArchiveTool<'_> {
-    /// Deletes the entries that are not valid, with their files. Their ids never come back.
+    /// Removes the invalid and deleted entries together with their files. Their ids are never
+    /// reused.
     ///
     /// # Errors
-    /// [`ToolError::Damaged`] for an entry that nobody has marked invalid yet; [`ToolError::File`].
+    /// [`ToolError::Damaged`] if an entry has an invalid descriptor but is still marked valid, or
+    /// [`ToolError::File`].
     pub fn compact(&mut self) -> Result<Tidied, ToolError> {
         if let Some(&id) = self.damaged.first() {
             let problem =
@@ -38,7 +40,8 @@ impl ArchiveTool<'_> {
             .ids()
             .filter(|id| self.catalog.get(*id).is_none())
             .collect();
-        // An entry that lacks files must not become valid again, and the next start removes those of a deleted one.
+        // Mark the entries as deleted first. An entry with missing files must not become valid
+        // again, and the next startup removes any files that a deleted entry still has.
         for &id in &entries {
             if self.catalog.state(id) == Some(RecordingState::Invalid) {
                 let changes = self.catalog.set_state(id, RecordingState::Deleted);
@@ -64,10 +67,11 @@ impl ArchiveTool<'_> {
         })
     }
 
-    /// Deletes the files before the start and behind the stop of all recordings, or of one: detached segments, too.
+    /// Deletes the segment files before the start and after the stop of one recording, or of all
+    /// recordings. This includes detached segments.
     ///
     /// # Errors
-    /// [`ToolError::Edit`] for an id that no entry has; [`ToolError::File`].
+    /// [`ToolError::Edit`] for an unknown id, or [`ToolError::File`].
     pub fn delete_orphaned_segments(&mut self, only: Option<i64>) -> Result<Tidied, ToolError> {
         let ids = self.ids(only)?;
         self.delete(|tool, name| {

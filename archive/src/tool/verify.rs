@@ -20,38 +20,39 @@ use crate::{
     segment::{SegmentFiles, SegmentName},
 };
 
-/// Frames whose checksums are written at once.
+/// The number of frames whose checksums are stored in one write.
 const FRAMES_PER_WRITE: usize = 1024;
 
-/// What is verified.
+/// The options for verifying recordings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Verification {
-    /// One recording, or all.
+    /// The recording to verify, or `None` for all.
     pub recording_id: Option<i64>,
-    /// Read the frames of every segment, not only of the last. That all files are there is always looked at.
+    /// Whether to read the frames of every segment rather than only the last. The presence of all
+    /// files is always checked.
     pub all_segments: bool,
-    /// What frames and entries were recorded with.
+    /// The checksum that the frames and catalog entries were recorded with.
     pub checksum: Option<Checksum>,
-    /// Cut off a last frame that may be torn. Otherwise its recording is left as it is.
+    /// Whether to cut off a last frame that may be torn. Otherwise its recording is left unchanged.
     pub cut_torn_tail: bool,
 }
 
-/// What was found of a recording.
+/// The result of verifying one recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Nothing wrong: it is valid.
+    /// The recording is intact, and is marked valid.
     Sound,
-    /// It was being recorded when its archive died, and stops at this position now.
+    /// The recording was active when its archive crashed, and now stops at this position.
     Stopped(i64),
-    /// It was not looked at, for this reason.
+    /// The recording was not verified, for this reason.
     Skipped(&'static str),
-    /// Its last frame may be torn: where that is.
+    /// The last frame may be torn. The text gives its location.
     Torn(String),
-    /// What is wrong: it is invalid.
+    /// The recording is damaged, and is marked invalid. The text describes the damage.
     Damaged(String),
 }
 
-/// What all recordings are held against.
+/// The options and directory state that all recordings are verified against.
 struct Grounds {
     asked: Verification,
     files: SegmentFiles,
@@ -61,10 +62,11 @@ struct Grounds {
 }
 
 impl ArchiveTool<'_> {
-    /// Verifies recordings and marks them valid or invalid; gives each one's id with what was found.
+    /// Verifies recordings and marks each as valid or invalid. Returns their ids with the results.
     ///
     /// # Errors
-    /// [`ToolError`] for an unknown id, and for a file that is there and can't be read: that makes no recording invalid.
+    /// [`ToolError`] for an unknown id, or for a file that exists but cannot be read. A read error
+    /// never marks a recording as invalid.
     pub fn verify(
         &mut self,
         asked: Verification,
@@ -92,8 +94,9 @@ impl ArchiveTool<'_> {
         Ok(findings)
     }
 
-    /// Gives the entries and all frames of stopped recordings their checksums, of all or of one; gives their ids. Where it is cut
-    /// short some frames lack theirs, until it is done again.
+    /// Adds checksums to the catalog entry and all frames of one stopped recording, or of all valid
+    /// ones, and returns their ids. If it is interrupted, some frames lack checksums until it is
+    /// run again.
     ///
     /// # Errors
     /// [`ToolError`].
@@ -147,7 +150,8 @@ impl ArchiveTool<'_> {
         Ok(self.disk.sync(&path).map_err(at(&path))?)
     }
 
-    /// Without it frames are walked, as those of Aeron's archive are.
+    /// Reads the saved positions from the progress file. Without them, frames are scanned, as for
+    /// recordings made by Aeron's archive.
     pub(super) fn evidence(&self) -> Evidence {
         let path = self.directory.join(progress::FILE_NAME);
         let cache_id = self.disk.page_cache_id(&self.directory).ok();
@@ -213,7 +217,7 @@ impl ArchiveTool<'_> {
         }
     }
 
-    /// Gives a recording the stop that the archive's next start would.
+    /// Gives a recording the stop position that the archive's next startup would give it.
     fn stop(
         &mut self,
         recording: &Recording,
@@ -247,7 +251,7 @@ impl ArchiveTool<'_> {
         stop: i64,
         grounds: &Grounds,
     ) -> Result<(), ToolError> {
-        // Both ascend.
+        // The files and the expected segments are both in ascending order.
         let mut files = grounds.files.of(recording.id);
         for segment in segments(recording, stop) {
             if !files.any(|(base, _)| base == segment.base) {
@@ -280,8 +284,8 @@ impl ArchiveTool<'_> {
         Ok(())
     }
 
-    /// Visits a segment's data frames up to the stop: where each begins in the file, its header, and its aligned payload.
-    /// Returns whether the visitor took them all.
+    /// Visits a segment's data frames up to `stop`, passing each frame's file offset, header and
+    /// aligned payload. Returns false if the visitor stopped early.
     pub(super) fn walk(
         &self,
         recording: &Recording,
@@ -349,7 +353,7 @@ fn check_header(
     }
 }
 
-/// The files that hold bytes of a recording.
+/// Returns the segments that hold a recording's data up to `stop`.
 pub(super) fn segments(recording: &Recording, stop: i64) -> impl Iterator<Item = SegmentName> {
     let (recording_id, start) = (recording.id, recording.start_position);
     let bases = recording

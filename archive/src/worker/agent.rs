@@ -13,16 +13,17 @@ use super::{
 };
 use crate::io_failure::may_be_lost_write;
 
-/// How long a closing agent leaves it to the conductor to end its sessions: a consensus module that closes before the
-/// conductor still needs its log recorded.
+/// How long a closing agent waits for the conductor to end its sessions. A consensus module that
+/// closes before the conductor still needs its log to be recorded.
 const TIMEOUT_NS: i64 = 10_000_000_000;
 
 pub(super) struct WorkerAgent<S> {
     worker: Worker<S>,
     commands: Receiver<Command<S>>,
-    /// Dropped at the end, which tells the conductor.
+    /// The queue that returns finished sessions. Dropping it tells the conductor that the agent has
+    /// closed.
     back: Option<Sender<Box<S>>>,
-    /// From when on it ends its sessions itself.
+    /// The time from which the agent stops its sessions itself.
     deadline_ns: i64,
     /// Counts failed syncs that ended after their session. Only this agent writes it.
     late_failures: Word64,
@@ -54,7 +55,8 @@ impl<S: Session> WorkerAgent<S> {
                 }
             };
             if let Command::Show(meters) = &command {
-                // This thread has streams of that client, so clients of other processes are to wake it.
+                // This thread polls streams of that Aeron client, so let clients in other processes
+                // wake it.
                 cycle.waker_registry.welcome(meters.client_id);
             }
             self.worker.handle(command);
@@ -68,7 +70,7 @@ impl<S: Session> Agent for WorkerAgent<S> {
         S::ROLE
     }
 
-    /// The page cache waits for a disk now and then.
+    /// Returns true, because I/O through the page cache sometimes blocks on the disk.
     fn may_be_held_up(&self) -> bool {
         true
     }

@@ -13,23 +13,24 @@ use taranis_runtime::{
 
 use super::{Meters, Session, Worker, agent::WorkerAgent};
 
-/// Of each queue. What finds no room stays with its sender until a later turn.
+/// The capacity of each queue. If a queue is full, the sender retries in a later duty cycle.
 pub(super) const QUEUE_LENGTH: usize = 16;
-/// How long a closing conductor waits for an agent's sessions, as Aeron's does: a disk may hold it up for ever.
+/// How long a closing conductor waits for an agent's sessions, as in Aeron. A disk may stall the
+/// agent indefinitely.
 const CLOSE_TIMEOUT_NS: i64 = 15_000_000_000;
 
-/// What a worker is given.
+/// A command from the conductor to a worker.
 pub(super) enum Command<S> {
     Show(Box<Meters>),
     Work(Box<S>),
 }
 
-/// A worker, wherever it has its turns.
+/// The conductor's handle to a worker, which runs either inline or as a separate agent.
 pub(crate) struct Link<S> {
-    /// Does the work where no agent does, or none any more.
+    /// The inline worker, which runs the sessions if there is no agent or the agent has closed.
     own: Worker<S>,
     agent: Option<Queues<S>>,
-    /// Sessions that were handed over and not taken back.
+    /// The number of sessions that were handed over and not yet taken back.
     handed: usize,
     /// The agent's count of failed syncs that ended after their session.
     late_failures: Word64,
@@ -39,13 +40,14 @@ pub(crate) struct Link<S> {
 struct Queues<S> {
     unsent: VecDeque<Command<S>>,
     commands: Sender<Command<S>>,
-    /// The other end of `commands`, for what an agent that has closed left there.
+    /// A second receiver of `commands`, for recovering those that a closed agent did not take.
     untaken: Receiver<Command<S>>,
     over: Receiver<Box<S>>,
     close_deadline_ns: Option<i64>,
 }
 
-/// Sessions will never come back. The next start recovers recordings as after a kill.
+/// An error which means that a worker will never return some sessions. The next startup recovers
+/// their recordings as it does after a crash.
 #[derive(Debug, thiserror::Error)]
 #[error("{role} has failed or is held up, with {sessions} unfinished sessions")]
 pub(crate) struct Lost {
@@ -54,7 +56,7 @@ pub(crate) struct Lost {
 }
 
 impl<S: Session> Link<S> {
-    /// To a worker that has its turns inside the conductor's.
+    /// Creates a link to a worker that runs inside the conductor's duty cycle.
     pub(crate) fn shared() -> Self {
         Self {
             own: Worker::new(),
@@ -65,7 +67,8 @@ impl<S: Session> Link<S> {
         }
     }
 
-    /// Makes the worker an agent, before it is given anything. Returns it with its role.
+    /// Turns the worker into a separate agent, and returns it with its role name. Call this before
+    /// giving the worker any command.
     pub(crate) fn dedicate(&mut self) -> (&'static str, Box<dyn Agent>) {
         let (commands, untaken) = bounded(QUEUE_LENGTH);
         let (back, over) = bounded(QUEUE_LENGTH);
@@ -93,7 +96,7 @@ impl<S: Session> Link<S> {
         self.give(Command::Work(session));
     }
 
-    /// A session that is over.
+    /// Takes back a session that has finished.
     pub(crate) fn take_back(&mut self) -> Option<Box<S>> {
         let session = self.own.over.pop_front()?;
         self.handed -= 1;
@@ -106,7 +109,7 @@ impl<S: Session> Link<S> {
         std::mem::replace(&mut self.late_failures_seen, count) != count
     }
 
-    /// As [`Session::ended`].
+    /// Passes a completion to the inline worker's sessions, like [`Session::ended`].
     pub(crate) fn ended(
         &mut self,
         completion: Completion,
@@ -128,7 +131,7 @@ impl<S: Session> Link<S> {
         work + 1
     }
 
-    /// No session has gone with an agent that panicked.
+    /// Fails if sessions were lost because the agent panicked.
     pub(crate) fn check(&self) -> Result<(), Lost> {
         match self.agent {
             None => self.must_have_all(),
@@ -136,7 +139,7 @@ impl<S: Session> Link<S> {
         }
     }
 
-    /// The same while the conductor closes, and the agent does not take too long.
+    /// Like `check`, during shutdown. Also fails if the agent does not return its sessions in time.
     pub(crate) fn check_closing(&mut self, now_ns: i64) -> Result<(), Lost> {
         if let Some(queues) = &mut self.agent
             && now_ns
@@ -149,7 +152,7 @@ impl<S: Session> Link<S> {
         self.must_have_all()
     }
 
-    /// Goes on without the agent.
+    /// Detaches from the agent, and passes its unprocessed commands to the inline worker.
     pub(crate) fn disconnect(&mut self) {
         if let Some(queues) = self.agent.take() {
             for command in queues.untaken.try_iter().chain(queues.unsent) {
@@ -185,7 +188,8 @@ impl<S> Worker<S> {
     }
 }
 
-/// Sends as many as there is room for, and says how many. What nobody is left to receive is dropped.
+/// Sends as many items as the queue accepts, and returns their number. Items are dropped if the
+/// receiver has gone.
 pub(super) fn send_all<T>(unsent: &mut VecDeque<T>, to: &Sender<T>) -> usize {
     let before = unsent.len();
     while let Some(next) = unsent.pop_front() {

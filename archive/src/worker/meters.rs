@@ -6,15 +6,16 @@ use crate::gauge::Gauge;
 /// The counters of a worker.
 #[derive(Debug)]
 pub(crate) struct Meters {
-    /// The archive's Aeron client, whose they are.
+    /// The id of the archive's Aeron client, which owns the counters.
     pub(crate) client_id: i64,
-    /// Longest time, bytes, total time.
+    /// The counters for the maximum time, the total bytes and the total time, in that order.
     pub(crate) transfers: [Gauge; 3],
-    /// Of one that is an agent.
+    /// The duty cycle counters, if the worker is a separate agent.
     pub(crate) cycles: Option<Cycles>,
 }
 
-/// Reads or writes, each timed from the turn that began it to the turn that saw its end.
+/// Statistics of reads or writes. Each is timed from the duty cycle that submitted it to the one
+/// that saw its completion.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     max_ns: i64,
@@ -22,14 +23,14 @@ pub(crate) struct Transfers {
     total_ns: i64,
 }
 
-/// The duty cycles of an agent, with their counters.
+/// The duty cycle statistics of an agent, with their counters.
 #[derive(Debug)]
 pub(crate) struct Cycles {
     threshold_ns: i64,
     begun_ns: Option<i64>,
     max_ns: i64,
     exceeded: i64,
-    /// The longest, and how many were over the threshold.
+    /// The counters for the longest cycle and for the number of cycles over the threshold.
     gauges: [Gauge; 2],
 }
 
@@ -64,7 +65,7 @@ impl Cycles {
         }
     }
 
-    /// Once in every turn.
+    /// Measures the last duty cycle and updates the counters. Call this once per duty cycle.
     pub(crate) fn show(&mut self, now_ns: i64) {
         if let Some(begun_ns) = self.begun_ns.replace(now_ns) {
             let took_ns = now_ns - begun_ns;

@@ -26,28 +26,29 @@ use taranis_runtime::{
     io::{Completion, FileOps},
 };
 
-/// The half of a recording or a replay that moves its bytes.
+/// The part of a recording or a replay that transfers its data.
 pub(crate) trait Session: Send + 'static {
-    /// Of the agent that has sessions of this kind.
+    /// The role name of the agent that runs sessions of this kind.
     const ROLE: &'static str;
 
-    /// Takes a completion, if it is this session's. Gives it back otherwise.
+    /// Handles a completion that belongs to this session, and returns any other.
     fn ended(&mut self, completion: Completion, files: &mut FileOps) -> Option<Completion>;
 
-    /// One turn; returns the work done.
+    /// Runs one duty cycle, and returns the work count.
     fn turn(&mut self, cycle: &mut Cycle<'_>, transfers: &mut Transfers) -> usize;
 
-    /// Has it end without word from the conductor.
+    /// Makes the session end without a request from the conductor.
     fn stop(&mut self);
 
-    /// After a turn: whether it needs no more. Its files, which belong to the worker's thread, are released by then.
+    /// Returns whether the session finished in its last duty cycle. If so, it has released its
+    /// files, which belong to the worker's thread.
     fn is_over(&self) -> bool;
 }
 
-/// The sessions of one kind.
+/// Runs a set of recording sessions or replay sessions.
 struct Worker<S> {
     sessions: Vec<Box<S>>,
-    /// On their way back.
+    /// The finished sessions that are waiting to be returned to the conductor.
     over: VecDeque<Box<S>>,
     transfers: Transfers,
     meters: Option<Box<Meters>>,

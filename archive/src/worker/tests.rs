@@ -1,4 +1,4 @@
-//! What becomes of sessions when an agent ends before its conductor.
+//! Tests of what happens to sessions when a worker agent ends before its conductor.
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
@@ -10,7 +10,7 @@ use super::*;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// Goes on until it is stopped.
+/// A session that runs until it is stopped.
 struct Endless(bool);
 
 impl Session for Endless {
@@ -33,7 +33,7 @@ impl Session for Endless {
     }
 }
 
-/// Begins when the agent has taken a session.
+/// A test scenario, which runs once the worker agent has received a session.
 struct Scene(fn(Link<Endless>, Box<dyn Agent>, &mut Cycle<'_>));
 
 impl Agent for Scene {

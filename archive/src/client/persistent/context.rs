@@ -2,67 +2,67 @@
 
 use crate::client::{ArchiveContext, ArchiveError};
 
-/// The stream, and where its past is kept.
+/// The settings of a persistent subscription: the live stream and its recording.
 #[derive(Clone, Debug)]
 pub struct PersistentContext {
-    /// How the archive is reached. Its message timeout bounds every wait.
+    /// The settings for connecting to the archive. Their message timeout applies to every wait.
     pub archive: ArchiveContext,
     /// The recording of the live stream.
     pub recording_id: i64,
-    /// Where reading begins.
+    /// The position at which the subscription starts reading.
     pub start: StartFrom,
-    /// Channel of the live stream, which must have one publication.
+    /// The channel of the live stream, which must have exactly one publication.
     pub live_channel: String,
-    /// Its stream.
+    /// The stream id of the live stream.
     pub live_stream_id: i32,
-    /// Channel for replays: IPC, UDP with a fixed port or with port 0, or a response channel.
+    /// The channel for replays: IPC, UDP with a fixed port or port 0, or a response channel.
     pub replay_channel: String,
-    /// Stream for replays.
+    /// The stream id for replays.
     pub replay_stream_id: i32,
 }
 
-/// Where reading begins.
+/// The point at which a persistent subscription starts reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartFrom {
-    /// At the recording's start.
+    /// The start of the recording.
     Start,
-    /// Wherever the live stream is joined.
+    /// The position at which the live stream is joined.
     Live,
-    /// At a position: that in the header of the last message that was handled.
+    /// A given position, such as the one in the header of the last message that was processed.
     Position(i64),
 }
 
-/// What a listener is told.
+/// An event that a persistent subscription reports to its listener.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PersistentEvent {
     /// Messages come from the live stream from now on.
     LiveJoined,
-    /// The live stream was lost; what is missed will be replayed.
+    /// The live stream was lost. Missed messages will be replayed.
     LiveLeft,
-    /// Something failed, and is tried again.
+    /// A recoverable error occurred, and the subscription keeps trying.
     Setback(ArchiveError),
 }
 
-/// Why a stream can't be read on without a gap.
+/// A permanent failure: the stream cannot be read further without a gap.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PersistentError {
     /// The archive has no such recording.
     #[error("unknown recording id: {0}")]
     RecordingNotFound(i64),
-    /// The recording is of another stream.
+    /// The recording has a different stream id than the live stream.
     #[error("live stream id {live} is refused; the recording is of stream {recorded}")]
     StreamIdMismatch {
-        /// As it was given.
+        /// The configured live stream id.
         live: i32,
-        /// The recording's.
+        /// The stream id of the recording.
         recorded: i32,
     },
-    /// The recording does not have what is to be read next.
+    /// The recording does not contain the position that must be read next.
     #[error("{0}")]
     InvalidPosition(String),
-    /// Anything else that trying again does not mend.
+    /// Any other error that a retry cannot fix.
     #[error("{0}")]
     Other(String),
 }

@@ -33,7 +33,8 @@ impl Feed {
         self.subscription.is_some()
     }
 
-    /// The image, once it is there. It stays when it is closed.
+    /// Polls the subscription, and returns its first image once there is one. The image is kept
+    /// even after it has closed.
     pub(super) fn poll(&mut self) -> Result<Option<&mut Image>, ArchiveError> {
         match &mut self.subscription {
             None => self.subscription = self.pending.poll()?,
@@ -50,7 +51,7 @@ impl Feed {
     }
 }
 
-/// A replay, from its request on.
+/// A replay, from its request until it ends.
 #[derive(Debug)]
 pub(super) struct ReplayFeed {
     channel: ChannelUri,
@@ -60,7 +61,7 @@ pub(super) struct ReplayFeed {
     response: Option<Response>,
     pub(super) id: Option<i64>,
     how_far: Question,
-    /// How far the recording was.
+    /// The recorded position that the archive last reported.
     recorded: i64,
 }
 
@@ -68,7 +69,8 @@ impl ReplayFeed {
     pub(super) fn new(aeron: &Aeron, context: &PersistentContext) -> Result<Self, ArchiveError> {
         let mut channel = ChannelUri::parse(&context.replay_channel)?;
         channel.put(keys::REJOIN, "false")?;
-        // These must be there for the replay to find them; any other is added for the replay's session alone.
+        // With a response channel or an ephemeral port, the subscription must exist before the
+        // replay is requested. Otherwise it is added later, filtered by the replay's session id.
         let comes_first = channel.has_control_mode_response()
             || channel
                 .get(keys::ENDPOINT)
@@ -91,7 +93,7 @@ impl ReplayFeed {
         self.feed.as_mut()?.image.as_mut()
     }
 
-    /// Aeron's code of its state (06 §10).
+    /// Returns Aeron's code for the replay's current state (06 §10).
     pub(super) fn state(&self) -> i64 {
         match (&self.feed, self.correlation_id, self.id) {
             (Some(feed), ..) if !feed.is_added() => super::state::AWAIT_REPLAY_SUBSCRIPTION,
@@ -113,7 +115,8 @@ impl ReplayFeed {
         }
     }
 
-    /// One step towards its image. An error of the archive's may come at any time.
+    /// Advances the replay by one step towards having an image. The archive may report an error at
+    /// any time, even after it has accepted the request.
     pub(super) fn work(
         &mut self,
         session: &mut Session,
@@ -129,7 +132,7 @@ impl ReplayFeed {
         if let Some(response) = self.response.take() {
             let id = *self.id.insert(response.into_result()?);
             if self.feed.is_none() {
-                // The low half is the session id of the stream.
+                // The low 32 bits of the replay session id are the session id of the replay stream.
                 self.channel.set_session_id(id as i32)?;
                 self.feed = Some(Feed::add(
                     &session.aeron,
@@ -175,7 +178,8 @@ impl ReplayFeed {
         }
     }
 
-    /// Whether it is so near the recording's end that the live stream would not have to wait for it.
+    /// Returns whether the replay is within a quarter of a term of the recorded position, so that
+    /// joining would not stall the live stream.
     pub(super) fn has_caught_up(
         &mut self,
         session: &mut Session,

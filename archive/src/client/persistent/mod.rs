@@ -28,7 +28,7 @@ use self::feeds::{Feed, ReplayFeed};
 use super::{ArchiveError, Connect, Session};
 use crate::gauge::Gauge;
 
-/// Aeron's codes, for the state's counter.
+/// The values of the state counter, which are the same as in Aeron.
 mod state {
     pub(super) const AWAIT_ARCHIVE_CONNECTION: i64 = 0;
     pub(super) const AWAIT_LIST_RECORDING_RESPONSE: i64 = 2;
@@ -42,8 +42,10 @@ mod state {
     pub(super) const FAILED: i64 = 17;
 }
 
-/// Gives every message of a recorded stream once and in order: from the live stream while it keeps up, else from a replay. It has
-/// a session of its own with the archive, and connects again when that is lost. Nothing in it waits.
+/// A subscription that delivers every message of a recorded stream exactly once and in order.
+///
+/// It reads the live stream while it keeps up, and a replay otherwise. It has its own control
+/// session with the archive, and reconnects if that session is lost. It never blocks.
 ///
 /// ```no_run
 /// # use taranis_archive::client::{ArchiveContext, PersistentContext, PersistentSubscription, StartFrom};
@@ -70,14 +72,14 @@ pub struct PersistentSubscription {
     listener: Box<dyn FnMut(PersistentEvent) + Send>,
     session: Option<Session>,
     phase: Phase,
-    /// Until when the phase may wait, or rests.
+    /// The time at which the current phase times out, or at which `Resting` ends.
     deadline_ns: i64,
     live: Option<Feed>,
-    /// Behind the last fragment that was taken; `None` until it is known where reading begins.
+    /// The position after the last consumed fragment, or `None` until the start position is known.
     position: Option<i64>,
-    /// How far the live stream was seen to be.
+    /// The highest position observed on the live stream.
     live_position: Option<i64>,
-    /// One for all images: a message may begin in one and end in the next.
+    /// The assembler shared by all images, because a message may begin in one and end in the next.
     assembler: ImageAssembler,
     join_difference: Option<i64>,
     joined: i64,
@@ -96,10 +98,11 @@ enum Phase {
 }
 
 impl PersistentSubscription {
-    /// It begins with its first poll.
+    /// Creates a persistent subscription, which starts connecting on its first poll.
     ///
     /// # Errors
-    /// [`ArchiveError::NotSet`], [`ArchiveError::Channel`] and [`ArchiveError::Unsuitable`].
+    /// [`ArchiveError::NotSet`], [`ArchiveError::Channel`] or [`ArchiveError::Unsuitable`] for a
+    /// missing, malformed or unsuitable channel.
     pub fn new(aeron: &Aeron, mut context: PersistentContext) -> Result<Self, ArchiveError> {
         context.archive = context.archive.concluded()?;
         let PersistentContext {
@@ -157,27 +160,28 @@ impl PersistentSubscription {
         })
     }
 
-    /// Tells the listener what happens, from within polls.
+    /// Sets a listener for the subscription's events. It is called from within the poll methods.
     #[must_use]
     pub fn with_listener(mut self, listener: impl FnMut(PersistentEvent) + Send + 'static) -> Self {
         self.listener = Box::new(listener);
         self
     }
 
-    /// Whether messages come from the live stream.
+    /// Returns whether messages currently come from the live stream.
     pub fn is_live(&self) -> bool {
         matches!(self.phase, Phase::Live)
     }
 
-    /// Whether they come from a replay.
+    /// Returns whether messages currently come from a replay.
     pub fn is_replaying(&self) -> bool {
         matches!(self.state(), state::REPLAY | state::ATTEMPT_SWITCH)
     }
 
-    /// Gives whole messages to the handler, from at most `fragment_limit` fragments; returns how many fragments it took.
+    /// Reads at most `fragment_limit` fragments and passes reassembled messages to the handler.
+    /// Returns the number of fragments read.
     ///
     /// # Errors
-    /// [`PersistentError`], with every poll from then on.
+    /// [`PersistentError`] after a permanent failure. Every later poll returns the same error.
     pub fn poll(
         &mut self,
         now: Now,
@@ -190,10 +194,11 @@ impl PersistentSubscription {
         })
     }
 
-    /// As [`Self::poll`]; the handler says how to go on.
+    /// Like [`Self::poll`], but the handler returns an `Action` that controls how polling
+    /// continues.
     ///
     /// # Errors
-    /// As [`Self::poll`].
+    /// Fails like [`Self::poll`].
     pub fn controlled_poll(
         &mut self,
         now: Now,
@@ -206,7 +211,7 @@ impl PersistentSubscription {
         let (image, limit) = match &mut self.phase {
             Phase::Failed(error) => return Err(error.clone()),
             Phase::Live => (live, None),
-            // Not past a live image that waits ahead.
+            // Do not replay past the position of a live image that is ahead.
             Phase::Replaying(replay) => (
                 replay.image(),
                 live.map(|live| live.position())
@@ -215,7 +220,8 @@ impl PersistentSubscription {
             _ => return Ok(0),
         };
         let Some(image) = image else { return Ok(0) };
-        // The image's own position stands still from the moment it is closed, which may be in the middle of this poll.
+        // Track the position here, because the image's own position freezes when the image is
+        // closed, which may happen during this poll.
         let mut taken_to = None;
         let taken = image.bounded_controlled_poll_fragments(
             limit.unwrap_or(i64::MAX),
@@ -230,7 +236,7 @@ impl PersistentSubscription {
                 action
             },
         );
-        // An open one has passed padding, too.
+        // The position of an open image also includes any padding that was skipped.
         let passed = Some(image.position()).filter(|_| !image.is_closed());
         self.position = self.position.max(taken_to).max(passed);
         Ok(taken)

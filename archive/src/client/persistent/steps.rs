@@ -14,7 +14,7 @@ use crate::{
     error::ErrorCode,
 };
 
-/// Between a setback and the next try.
+/// The delay between a recoverable error and the next attempt.
 const REST_NS: i64 = 100_000_000;
 
 impl PersistentSubscription {
@@ -28,7 +28,7 @@ impl PersistentSubscription {
         (self.listener)(PersistentEvent::Setback(error));
     }
 
-    /// `None` for what may go better next time.
+    /// Converts an error to a permanent failure, or returns `None` if a retry may succeed.
     fn failure_of(&self, error: &ArchiveError) -> Option<PersistentError> {
         let has_begun = matches!(&self.phase, Phase::Replaying(replay) if replay.id.is_some());
         match error {
@@ -42,7 +42,8 @@ impl PersistentSubscription {
                     self.context.recording_id,
                 )),
                 Some(ErrorCode::MaxReplays) => None,
-                // The recorder may be behind what was read live. If it never gets there, the next descriptor says so.
+                // The recording may lag behind the position that was read live. If it stops short
+                // of that position, the next descriptor will reveal it.
                 Some(ErrorCode::InvalidPosition) if self.joined > 0 => None,
                 Some(ErrorCode::InvalidPosition) => {
                     Some(PersistentError::InvalidPosition(message.clone()))
@@ -74,7 +75,8 @@ impl PersistentSubscription {
         Ok(())
     }
 
-    /// Leaves the phase that it is in. A replay that can't be stopped ends when nobody listens.
+    /// Switches to `phase`, and stops any running replay. If the stop request cannot be sent, the
+    /// replay ends once it has no subscriber.
     fn enter(&mut self, phase: Phase) {
         if let Phase::Replaying(replay) = std::mem::replace(&mut self.phase, phase)
             && let (Some(id), Some(session)) = (replay.id, &mut self.session)
@@ -159,7 +161,8 @@ impl PersistentSubscription {
         Ok(())
     }
 
-    /// Settles where reading begins; whether the recording has something from there on, or will.
+    /// Determines the start position, and returns whether the recording has, or will have, data
+    /// from there on.
     fn needs_replay(&mut self, recording: &Recording) -> Result<bool, PersistentError> {
         let (live, recorded) = (self.context.live_stream_id, recording.stream_id);
         if live != recorded {
@@ -218,7 +221,8 @@ impl PersistentSubscription {
         Ok(())
     }
 
-    /// Passes over what the live image has that was replayed; whether it goes on at that very position.
+    /// Skips the part of the live image that was already replayed. Returns whether the live image
+    /// is then exactly at `position`.
     fn meets_live(&mut self, position: i64) -> bool {
         let Some(image) = self
             .live
@@ -245,7 +249,8 @@ impl PersistentSubscription {
         Ok(())
     }
 
-    /// The position of the live image, once there is one. That it is late is said once, and it is waited for all the same.
+    /// Returns the position of the live image, once there is one. A timeout is reported to the
+    /// listener once, and the wait continues.
     fn live_at(&mut self, now: Now) -> Result<Option<i64>, ArchiveError> {
         let Some(live) = &mut self.live else {
             return Ok(None);
@@ -296,7 +301,8 @@ impl PersistentSubscription {
         }
     }
 
-    /// An archive ends a session whose pings are not read. One that is lost is missed when it is needed.
+    /// Polls the control session, because an archive closes a session whose pings are not read. A
+    /// lost session is only reconnected when it is next needed.
     fn keep_session(&mut self) {
         self.session
             .take_if(|session| session.poll(|_| {}).is_err());
