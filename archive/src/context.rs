@@ -63,7 +63,7 @@ settings! {
         /// What to do at startup with a recording's last frame if it may be torn and nothing proves
         /// that it is intact.
         pub torn_tail: TornTail = "refuse", env "TARANIS_ARCHIVE_TORN_TAIL",
-            allowed "refuse (do not start, as Aeron's archive) or cut (off that frame)";
+            allowed "refuse (do not start, like Aeron's archive) or cut (discard the frame)";
     }
 }
 

@@ -61,7 +61,7 @@ impl Gauge {
         self.pending = None;
         match answer {
             Ok(counter) => self.counter = Some(counter),
-            Err(error) => tracing::info!("a counter is not shown: {error}"),
+            Err(error) => tracing::info!("could not add a monitoring counter: {error}"),
         }
     }
 }

@@ -67,7 +67,9 @@ enum Cause {
     Mark(#[from] MarkFileError),
     #[error(transparent)]
     Region(#[from] OutOfRegion),
-    #[error("headerLength={length}: channels and directory must leave it at most {max}")]
+    #[error(
+        "headerLength={length}: the channels and the driver directory are too long; the maximum is {max}"
+    )]
     TooLong { length: usize, max: usize },
 }
 
@@ -124,7 +126,9 @@ impl ArchiveMark {
             return Err(Cause::TooLong { length, max });
         }
         file.region().write(layout::VARIABLE_DATA_OFFSET, texts)?;
-        let log = file.error_log().expect("a file without one is made anew");
+        let log = file
+            .error_log()
+            .expect("a mark file without an error log is recreated");
         Ok(Self {
             file,
             errors: DistinctErrorLog::new(log)?,
@@ -258,7 +262,7 @@ fn take_over(
         let (prefix, now_ms) = (path.with_file_name("archive"), activation.owner.start_ms);
         if let Err((path, error)) = save_errors(&prefix, &errors, disk, now_ms) {
             tracing::warn!(
-                "{}: the errors of the archive before are not kept: {error}",
+                "{}: could not save the previous archive's error log: {error}",
                 path.display()
             );
         }

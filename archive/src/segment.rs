@@ -53,7 +53,7 @@ pub enum BadGeometry {
     Term(#[from] BadTermLength),
     /// The segment file length is invalid.
     #[error(
-        "segment file length {segment_length}: with terms of {term_length} a segment file length is a power of two from {} to {SEGMENT_LENGTH_MAX}",
+        "segment file length {segment_length}: with term length {term_length} it must be a power of two from {} to {SEGMENT_LENGTH_MAX}",
         (*term_length).max(SEGMENT_LENGTH_MIN.cast_signed())
     )]
     Segment {
@@ -159,7 +159,7 @@ pub struct SegmentName {
 
 /// A file name that looks like a segment file's but is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{name}: the name of a segment file is <recording id>-<position from 0 on>.rec")]
+#[error("{name}: a segment file must be named <recording id>-<non-negative position>.rec")]
 pub struct BadSegmentName {
     /// The file name.
     pub name: String,
@@ -366,7 +366,7 @@ mod tests {
         let bad = SegmentFiles::among(&[entry("x-1.rec", 0)]).unwrap_err();
         assert_eq!(
             bad.to_string(),
-            "x-1.rec: the name of a segment file is <recording id>-<position from 0 on>.rec"
+            "x-1.rec: a segment file must be named <recording id>-<non-negative position>.rec"
         );
     }
 

@@ -20,7 +20,7 @@ use crate::io_failure::{NO_SPACE, TOO_MANY_FILES, UNEXPECTED, failure_of, is_ful
 
 /// The ordered writes that bring the catalog file up to date with the in-memory catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[must_use = "the catalog in memory has changed, its file has not"]
+#[must_use = "the in-memory catalog has changed, so these writes must be applied to its file"]
 pub struct Changes {
     steps: Vec<Step>,
 }
@@ -272,7 +272,7 @@ impl CatalogFile {
     /// Panics if the changes need a new file that was not reserved with [`Self::has_room`].
     pub fn stage(&mut self, changes: Changes) -> Mark {
         if changes.has_rewrite() {
-            let (file, _) = self.spare.take().expect("a new file is asked for before");
+            let (file, _) = self.spare.take().expect("has_room reserved a new file");
             self.rewritten = Some(file);
         }
         self.staged.0 += changes.steps.len() as u64;
@@ -372,7 +372,10 @@ impl CatalogFile {
                 State::Writing(writing.staged(files))
             }
             Some(Step::Rewrite { image }) => {
-                let file = self.rewritten.take().expect("it was staged with its file");
+                let file = self
+                    .rewritten
+                    .take()
+                    .expect("a queued rewrite has its file");
                 // Sync first, because a rename may survive a power failure that loses earlier
                 // writes.
                 let durability = Durability::OnDisk;

@@ -32,8 +32,8 @@ use crate::codecs::{
 
 /// The name of the catalog file in the archive directory.
 pub const FILE_NAME: &str = "archive.catalog";
-/// The format version of the catalog and the mark file, 3.1.0, encoded as `major << 16 | minor << 8
-/// | patch`.
+/// The format version of the catalog and the mark file, 3.1.0, encoded as
+/// `major << 16 | minor << 8 | patch`.
 pub const VERSION: i32 = 0x03_01_00;
 /// The major version, which a file must match.
 pub const VERSION_MAJOR: i32 = VERSION >> 16;
@@ -90,7 +90,7 @@ pub enum BadCatalog {
         version: i32,
     },
     /// The entry alignment in the header is invalid.
-    #[error("alignment={alignment} at offset 16: a power of two from 8 to 4096")]
+    #[error("alignment={alignment} at offset 16: must be a power of two from 8 to 4096")]
     Alignment {
         /// The alignment found in the header.
         alignment: i32,
@@ -104,7 +104,7 @@ pub enum BadCatalog {
         actual: i64,
     },
     /// An entry extends beyond the end of the file.
-    #[error("entry at offset {at}: length={length}, but the file has {left} bytes from there on")]
+    #[error("entry at offset {at}: length={length}, but only {left} bytes remain in the file")]
     EntryTooLong {
         /// The file offset of the entry.
         at: u64,
@@ -123,7 +123,7 @@ pub enum BadCatalog {
     },
     /// The recording ids are not in ascending order.
     #[error(
-        "entry at offset {at}: recordingId={id}, but ids ascend, and the one before is {before}"
+        "entry at offset {at}: recordingId={id}, but it must be greater than the previous id {before}"
     )]
     Order {
         /// The file offset of the entry.

@@ -61,7 +61,7 @@ impl Recording {
         let start = descriptor.start_position;
         if start < 0 || !shape.is_frame_position(start) {
             return Err(format!(
-                "startPosition={start}: a position is a multiple of {FRAME_ALIGNMENT} from 0 on"
+                "startPosition={start}: must be a non-negative multiple of {FRAME_ALIGNMENT}"
             ));
         }
         let stop = match descriptor.stop_position {
@@ -75,7 +75,7 @@ impl Recording {
             && (position < start || !shape.is_frame_position(position))
         {
             return Err(format!(
-                "stopPosition={position}: a multiple of {FRAME_ALIGNMENT} from startPosition={start} on, or {NULL}"
+                "stopPosition={position}: must be {NULL}, or a multiple of {FRAME_ALIGNMENT} that is at least startPosition={start}"
             ));
         }
         Ok(Self {

@@ -190,7 +190,7 @@ pub(crate) fn id_of(name: &str) -> Option<i64> {
 fn lacking(recording: &Recording, end: i64) -> Repair {
     let id = recording.id;
     tracing::warn!(
-        "recording {id} lacks bytes from {end} on, which never came to the disk: it ends there now"
+        "recording {id} lost data from position {end} that never reached the disk; it now ends there"
     );
     Repair {
         recording_id: id,
@@ -307,7 +307,7 @@ fn must_be_borne_out(
         Ok(true) => Ok(Verdict::Exactly { stop }),
         Ok(false) => {
             tracing::warn!(
-                "recording {recording_id}: {} has no frame that ends where its recorder had written to, {stop}",
+                "recording {recording_id}: {} has no frame that ends at the saved recorded position {stop}",
                 path.display()
             );
             Ok(Verdict::Walk { from })
@@ -344,7 +344,7 @@ pub(crate) fn mend_files(
         match disk.create(&path, &[], length.into()) {
             // An extension of the recording will create the file, once there is space again.
             Err(error) if is_full(error.kind()) => {
-                tracing::warn!("{} is not made: {error}", path.display());
+                tracing::warn!("could not create {}: {error}", path.display());
             }
             made => made?,
         }

@@ -58,7 +58,7 @@ impl ArchiveContext {
             ("", _) => {
                 return not_set(
                     "control_channel",
-                    "the archive's channel, as aeron:udp?endpoint=HOST:8010",
+                    "the archive's channel, such as aeron:udp?endpoint=HOST:8010",
                 );
             }
             (control, "") if control.starts_with(IPC) => {
@@ -67,7 +67,7 @@ impl ArchiveContext {
             (_, "") => {
                 return not_set(
                     "control_response_channel",
-                    "a channel to this machine, as aeron:udp?endpoint=HOST:0",
+                    "a channel to this host, such as aeron:udp?endpoint=HOST:0",
                 );
             }
             _ => {}

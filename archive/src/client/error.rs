@@ -14,7 +14,7 @@ pub enum ArchiveError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A required setting is empty.
-    #[error("{key} is not set; allowed is {allowed}")]
+    #[error("{key} is not set; expected {allowed}")]
     NotSet {
         /// The name of the setting in `ArchiveContext`.
         key: &'static str,
@@ -35,7 +35,9 @@ pub enum ArchiveError {
         message: String,
     },
     /// The archive sent an authentication challenge, and this client cannot answer it.
-    #[error("the archive asks who this is; allowed is a client with credentials")]
+    #[error(
+        "the archive sent an authentication challenge, but this client has no credentials supplier"
+    )]
     Challenged,
     /// A request could not be sent.
     #[error("failed to send {what}: {cause}")]
@@ -54,7 +56,7 @@ pub enum ArchiveError {
         timeout_ms: i64,
     },
     /// A channel is not suitable for its purpose.
-    #[error("channel {channel} is refused; allowed is {allowed}")]
+    #[error("invalid channel {channel}; expected {allowed}")]
     Unsuitable {
         /// The rejected channel.
         channel: String,
@@ -75,7 +77,7 @@ pub enum ArchiveError {
     Malformed(#[from] Malformed),
     /// A request exceeds the maximum message length of the control stream.
     #[error(
-        "{what} of {length} bytes is longer than the control stream's longest message, {limit}"
+        "{what} of {length} bytes exceeds the control stream's maximum message length of {limit}"
     )]
     TooLong {
         /// The name of the request.

@@ -88,7 +88,7 @@ macro_rules! ask {
 /// # Errors
 /// Every method can return [`ArchiveError::TooLong`], or [`ArchiveError::Send`] if the control
 /// stream does not accept the request. The latter is temporary unless the archive has disconnected.
-#[expect(clippy::missing_errors_doc, reason = "the same for all, said above")]
+#[expect(clippy::missing_errors_doc, reason = "the impl block documents them")]
 impl Session {
     /// Starts recording a stream. With `auto_stop`, recording stops when the first image ends. The
     /// response carries the subscription id.

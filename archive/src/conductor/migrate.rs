@@ -154,7 +154,7 @@ impl Core {
                 self.refuse(migration.asked, &refusal);
                 if migration.standing == Standing::Noted {
                     self.report_error(&format!(
-                        "a migration is left to the next start: {}",
+                        "segment migration failed; the next startup will complete it: {}",
                         refusal.words
                     ));
                     migration.standing = Standing::Stuck;
@@ -213,7 +213,10 @@ impl Core {
         outcome: Outcome,
         cycle: &mut Cycle<'_>,
     ) -> Result<(), Refusal> {
-        let step = migration.steps.pop_front().expect("an outcome is a step's");
+        let step = migration
+            .steps
+            .pop_front()
+            .expect("every outcome belongs to a step");
         if let Step::Sync(file) = step {
             cycle.files.release(file);
         }

@@ -42,7 +42,7 @@ settings! {
     pub struct ArchiveSettings {
         /// The UDP channel on which the archive receives control requests from remote clients.
         pub control_channel: String = "", env "AERON_ARCHIVE_CONTROL_CHANNEL",
-            allowed "a UDP channel with an endpoint, as aeron:udp?endpoint=localhost:8010"
+            allowed "a UDP channel with an endpoint, such as aeron:udp?endpoint=localhost:8010"
             if |channel: &String| channel.is_empty() || is_udp_with_endpoint(channel);
         /// Whether the archive listens on `control_channel`. If not, it only accepts requests on
         /// the local control channel.
@@ -153,7 +153,7 @@ pub enum SetupError {
     Repair(#[from] RepairError),
     /// Recording events are enabled, but no channel is configured for them.
     #[error(
-        "recording_events_enabled=true needs a recording_events_channel, as aeron:udp?control-mode=dynamic|control=localhost:8030"
+        "recording_events_enabled=true needs a recording_events_channel, such as aeron:udp?control-mode=dynamic|control=localhost:8030"
     )]
     NoEventsChannel,
     /// The progress file, in which recorders save positions for recovery, could not be used.
@@ -273,7 +273,7 @@ fn recover(
     let mut repaired = Vec::new();
     for repair in repair(disk, &directory, &mut catalog, &evidence, rules)? {
         tracing::info!(
-            "recording {} was cut off; it stops at {}",
+            "recovered interrupted recording {} with stop position {}",
             repair.recording_id,
             repair.stop
         );

@@ -148,7 +148,7 @@ impl Starting {
             Step::Failed => {
                 return Err(StartFailed::Step {
                     what: "archive",
-                    problem: "starting failed before".to_owned(),
+                    problem: "startup has already failed".to_owned(),
                 });
             }
         };

@@ -380,7 +380,7 @@ impl ControlSession {
         }
         if self.queue.len() > QUEUE_MAX {
             return Err(end(format!(
-                "more than {QUEUE_MAX} responses wait for the client"
+                "more than {QUEUE_MAX} responses are queued for the client"
             )));
         }
         // A client that accepts any message is alive, however many are still queued. If the queue

@@ -328,7 +328,10 @@ impl ReplaySession {
         if let Some(checksums) = &mut self.checksums {
             checksums.expect_in(&rest);
         }
-        let header = self.header.span(0, HEADER).expect("it is as long as one");
+        let header = self
+            .header
+            .span(0, HEADER)
+            .expect("the buffer holds a header");
         let mut read = |span: Span, at| files.read(file, span, at).ok();
         let reads = Reads {
             header: read(header, at),
@@ -415,7 +418,7 @@ impl ReplaySession {
         let mut first = FirstHeader::default();
         self.header
             .read(0, &mut first)
-            .expect("it is as long as one");
+            .expect("the buffer holds a header");
         let left = self.settings.end.saturating_sub(self.position);
         self.check(&first, length, left)?;
         let loaded = self.publication.publish(&first, length, left);

@@ -7,7 +7,7 @@
 //!        ▼                           │
 //!   recording subscription     ReplicationSession ── Replicating ──► conductor: catalog,
 //!        │                           ▲                               extension, signals
-//!        └──► recorder ── Seen ──────┘
+//!        └──► recorder ── state ─────┘
 //! ```
 //!
 //! A [`ReplicationSession`] asks the source archive for the recording's descriptor and for a

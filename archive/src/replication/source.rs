@@ -109,7 +109,7 @@ impl Source {
         match (described, refused) {
             (Some(Ok(recording)), _) => Ok(Described::Recording(recording)),
             (Some(Err(problem)), _) => Err(Failure::error(format!(
-                "the source's recording can't be one: {problem}"
+                "the source recording has an invalid descriptor: {problem}"
             ))),
             (None, Some(response)) if response.code == ControlResponseCode::RecordingUnknown => {
                 Ok(Described::Unknown)

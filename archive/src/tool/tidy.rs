@@ -31,8 +31,7 @@ impl ArchiveTool<'_> {
     /// [`ToolError::File`].
     pub fn compact(&mut self) -> Result<Tidied, ToolError> {
         if let Some(&id) = self.damaged.first() {
-            let problem =
-                "is valid and describes no recording: verify it, or mark it invalid".to_owned();
+            let problem = "has an invalid descriptor: verify it, or mark it invalid".to_owned();
             return Err(ToolError::Damaged { id, problem });
         }
         let entries: Vec<i64> = self

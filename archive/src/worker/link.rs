@@ -49,7 +49,7 @@ struct Queues<S> {
 /// An error which means that a worker will never return some sessions. The next startup recovers
 /// their recordings as it does after a crash.
 #[derive(Debug, thiserror::Error)]
-#[error("{role} has failed or is held up, with {sessions} unfinished sessions")]
+#[error("{role} has failed or stalled, with {sessions} unfinished sessions")]
 pub(crate) struct Lost {
     role: &'static str,
     sessions: usize,

@@ -52,7 +52,7 @@ pub enum PersistentError {
     #[error("unknown recording id: {0}")]
     RecordingNotFound(i64),
     /// The recording has a different stream id than the live stream.
-    #[error("live stream id {live} is refused; the recording is of stream {recorded}")]
+    #[error("live stream id {live} does not match the recording's stream id {recorded}")]
     StreamIdMismatch {
         /// The configured live stream id.
         live: i32,

@@ -4,7 +4,7 @@
 //! ```text
 //!   Connecting ──► Describing ──► Replaying ── both images at one position ──► Live
 //!       ▲            ▲    └─────► AwaitingLive ── nothing was missed ────────►  │
-//!    Resting         └───────────────────── an image is lost ◄──────────────────┘
+//!   BackingOff       └───────────────────── an image is lost ◄──────────────────┘
 //! ```
 //!
 //! `Resting` is the delay before a retry. This file polls for messages, and `steps.rs` implements
@@ -119,7 +119,7 @@ impl PersistentSubscription {
         {
             return Err(ArchiveError::Unsuitable {
                 channel: replay_channel.clone(),
-                allowed: "a response channel of the control channel's media",
+                allowed: "a response channel with the same media as the control channel",
             });
         }
         let streams =

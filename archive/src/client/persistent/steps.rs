@@ -185,7 +185,7 @@ impl PersistentSubscription {
         let words = if position < start {
             format!("position {position} is before the start of recording {id}, {start}")
         } else if (0..needed).contains(&stop) && position >= stop {
-            format!("position {needed} is behind the stop of recording {id}, {stop}")
+            format!("position {needed} is after the stop of recording {id}, {stop}")
         } else {
             return Ok(position != stop);
         };
@@ -277,7 +277,7 @@ impl PersistentSubscription {
             Ordering::Greater => self.begin_again(now),
             Ordering::Less => {
                 let words = format!(
-                    "the live stream is at {live}, before position {position} that was read"
+                    "the live stream is at {live}, but position {position} has already been read"
                 );
                 self.disconnect(Phase::Failed(PersistentError::Other(words)));
             }
