@@ -289,7 +289,7 @@ fn damaged_files_are_refused() {
     let beyond = changed(32, &4000_i32.to_le_bytes()).unwrap_err();
     assert_eq!(
         beyond,
-        "entry at offset 32: length=4000, but the file has 2016 bytes from there on"
+        "entry at offset 32: length=4000, but only 2016 bytes remain in the file"
     );
     let term = changed(32 + 32 + 64, &1000_i32.to_le_bytes()).unwrap_err();
     assert!(

@@ -72,7 +72,7 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
         let refused = catalog::open(&mut disk, directory, 1 << 16, None).unwrap_err();
         let refused = refused.to_string();
         assert!(
-            refused.starts_with("/archive/archive.catalog: the catalog is gone")
+            refused.starts_with("/archive/archive.catalog: the catalog is missing or blank")
                 && refused.contains("5-0.rec"),
             "{refused}"
         );

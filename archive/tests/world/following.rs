@@ -144,7 +144,7 @@ fn a_merge_says_why_it_cannot_be() {
     let refused = merge(&mut world, &stream, "aeron:ipc").unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "channel aeron:ipc is refused; allowed is a UDP channel"
+        "invalid channel aeron:ipc; expected a UDP channel"
     );
     let mut session = world.connect(CONTROL);
     let silent = merge(&mut world, &stream, "aeron:udp?endpoint=10.0.0.1:9002");
@@ -282,13 +282,13 @@ fn a_persistent_reader_fails_rather_than_leave_a_gap() {
             0,
             STREAM,
             4096,
-            invalid("position 4096 is behind the stop of recording 0, 2048"),
+            invalid("position 4096 is after the stop of recording 0, 2048"),
         ),
         (
             0,
             STREAM,
             0,
-            invalid("position 3072 is behind the stop of recording 0, 2048"),
+            invalid("position 3072 is after the stop of recording 0, 2048"),
         ),
     ] {
         let context = PersistentContext {

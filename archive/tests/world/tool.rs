@@ -132,7 +132,7 @@ fn verifying_finds_damage_and_the_archive_starts_without_what_is_damaged() {
     assert_eq!(
         world.verified(false, None),
         [
-            "startPosition=1: a position is a multiple of 32 from 0 on",
+            "startPosition=1: must be a non-negative multiple of 32",
             "Sound",
             "2-0.rec is missing"
         ]

@@ -419,7 +419,7 @@ public class MeasuringPeer
         {
             if (buffer.getLong(offset, ByteOrder.LITTLE_ENDIAN) != next)
             {
-                throw new IllegalStateException("something else came before message " + next);
+                throw new IllegalStateException("another message arrived before message " + next);
             }
             next++;
             bytes += length;

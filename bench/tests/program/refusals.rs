@@ -29,7 +29,7 @@ fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
     );
     refused(
         &["rtt", "--cores", "0,9999"],
-        "--cores: core 9999 can't be had; this process may run on cores",
+        "--cores: core 9999 is not available; this process may run on cores",
     );
 }
 

@@ -124,11 +124,11 @@ fn what_could_not_work_is_refused_at_the_start() {
         ),
         (
             "--set=driver.incoming_interceptors=lose",
-            "`lose` is refused",
+            "`lose` is invalid",
         ),
         (
             "--set=driver.incoming_interceptors=loss --set=driver.loss_args=rate=2",
-            "`rate=2` is refused; allowed is 0 to 1",
+            "`rate=2` is invalid; expected 0 to 1",
         ),
     ] {
         let mut all = vec!["driver", "--dir", dir.to_str().unwrap()];

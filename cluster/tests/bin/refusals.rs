@@ -50,7 +50,7 @@ fn a_bad_setting_is_named_by_the_spelling_it_had() {
     let arguments = ["driver", "--dir", directory.to_str().unwrap()];
     refused(
         &[&arguments[..], &["--set", "process.conductor_core=200"]].concat(),
-        "wants core 200",
+        "requests core 200",
     );
     assert!(!directory.exists());
     let output = taranis(&["driver"])

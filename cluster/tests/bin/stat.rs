@@ -52,7 +52,7 @@ fn it_says_where_it_looked_for_a_driver_in_vain() {
     assert_eq!(shown.status.code(), Some(1));
     assert_eq!(
         text(&shown.stderr),
-        "taranis: /dev/shm/taranis-nobody/cnc.dat: there is no such file; needed is the directory of a driver that has started\n"
+        "taranis: /dev/shm/taranis-nobody/cnc.dat: there is no such file; expected the directory of a driver that has started\n"
     );
 }
 

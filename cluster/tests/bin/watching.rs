@@ -250,7 +250,7 @@ fn a_log_shows_fragments_and_claims_and_passes_over_damage() {
     for length in [0, 7, bytes.len() - 1] {
         fs::write(&copy, &bytes[..length]).unwrap();
         let complaint = text(&output(&["log", &copy]).stderr);
-        assert!(complaint.contains("needed is a log buffer"), "{complaint}");
+        assert!(complaint.contains("expected a log buffer"), "{complaint}");
     }
 }
 

@@ -115,7 +115,7 @@ impl std::fmt::Debug for Asked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Waiting(_) => "Waiting",
-            Self::AtDesk(_) => "AtDesk",
+            Self::AtDesk(_) => "Submitted",
             Self::Known(_) => "Known",
         })
     }
