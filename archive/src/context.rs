@@ -137,7 +137,7 @@ impl Context {
         let mut errors = Vec::new();
         if self.catalog_file_sync_level < self.file_sync_level {
             errors.push(ConfigError::Contradiction(format!(
-                "catalog_file_sync_level={} is refused; allowed is file_sync_level={} or more",
+                "catalog_file_sync_level={} is invalid; expected file_sync_level={} or more",
                 self.catalog_file_sync_level, self.file_sync_level
             )));
         }
@@ -209,7 +209,7 @@ mod tests {
         let text = context.check()[0].to_string();
         assert_eq!(
             text,
-            "catalog_file_sync_level=0 is refused; allowed is file_sync_level=1 or more"
+            "catalog_file_sync_level=0 is invalid; expected file_sync_level=1 or more"
         );
         context.catalog_file_sync_level = 1;
         assert_eq!(context.check(), []);

@@ -192,7 +192,7 @@ impl ModuleContext {
                 ] {
                     if let Some(id) = id.filter(|id| members.get(*id).is_none()) {
                         faults.push(format!(
-                            "{key}=`{id}` is refused; allowed is the id of one of members: {ids}"
+                            "{key}=`{id}` is invalid; expected the id of one of members: {ids}"
                         ));
                     }
                 }
@@ -204,13 +204,13 @@ impl ModuleContext {
         );
         if interval >= timeout {
             faults.push(format!(
-                "leader_heartbeat_interval=`{interval}` is refused; allowed is less than leader_heartbeat_timeout=`{timeout}`"
+                "leader_heartbeat_interval=`{interval}` is invalid; expected less than leader_heartbeat_timeout=`{timeout}`"
             ));
         }
         let canvass = self.startup_canvass_timeout;
         if canvass.0 / timeout.0.max(1) < 2 {
             faults.push(format!(
-                "startup_canvass_timeout=`{canvass}` is refused; allowed is at least twice leader_heartbeat_timeout=`{timeout}`"
+                "startup_canvass_timeout=`{canvass}` is invalid; expected at least twice leader_heartbeat_timeout=`{timeout}`"
             ));
         }
         faults

@@ -189,7 +189,7 @@ impl Starting {
         for channel in [&archive.control_channel, &archive.control_response_channel] {
             if !channel.is_empty() && !channel.starts_with(IPC) {
                 let fault = format!(
-                    "archive control channel=`{channel}` is refused; allowed is an IPC channel"
+                    "archive control channel=`{channel}` is invalid; expected an IPC channel"
                 );
                 return Err(ModuleError::Contradiction(fault));
             }

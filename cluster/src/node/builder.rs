@@ -435,7 +435,7 @@ impl NodeBuilder {
         let has = |role: &str| self.agents.iter().any(|(one, _)| *one == role);
         let fault = if has(service_roles(service_id).1) {
             Some(format!(
-                "service_id=`{service_id}` is refused; allowed is an id that no other service of this process has"
+                "service_id=`{service_id}` is invalid; expected an id that no other service of this process has"
             ))
         } else if has(MODULE_ROLE) {
             settings.cluster.fault_of_service(service_id)

@@ -159,7 +159,7 @@ impl ClusterSettings {
         let is_there = usize::try_from(service_id).is_ok_and(|id| id < count);
         (!is_there).then(|| {
             format!(
-                "service_id=`{service_id}` is refused; allowed is less than service_count=`{count}`"
+                "service_id=`{service_id}` is invalid; expected less than service_count=`{count}`"
             )
         })
     }
@@ -233,10 +233,10 @@ mod tests {
         assert_eq!(
             texts(&settings),
             [
-                "cluster.member_id=`2` is refused; allowed is the id of one of members: 0, 1",
-                "cluster.appointed_leader_id=`3` is refused; allowed is the id of one of members: 0, 1",
-                "cluster.leader_heartbeat_interval=`200ms` is refused; allowed is less than leader_heartbeat_timeout=`200ms`",
-                "cluster.startup_canvass_timeout=`399ms` is refused; allowed is at least twice leader_heartbeat_timeout=`200ms`",
+                "cluster.member_id=`2` is invalid; expected the id of one of members: 0, 1",
+                "cluster.appointed_leader_id=`3` is invalid; expected the id of one of members: 0, 1",
+                "cluster.leader_heartbeat_interval=`200ms` is invalid; expected less than leader_heartbeat_timeout=`200ms`",
+                "cluster.startup_canvass_timeout=`399ms` is invalid; expected at least twice leader_heartbeat_timeout=`200ms`",
             ]
         );
         for (key, value) in [
@@ -260,7 +260,7 @@ mod tests {
         }
         assert_eq!(
             texts(&settings),
-            ["cluster.service_id=`2` is refused; allowed is less than service_count=`1`"]
+            ["cluster.service_id=`2` is invalid; expected less than service_count=`1`"]
         );
         settings.set("service_count", "3").unwrap();
         assert!(texts(&settings).is_empty());

@@ -53,7 +53,7 @@ pub(super) fn check(
         return Ok(());
     }
     Err(ConfigError::Contradiction(format!(
-        "cluster.max_sessions=`{wanted}` is refused; allowed is at most {sessions}, \
+        "cluster.max_sessions=`{wanted}` is invalid; expected at most {sessions}, \
          because {reason}"
     )))
 }
@@ -131,7 +131,7 @@ mod tests {
             assert_eq!(with(allowed), None);
             let text = with(allowed + 1).unwrap();
             let start = format!(
-                "cluster.max_sessions=`{}` is refused; allowed is at most {allowed}, because",
+                "cluster.max_sessions=`{}` is invalid; expected at most {allowed}, because",
                 allowed + 1
             );
             assert!(

@@ -156,7 +156,7 @@ impl NodeSettings {
             let local = &self.archive.server.local_control_channel;
             if !local.is_empty() && !local.starts_with("aeron:ipc") {
                 faults.push(ConfigError::Contradiction(format!(
-                    "archive.local_control_channel=`{local}` is refused; allowed is an IPC channel"
+                    "archive.local_control_channel=`{local}` is invalid; expected an IPC channel"
                 )));
             }
         }
@@ -491,9 +491,9 @@ mod tests {
             complaints(&settings, ProcessRole::Node),
             [
                 "AERON_CLIENT_LIVENESS_TIMEOUT: driver.publication_unblock_timeout must be longer than client_liveness_timeout: 15s is not longer than 20s".to_owned(),
-                format!("{name}:2: archive.catalog_file_sync_level=0 is refused; allowed is file_sync_level=2 or more"),
-                format!("{name}:3: archive.local_control_channel=`aeron:udp?endpoint=a:1` is refused; allowed is an IPC channel"),
-                format!("--set cluster.member_id and {name}:6: cluster.member_id=`9` is refused; allowed is the id of one of members: 0"),
+                format!("{name}:2: archive.catalog_file_sync_level=0 is invalid; expected file_sync_level=2 or more"),
+                format!("{name}:3: archive.local_control_channel=`aeron:udp?endpoint=a:1` is invalid; expected an IPC channel"),
+                format!("--set cluster.member_id and {name}:6: cluster.member_id=`9` is invalid; expected the id of one of members: 0"),
             ]
         );
     }
@@ -515,7 +515,7 @@ mod tests {
         assert_eq!(
             lines[0],
             format!(
-                "{file}:2: driver.mtu_length: `1000` is refused; allowed is a multiple of 32 from 64 to 65504"
+                "{file}:2: driver.mtu_length: `1000` is invalid; expected a multiple of 32 from 64 to 65504"
             )
         );
         assert_eq!(
@@ -528,7 +528,7 @@ mod tests {
         );
         assert_eq!(
             lines[3],
-            "AERON_THREADING_MODE: `ONE` is refused; allowed is DEDICATED, SHARED_NETWORK, SHARED, ONE_CORE or AUTO"
+            "AERON_THREADING_MODE: `ONE` is invalid; expected DEDICATED, SHARED_NETWORK, SHARED, ONE_CORE or AUTO"
         );
         assert_eq!(
             lines[4],
@@ -540,7 +540,7 @@ mod tests {
         );
         assert_eq!(
             lines[6],
-            "--set process.io: `fast` is refused; allowed is auto, io_uring or plain"
+            "--set process.io: `fast` is invalid; expected auto, io_uring or plain"
         );
         assert!(
             Flag::parse("mtu_length")

@@ -34,7 +34,7 @@ fn a_bad_flag_is_named() {
 fn a_bad_setting_is_named_by_the_spelling_it_had() {
     refused(
         &["driver", "--set", "driver.mtu_length=1000"],
-        "--set driver.mtu_length: `1000` is refused; allowed is a multiple of 32 from 64 to 65504",
+        "--set driver.mtu_length: `1000` is invalid; expected a multiple of 32 from 64 to 65504",
     );
     refused(
         &["driver", "--set", "driver.mtu_lenght=1024"],
@@ -60,7 +60,7 @@ fn a_bad_setting_is_named_by_the_spelling_it_had() {
     assert_eq!(output.status.code(), Some(2));
     assert_eq!(
         text(&output.stderr),
-        "taranis: AERON_MTU_LENGTH: `big` is refused; allowed is a multiple of 32 from 64 to 65504; sizes are written as 1408, 64k, 16m or 1g\n"
+        "taranis: AERON_MTU_LENGTH: `big` is invalid; expected a multiple of 32 from 64 to 65504; sizes are written as 1408, 64k, 16m or 1g\n"
     );
 }
 
@@ -109,7 +109,7 @@ fn more_sessions_than_the_driver_can_serve_are_refused_before_a_directory_is_mad
             "--set=cluster.members=0,localhost:0,localhost:0,localhost:0,localhost:0,localhost:0",
             "--set=cluster.max_sessions=100000",
         ],
-        "cluster.max_sessions=`100000` is refused; allowed is at most ",
+        "cluster.max_sessions=`100000` is invalid; expected at most ",
     );
     assert_eq!(fs::read_dir(fresh.path()).unwrap().count(), 0);
 }

@@ -107,7 +107,7 @@ fn a_bit_of_a_bid_that_is_not_sent_is_refused() {
     let complaint = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{complaint}");
     assert!(
-        complaint.contains("--flip: `60` is refused; allowed is 0 to 59"),
+        complaint.contains("--flip: `60` is invalid; expected 0 to 59"),
         "{complaint}"
     );
 }

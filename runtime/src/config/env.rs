@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(apply_env(&mut sample, |_| Some("250ms".to_owned())), []);
         assert_eq!(sample.timeout_ns, Nanos(250_000_000));
         let errors = apply_env(&mut sample, |_| Some("soon".to_owned()));
-        let text = "AERON_TIMEOUT: `soon` is refused; allowed is a duration; durations are written as 100us, 500ms, 10s, 2min or 1h";
+        let text = "AERON_TIMEOUT: `soon` is invalid; expected a duration; durations are written as 100us, 500ms, 10s, 2min or 1h";
         assert_eq!(errors[0].to_string(), text);
         assert_eq!(apply_env(&mut sample, |_| None), []);
     }

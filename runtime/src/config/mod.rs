@@ -23,7 +23,7 @@ pub use toml_file::{Taken, TomlFile};
 #[non_exhaustive]
 pub enum ConfigError {
     /// A setting has an invalid value.
-    #[error("{place}: {value} is refused; allowed is {allowed}")]
+    #[error("{place}: {value} is invalid; expected {allowed}")]
     BadValue {
         /// The file, line and key, or the name of the environment variable.
         place: String,

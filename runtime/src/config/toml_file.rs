@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(
             errors,
             [
-                "a.toml:2: node.length: `long` is refused; allowed is a size; sizes are written as 1408, 64k, 16m or 1g",
+                "a.toml:2: node.length: `long` is invalid; expected a size; sizes are written as 1408, 64k, 16m or 1g",
                 "a.toml:3: node.lenght: there is no such key; did you mean `length`?",
                 "a.toml:5: nodes: there is no such key; did you mean `node`?",
             ]

@@ -109,7 +109,7 @@ fn entry_of(part: &StandbySnapshotEntry<'_>) -> Result<Entry, String> {
     ] {
         if value < least {
             return Err(format!(
-                "{field}={value} is refused; allowed is {least} or more"
+                "{field}={value} is invalid; expected {least} or more"
             ));
         }
     }
@@ -118,7 +118,7 @@ fn entry_of(part: &StandbySnapshotEntry<'_>) -> Result<Entry, String> {
         && endpoint.bytes().all(|byte| byte.is_ascii_graphic());
     if !fits || HostPort::parse(keys::ENDPOINT, endpoint).is_err() {
         return Err(format!(
-            "archiveEndpoint=`{endpoint:.100}` is refused; allowed is host:port"
+            "archiveEndpoint=`{endpoint:.100}` is invalid; expected host:port"
         ));
     }
     Ok(Entry {
