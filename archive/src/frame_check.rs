@@ -120,7 +120,7 @@ fn opened(outcome: Outcome, files: &mut FileOps) -> State {
         Outcome::File(token) => adopt(token, files),
         other => Err(format!("opening a segment: {other:?}")),
     };
-    opened.unwrap_or_else(|words| State::Over(Err(words)))
+    opened.unwrap_or_else(|reason| State::Over(Err(reason)))
 }
 
 fn adopt(token: FileToken, files: &mut FileOps) -> Result<State, String> {

@@ -92,7 +92,7 @@ impl ArchiveMark {
         };
         let home = settings.mark_file_dir.as_deref().unwrap_or(directory);
         let path = home.join(FILE_NAME);
-        must_not_live(disk, names, directory, (owner, previous))?;
+        check_not_running(disk, names, directory, (owner, previous))?;
         let mut activate = || {
             disk.create_directory(home)?;
             // The setting is validated, so the cast cannot truncate.
@@ -144,7 +144,7 @@ impl ArchiveMark {
 
     /// Has the heartbeat thread continue the heartbeat while the archive's thread is stalled. This
     /// only works if heartbeats are relayed through memory.
-    pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
+    pub(crate) fn register_heartbeat(&self, heartbeats: &Heartbeats) {
         if let Some(sign) = self.file.heartbeat_writer() {
             heartbeats.keep(sign);
         }
@@ -194,7 +194,7 @@ pub(crate) fn path_of(disk: &dyn Disk, directory: &Path) -> io::Result<PathBuf> 
 
 /// Fails if the mark file shows a running archive. A previous holder of the directory's lock is
 /// known to have ended, even if its timestamp is recent.
-pub(crate) fn must_not_live(
+pub(crate) fn check_not_running(
     disk: &dyn Disk,
     names: &dyn RegionSource,
     directory: &Path,

@@ -19,9 +19,9 @@ use crate::{error::BenchError, stopwatch::Stopwatch};
 /// The maximum time without progress before the measurement fails.
 const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The number of duty cycles between checks for a stall or a stop request.
-const TURNS_PER_LOOK: u32 = 256;
+const CYCLES_PER_CHECK: u32 = 256;
 /// The interval between calls to `Pair::watch`, long enough not to disturb the measurement.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The message type of a channel that carries nothing and disconnects when both threads have
 /// exited.
@@ -46,15 +46,15 @@ impl Pair<'_> {
         near: impl FnOnce(&mut Waiter) -> Result<N, BenchError> + Send,
         far: impl FnOnce(&mut Waiter) -> Result<F, BenchError> + Send,
     ) -> Result<(N, F), BenchError> {
-        let together = Halt::new();
+        let stop_signal = Halt::new();
         let (alive, ends) = mpsc::channel();
         let (near, far, watched) = thread::scope(|scope| {
             let [near_core, far_core] = match self.cores {
                 Some(cores) => cores.map(Some),
                 None => [None; 2],
             };
-            let near_waiter = self.waiter("near", &together, alive.clone());
-            let far_waiter = self.waiter("far", &together, alive);
+            let near_waiter = self.waiter("near", &stop_signal, alive.clone());
+            let far_waiter = self.waiter("far", &stop_signal, alive);
             let start = |name: &str| thread::Builder::new().name(format!("bench-{name}"));
             let far = start("far").spawn_scoped(scope, move || work(far_core, far_waiter, far));
             let near =
@@ -64,11 +64,11 @@ impl Pair<'_> {
                 (Ok(near), Ok(far)) => (near, far),
                 (Err(cause), _) | (_, Err(cause)) => {
                     // Stop the thread that did start, if any.
-                    together.request("bench", "a thread did not start");
+                    stop_signal.request("bench", "a thread did not start");
                     return Err(refused(cause));
                 }
             };
-            let watched = self.watch_until(&ends, &together);
+            let watched = self.watch_until(&ends, &stop_signal);
             Ok((near.join(), far.join(), watched))
         })?;
         watched?;
@@ -86,27 +86,27 @@ impl Pair<'_> {
     }
 
     /// Runs the health check until both threads have exited, and stops them if it fails.
-    fn watch_until(&self, ends: &Receiver<Alive>, together: &Halt) -> Result<(), BenchError> {
+    fn watch_until(&self, ends: &Receiver<Alive>, stop_signal: &Halt) -> Result<(), BenchError> {
         let mut watched = Ok(());
-        while ends.recv_timeout(LOOK_AGAIN) == Err(RecvTimeoutError::Timeout) {
+        while ends.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             if watched.is_ok() {
                 watched = (self.watch)();
             }
             if watched.is_err() {
-                together.request("bench", "the health check failed");
+                stop_signal.request("bench", "the health check failed");
             }
         }
         watched
     }
 
-    fn waiter(&self, side: &'static str, together: &Halt, alive: Sender<Alive>) -> Waiter {
+    fn waiter(&self, side: &'static str, stop_signal: &Halt, alive: Sender<Alive>) -> Waiter {
         Waiter {
             side,
             idle: self.idle,
             clock: self.clock,
-            together: together.clone(),
+            stop_signal: stop_signal.clone(),
             _alive: alive,
-            turns: 0,
+            cycles: 0,
             still_since_ns: None,
         }
     }
@@ -122,7 +122,7 @@ fn work<T>(
         .map_err(BenchError::from)
         .and_then(|()| work(&mut waiter));
     if done.is_err() {
-        waiter.together.request(waiter.side, "failed");
+        waiter.stop_signal.request(waiter.side, "failed");
     }
     done
 }
@@ -133,16 +133,16 @@ pub(crate) struct Waiter {
     idle: IdleStrategy,
     pub(crate) clock: Stopwatch,
     /// The stop signal that both threads share.
-    together: Halt,
+    stop_signal: Halt,
     _alive: Sender<Alive>,
-    turns: u32,
+    cycles: u32,
     still_since_ns: Option<u64>,
 }
 
 impl Waiter {
     /// Records progress without ending a duty cycle.
     #[inline]
-    pub(crate) fn moved(&mut self) {
+    pub(crate) fn record_progress(&mut self) {
         self.still_since_ns = None;
         // Reporting any work resets the idle strategy.
         self.idle.idle(1);
@@ -157,10 +157,10 @@ impl Waiter {
         if work > 0 {
             self.still_since_ns = None;
         }
-        self.turns += 1;
-        if self.turns >= TURNS_PER_LOOK {
-            self.turns = 0;
-            self.look()?;
+        self.cycles += 1;
+        if self.cycles >= CYCLES_PER_CHECK {
+            self.cycles = 0;
+            self.check_progress()?;
         }
         match self.idle.idle(work) {
             Pause::None => {}
@@ -172,8 +172,8 @@ impl Waiter {
     }
 
     #[cold]
-    fn look(&mut self) -> Result<(), BenchError> {
-        if self.together.is_requested() {
+    fn check_progress(&mut self) -> Result<(), BenchError> {
+        if self.stop_signal.is_requested() {
             return Err(BenchError::GivenUp);
         }
         let now = self.clock.ns();

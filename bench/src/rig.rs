@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The default outbound stream id.
-const THERE: i32 = 1001;
+const DEFAULT_STREAM_ID: i32 = 1001;
 /// The term length. It is over eight times the longest message, yet small enough to warm up
 /// quickly.
 pub(crate) const TERM_LENGTH: usize = 4 << 20;
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The timeout for streams to connect.
 const TIMEOUT_NS: u64 = 20_000_000_000;
 /// The client conductor's idle sleep. It can be long, because the conductor only keeps streams
@@ -37,7 +37,7 @@ pub(crate) struct Rig {
     // Field order matters: the client must close while its driver is still running.
     client: Client,
     own: Option<Running>,
-    _place: Option<Place>,
+    _place: Option<ScratchDir>,
     channel: String,
     /// The outbound stream id. Replies use `stream_id + 1`.
     stream_id: i32,
@@ -51,7 +51,7 @@ impl Rig {
         let (own, place, dir) = match &settings.driver {
             Some(dir) => (None, None, dir.clone()),
             None => {
-                let place = Place::make()?;
+                let place = ScratchDir::make()?;
                 let node = driver(settings.channel, settings.idle()?, &place.0);
                 let mut parts = NodeBuilder::without_signals();
                 parts.add_driver(&node)?;
@@ -70,7 +70,7 @@ impl Rig {
             own,
             _place: place,
             channel,
-            stream_id: THERE,
+            stream_id: DEFAULT_STREAM_ID,
             clock,
             signals: settings.signals.clone(),
         })
@@ -157,7 +157,7 @@ impl Rig {
                     seconds: TIMEOUT_NS / 1_000_000_000,
                 });
             }
-            thread::park_timeout(LOOK_AGAIN);
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 }
@@ -194,9 +194,9 @@ fn driver(channel: Channel, idle: IdleStrategy, dir: &Path) -> NodeSettings {
 }
 
 /// A temporary directory, by default in shared memory if available. It is removed when dropped.
-pub(crate) struct Place(PathBuf);
+pub(crate) struct ScratchDir(PathBuf);
 
-impl Place {
+impl ScratchDir {
     pub(crate) fn make() -> Result<Self, BenchError> {
         let shm = Path::new("/dev/shm");
         if shm.is_dir() {
@@ -226,14 +226,14 @@ impl Place {
     }
 }
 
-impl Place {
+impl ScratchDir {
     /// Returns the path of `name` in this directory.
     pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 }
 
-impl Drop for Place {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // Ignore errors, because the directory may already have been removed.
         let _ = fs::remove_dir_all(&self.0);

@@ -7,7 +7,7 @@ use crate::{
     error::BenchError,
     measured::{Allocated, Trips},
     pair::{Pair, Waiter},
-    wire::{Message, Order, Wire},
+    wire::{Message, SequenceChecker, Wire},
 };
 
 /// The number, size and rate of the messages in a measurement.
@@ -83,7 +83,7 @@ fn echo(far: &mut impl Wire, count: u64, waiter: &mut Waiter) -> Result<(), Benc
 struct Pinger {
     plan: Plan,
     message: Message,
-    order: Order,
+    order: SequenceChecker,
     sent: u64,
 }
 
@@ -92,7 +92,7 @@ impl Pinger {
         Self {
             plan,
             message: Message::of(plan.size),
-            order: Order::new(plan.size),
+            order: SequenceChecker::new(plan.size),
             sent: 0,
         }
     }
@@ -152,7 +152,7 @@ mod tests {
     use taranis_runtime::idle::IdleStrategy;
 
     /// A transport that echoes immediately, but rejects sends for 50 ms after the first messages.
-    struct Shutting {
+    struct StallingWire {
         clock: Stopwatch,
         /// The time at which sends are accepted again, once the stall has begun.
         opens_ns: Option<u64>,
@@ -161,7 +161,7 @@ mod tests {
         sent: usize,
     }
 
-    impl Wire for Shutting {
+    impl Wire for StallingWire {
         fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
             let now_ns = self.clock.ns();
             if self.sent == self.shut_after
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn messages_behind_a_slow_one_are_slow_too() {
         let clock = Stopwatch::new();
-        let wire = Shutting {
+        let wire = StallingWire {
             clock,
             opens_ns: None,
             held: Vec::new(),

@@ -20,12 +20,12 @@ const FLOOR_TRIPS_MAX: u64 = 100_000;
 /// The maximum number of datagrams in a throughput baseline, which take about half a second.
 const FLOOR_DATAGRAMS_MAX: u64 = 100_000;
 
-/// Runs the benchmark that `settings` describes, and reports progress through `tell`. The process's
+/// Runs the benchmark that `settings` describes, and reports progress through `on_progress`. The process's
 /// global allocator must be a [`CountingAllocator`](taranis_runtime::testing::CountingAllocator).
 ///
 /// # Errors
 /// Returns [`BenchError`] if the settings are invalid or a measurement fails.
-pub fn run(settings: &Settings, tell: &mut dyn FnMut(&str)) -> Result<Report, BenchError> {
+pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Report, BenchError> {
     settings.check()?;
     let pair = Pair {
         cores: settings.pins()?,
@@ -36,11 +36,11 @@ pub fn run(settings: &Settings, tell: &mut dyn FnMut(&str)) -> Result<Report, Be
     // Measure the baselines before starting the driver, which would compete for the CPU.
     let floor = match (settings.floor, settings.program) {
         (false, _) => Vec::new(),
-        (true, Program::RoundTrip) => round_trip_floor(&pair, settings, tell)?,
-        (true, Program::Throughput) => throughput_floor(&pair, settings, tell)?,
+        (true, Program::RoundTrip) => round_trip_floor(&pair, settings, on_progress)?,
+        (true, Program::Throughput) => throughput_floor(&pair, settings, on_progress)?,
     };
     let name = format!("taranis {}", settings.channel.name());
-    tell(&name);
+    on_progress(&name);
     let mut rig = Rig::start(settings, pair.clock)?;
     let backend = rig.backend();
     let (measurement, allocated) = match settings.program {
@@ -97,20 +97,20 @@ fn one_way(
 fn round_trip_floor(
     pair: &Pair<'_>,
     settings: &Settings,
-    tell: &mut dyn FnMut(&str),
+    on_progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<Row>, BenchError> {
     let count = settings.messages.min(FLOOR_TRIPS_MAX);
     let mut rows = Vec::new();
     if settings.channel == Channel::Udp {
         let name = "UDP socket";
-        tell(name);
+        on_progress(name);
         let (near, far) = floor::UdpWire::pair()?;
         let plan = Plan::new((count / 10, count), settings.size, None);
         let (trips, _) = round_trip::measure(pair, plan, near, far)?;
         rows.push(Row::new(name, Measurement::Trips(trips)));
     }
     let name = "cache line";
-    tell(name);
+    on_progress(name);
     let trips = floor::ping_pong(pair, count)?;
     rows.push(Row::new(name, Measurement::Trips(trips)));
     Ok(rows)
@@ -119,12 +119,12 @@ fn round_trip_floor(
 fn throughput_floor(
     pair: &Pair<'_>,
     settings: &Settings,
-    tell: &mut dyn FnMut(&str),
+    on_progress: &mut dyn FnMut(&str),
 ) -> Result<Vec<Row>, BenchError> {
     let plan = |count: u64, size| Plan::new((count / 10, count), size, None);
     let mut rows = Vec::new();
     let mut row = |name: &str, measure: &dyn Fn() -> Result<Flow, BenchError>| {
-        tell(name);
+        on_progress(name);
         rows.push(Row::new(name, Measurement::Flow(measure()?)));
         Ok::<_, BenchError>(())
     };
@@ -138,7 +138,7 @@ fn throughput_floor(
         })?;
     }
     row("cache lines", &|| {
-        floor::hand_over(pair, plan(settings.messages, settings.size))
+        floor::ring_throughput(pair, plan(settings.messages, settings.size))
     })?;
     Ok(rows)
 }

@@ -10,7 +10,7 @@ use crate::{
     measured::{Allocated, Flow},
     pair::{Pair, Waiter},
     round_trip::{Plan, count},
-    wire::{Message, Order},
+    wire::{Message, SequenceChecker},
 };
 
 /// Measures the throughput and allocations of a stream through a driver.
@@ -20,7 +20,7 @@ pub(crate) fn through(
     mut publication: ExclusivePublication,
     mut subscription: Subscription,
 ) -> Result<(Flow, Allocated), BenchError> {
-    let (mut message, mut order) = (Message::of(plan.size), Order::new(plan.size));
+    let (mut message, mut order) = (Message::of(plan.size), SequenceChecker::new(plan.size));
     let put = move |number| taken(publication.offer(message.write(number, 0)));
     let take = move |next: &mut u64| {
         let work = subscription.poll(FRAGMENTS, |fragment| {
@@ -82,7 +82,7 @@ fn put_all(
         while !put(number)? {
             waiter.idle(0)?;
         }
-        waiter.moved();
+        waiter.record_progress();
     }
     Ok(())
 }

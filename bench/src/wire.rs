@@ -40,7 +40,7 @@ pub(crate) fn read(message: &[u8]) -> Option<(u64, u64)> {
 
 /// A checker that messages arrive in sequence and intact. Reading every byte also ensures that the
 /// whole payload reaches the receiving core.
-pub(crate) struct Order {
+pub(crate) struct SequenceChecker {
     /// The expected message content, apart from the sequence number and time.
     expected: Message,
     /// The next expected sequence number.
@@ -48,7 +48,7 @@ pub(crate) struct Order {
     fault: Option<BenchError>,
 }
 
-impl Order {
+impl SequenceChecker {
     pub(crate) fn new(size: usize) -> Self {
         Self {
             expected: Message::of(size),
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn a_message_out_of_order_or_cut_short_is_a_fault() {
         let mut message = Message::of(32);
-        let mut order = Order::new(32);
+        let mut order = SequenceChecker::new(32);
         assert_eq!(order.take(message.write(0, 77)), Some(77));
         assert!(order.check().is_ok());
         assert_eq!(order.take(message.write(2, 0)), None);
@@ -104,13 +104,13 @@ mod tests {
         );
         assert_eq!(order.take(&message.write(1, 0)[..31]), None);
         assert_eq!(order.take(&[1]), None);
-        let mut order = Order::new(32);
+        let mut order = SequenceChecker::new(32);
         let mut changed = message.write(0, 0).to_vec();
         changed[31] ^= 1;
         assert_eq!(order.take(&changed), None);
         let fault = order.check().unwrap_err().to_string();
         assert_eq!(fault, "message 0 arrived with corrupted content");
-        let mut order = Order::new(32);
+        let mut order = SequenceChecker::new(32);
         assert_eq!(order.take(&message.write(1, 0)[..31]), None);
         assert!(order.check().is_err_and(|fault| {
             fault

@@ -41,7 +41,7 @@ pub struct Cycle<'a> {
     #[doc(hidden)]
     #[deprecated(note = "use `heartbeats`")]
     pub pulse: &'a Heartbeats,
-    pub(crate) peers: Option<&'a mut dyn PeerTurns>,
+    pub(crate) peers: Option<&'a mut dyn PeerRunner>,
 }
 
 impl Cycle<'_> {
@@ -75,6 +75,6 @@ pub type Rng = fastrand::Rng;
 pub struct Stopping;
 
 /// Runs one duty cycle of the other agents on the running agent's thread.
-pub(crate) trait PeerTurns {
+pub(crate) trait PeerRunner {
     fn turn(&mut self) -> Result<(usize, Now), Stopping>;
 }

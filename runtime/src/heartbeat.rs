@@ -25,12 +25,12 @@ use crate::{
 
 /// The duration after which a duty cycle counts as stalled. Heartbeat timeouts are several seconds
 /// long.
-const HELD_UP_NS: i64 = 1_000_000_000;
+const STALL_NS: i64 = 1_000_000_000;
 /// The interval between stall checks, and between the heartbeats written for a stalled thread.
-const LOOK_NS: i64 = 250_000_000;
+const CHECK_INTERVAL_NS: i64 = 250_000_000;
 /// The duration after which a stall is logged. It is logged again whenever its duration has
 /// doubled.
-const TOLD_NS: i64 = 2_000_000_000;
+const LOG_AFTER_NS: i64 = 2_000_000_000;
 
 /// Updates an agent's heartbeat in shared memory, which shows others that the agent is alive.
 pub trait HeartbeatWriter: Send {
@@ -41,29 +41,29 @@ pub trait HeartbeatWriter: Send {
 /// A handle to a node's [`HeartbeatAgent`]. The default value has no agent, so heartbeats stop
 /// while their thread is stalled.
 #[derive(Clone, Debug, Default)]
-pub struct Heartbeats(Option<Sender<News>>);
+pub struct Heartbeats(Option<Sender<Registration>>);
 
 /// The agent that watches a node's threads for stalls. Its role is `pulse`, and it needs a thread
 /// that never blocks.
 pub struct HeartbeatAgent {
-    news: Receiver<News>,
-    threads: Vec<Watched>,
+    registration: Receiver<Registration>,
+    threads: Vec<WatchedThread>,
 }
 
-enum News {
-    Thread(Watched),
-    Sign(ThreadId, Box<dyn HeartbeatWriter>),
+enum Registration {
+    Thread(WatchedThread),
+    Writer(ThreadId, Box<dyn HeartbeatWriter>),
 }
 
 /// A thread that is watched for stalls.
-struct Watched {
+struct WatchedThread {
     id: ThreadId,
     name: String,
     agents: Vec<String>,
-    clock: TurnClock,
-    signs: Vec<Box<dyn HeartbeatWriter>>,
+    clock: CycleClock,
+    writers: Vec<Box<dyn HeartbeatWriter>>,
     /// The duration of the current stall when it was last logged, or 0.
-    told_ns: i64,
+    logged_ns: i64,
 }
 
 /// The start time and the agent of a thread's current duty cycle, if that cycle can block.
@@ -73,7 +73,7 @@ struct Watched {
 /// | `agent` | the thread | relaxed, before `since` | any reader of `since`: relaxed |
 /// | `since` | the thread | release | the heartbeat agent, and a thread that joins this one: acquire |
 #[derive(Clone, Debug)]
-pub(crate) struct TurnClock {
+pub(crate) struct CycleClock {
     since: Word64,
     agent: Word64,
 }
@@ -85,72 +85,78 @@ impl Heartbeats {
     /// Creates the handle and the heartbeat agent of a node.
     pub fn new() -> (Self, HeartbeatAgent) {
         // The queue is bounded in practice, because each thread sends only a few messages.
-        let (sender, news) = unbounded();
+        let (sender, registration) = unbounded();
         let threads = Vec::new();
-        (Self(Some(sender)), HeartbeatAgent { news, threads })
+        (
+            Self(Some(sender)),
+            HeartbeatAgent {
+                registration,
+                threads,
+            },
+        )
     }
 
     /// Registers a heartbeat to be written whenever the calling thread is stalled. Call this on the
     /// thread of the agent that owns the heartbeat.
-    pub fn keep(&self, sign: Box<dyn HeartbeatWriter>) {
-        self.tell(|| News::Sign(thread::current().id(), sign));
+    pub fn keep(&self, writer: Box<dyn HeartbeatWriter>) {
+        self.register(|| Registration::Writer(thread::current().id(), writer));
     }
 
     /// Registers the calling thread to be watched for stalls.
-    pub(crate) fn watch(&self, agents: Vec<String>, clock: TurnClock) {
-        self.tell(|| {
+    pub(crate) fn watch(&self, agents: Vec<String>, clock: CycleClock) {
+        self.register(|| {
             let this = thread::current();
-            News::Thread(Watched {
+            Registration::Thread(WatchedThread {
                 id: this.id(),
                 name: this.name().unwrap_or("unnamed").to_owned(),
                 agents,
                 clock,
-                signs: Vec::new(),
-                told_ns: 0,
+                writers: Vec::new(),
+                logged_ns: 0,
             })
         });
     }
 
-    fn tell(&self, news: impl FnOnce() -> News) {
+    fn register(&self, registration: impl FnOnce() -> Registration) {
         if let Some(sender) = &self.0 {
             // The heartbeat agent stops last, so no heartbeat is needed once the send can fail.
-            let _ = sender.send(news());
+            let _ = sender.send(registration());
         }
     }
 }
 
 impl HeartbeatAgent {
-    fn look(&mut self, now: Now) -> usize {
-        for news in self.news.try_iter() {
-            match news {
-                News::Thread(thread) => self.threads.push(thread),
-                News::Sign(id, sign) => {
+    fn check(&mut self, now: Now) -> usize {
+        for registration in self.registration.try_iter() {
+            match registration {
+                Registration::Thread(thread) => self.threads.push(thread),
+                Registration::Writer(id, writer) => {
                     let mut threads = self.threads.iter_mut();
                     if let Some(thread) = threads.find(|thread| thread.id == id) {
-                        thread.signs.push(sign);
+                        thread.writers.push(writer);
                     }
                 }
             }
         }
         let threads = self.threads.iter_mut();
-        threads.filter_map(|thread| thread.look(now)).count()
+        threads.filter_map(|thread| thread.check(now)).count()
     }
 }
 
-impl Watched {
+impl WatchedThread {
     /// Writes the thread's heartbeats and returns `Some` if the thread is stalled.
-    fn look(&mut self, now: Now) -> Option<()> {
-        let held = self.clock.held_up(now.mono_ns);
-        let Some((agent, held_ns)) = held.filter(|(_, held_ns)| *held_ns >= HELD_UP_NS) else {
-            if self.told_ns > 0 {
+    fn check(&mut self, now: Now) -> Option<()> {
+        let held = self.clock.current_cycle(now.mono_ns);
+        let Some((agent, held_ns)) = held.filter(|(_, held_ns)| *held_ns >= STALL_NS) else {
+            if self.logged_ns > 0 {
                 tracing::info!("thread {} has resumed", self.name);
-                self.told_ns = 0;
+                self.logged_ns = 0;
             }
             return None;
         };
-        self.signs.retain_mut(|sign| sign.beat(now));
-        if held_ns >= TOLD_NS.max(self.told_ns.saturating_mul(2)) {
-            self.told_ns = held_ns;
+        self.writers.retain_mut(|writer| writer.beat(now));
+        if held_ns >= LOG_AFTER_NS.max(self.logged_ns.saturating_mul(2)) {
+            self.logged_ns = held_ns;
             let agent = self.agents.get(agent).map_or("an agent", String::as_str);
             let seconds = held_ns / 1_000_000_000;
             tracing::warn!(
@@ -168,8 +174,10 @@ impl Agent for HeartbeatAgent {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.look(cycle.now);
-        cycle.wake.at(cycle.now.mono_ns.saturating_add(LOOK_NS));
+        self.check(cycle.now);
+        cycle
+            .wake
+            .at(cycle.now.mono_ns.saturating_add(CHECK_INTERVAL_NS));
         Ok(WorkStatus::Worked(0))
     }
 
@@ -179,7 +187,7 @@ impl Agent for HeartbeatAgent {
     }
 }
 
-impl TurnClock {
+impl CycleClock {
     pub(crate) fn new() -> Self {
         Self {
             since: Word64::alone(NONE),
@@ -191,7 +199,7 @@ impl TurnClock {
     #[inline]
     pub(crate) fn begin(&self, agent: u16, now_ns: i64) {
         self.agent.store_relaxed(agent.into());
-        // SYNC turn-clock: pairs with `held_up`.
+        // SYNC turn-clock: pairs with `current_cycle`.
         self.since.store_release(now_ns);
     }
 
@@ -201,7 +209,7 @@ impl TurnClock {
     }
 
     /// Returns the index of the running agent and the duration of its duty cycle so far.
-    pub(crate) fn held_up(&self, now_ns: i64) -> Option<(usize, i64)> {
+    pub(crate) fn current_cycle(&self, now_ns: i64) -> Option<(usize, i64)> {
         // SYNC turn-clock: pairs with `begin`.
         let since_ns = self.since.load_acquire();
         let agent = usize::try_from(self.agent.load_relaxed()).unwrap_or(usize::MAX);
@@ -234,32 +242,32 @@ mod tests {
     #[test]
     fn signs_of_life_are_given_while_their_thread_is_held_up_and_only_then() {
         let (heartbeats, mut agent) = Heartbeats::new();
-        let (clock, beat) = (TurnClock::new(), Word64::alone(-1));
+        let (clock, beat) = (CycleClock::new(), Word64::alone(-1));
         heartbeats.watch(
             vec!["archive".to_owned(), "service".to_owned()],
             clock.clone(),
         );
         heartbeats.keep(Box::new(Counted(beat.clone(), 20 * SECOND)));
-        assert_eq!(agent.look(at(0)), 0, "no agent is running");
+        assert_eq!(agent.check(at(0)), 0, "no agent is running");
         clock.begin(1, 0);
         assert_eq!(
-            agent.look(Now {
-                mono_ns: HELD_UP_NS - 1,
+            agent.check(Now {
+                mono_ns: STALL_NS - 1,
                 epoch_ns: 0
             }),
             0
         );
         assert_eq!(beat.load_acquire(), -1, "not stalled yet");
         for seconds in [1, 12, 20, 21] {
-            assert_eq!(agent.look(at(seconds)), 1);
+            assert_eq!(agent.check(at(seconds)), 1);
         }
         assert_eq!(
             beat.load_acquire(),
             20 * SECOND,
             "the writer was removed after it returned false"
         );
-        assert_eq!(agent.threads[0].told_ns, 12 * SECOND, "logged rarely");
+        assert_eq!(agent.threads[0].logged_ns, 12 * SECOND, "logged rarely");
         clock.end();
-        assert_eq!(agent.look(at(22)), 0);
+        assert_eq!(agent.check(at(22)), 0);
     }
 }

@@ -167,23 +167,23 @@ impl Backoff {
 /// such messages keep arriving, parks start short and grow, as with Aeron's backoff strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WaitPolicy {
-    next: Next,
+    next: NextStep,
     /// The minimum duration of the next park. It doubles with each park and is reset by work.
     grown_ns: u64,
     /// Whether the last park ended without a wake-up or a due timer.
     ran_out: bool,
     /// The number of full-length parks that remain until parks no longer start short.
-    lost: u32,
+    polling_parks_left: u32,
     /// Whether the last park was woken soon after it began, which suggests that more work is
     /// coming.
-    is_brisk: bool,
+    woken_quickly: bool,
     /// The number of idle duty cycles that remain before the next park.
     tries: u32,
 }
 
 /// The thread's next step: another duty cycle or a park.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Next {
+enum NextStep {
     /// There was work, or work is expected soon.
     #[default]
     Cycle,
@@ -192,33 +192,33 @@ enum Next {
 
 /// The reason why a park ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Woken {
+pub(crate) enum WakeReason {
     /// Another thread or a client woke the thread.
-    Rung,
+    Signal,
     /// An agent's deadline was reached.
     Due,
     /// The park timed out, or a datagram or completion arrived.
-    Late,
+    Timeout,
 }
 
 /// The duration of the first park while work arrives without wake-ups.
 const SHORT_NS: u64 = 8_000;
 /// A thread that is woken within this time runs `TRIES` idle duty cycles before it parks again,
 /// because a park and a wake-up cost more than those.
-const BRISK_NS: i64 = 50_000;
+const QUICK_WAKE_NS: i64 = 50_000;
 const TRIES: u32 = 20;
 /// The number of full-length parks after which work without a wake-up is no longer expected.
-const FORGOTTEN_AFTER: u32 = 100;
+const POLLING_PARKS: u32 = 100;
 
 impl WaitPolicy {
     /// Returns whether the thread should park next.
     pub(crate) fn may_wait(&self) -> bool {
-        self.next == Next::Wait
+        self.next == NextStep::Wait
     }
 
     /// Returns the duration of the next park, given the initial and the maximum duration.
     pub(crate) fn next_wait(&self, first_ns: u64, longest_ns: u64) -> u64 {
-        let first_ns = match self.lost {
+        let first_ns = match self.polling_parks_left {
             0 => first_ns,
             _ => SHORT_NS,
         };
@@ -231,13 +231,13 @@ impl WaitPolicy {
         let ran_out = mem::take(&mut self.ran_out);
         let has_worked = cycled != CycleStatus::Worked(0);
         if has_worked {
-            self.next = Next::Cycle;
+            self.next = NextStep::Cycle;
             self.grown_ns = 0;
-            self.tries = if self.is_brisk { TRIES } else { 0 };
+            self.tries = if self.woken_quickly { TRIES } else { 0 };
         } else if self.tries > 0 {
             self.tries -= 1;
         } else {
-            self.next = Next::Wait;
+            self.next = NextStep::Wait;
         }
         has_worked && ran_out
     }
@@ -246,33 +246,33 @@ impl WaitPolicy {
     /// final check before a park.
     pub(crate) fn expect_no_more(&mut self) {
         if self.tries == 0 {
-            self.next = Next::Wait;
+            self.next = NextStep::Wait;
         }
     }
 
     /// Returns whether the thread is retrying after an idle duty cycle, and so should yield its
     /// core.
     pub(crate) fn is_trying(&self) -> bool {
-        self.next == Next::Cycle && (1..TRIES).contains(&self.tries)
+        self.next == NextStep::Cycle && (1..TRIES).contains(&self.tries)
     }
 
     /// Records that a park with a timeout of `ns` ended after `took_ns`.
-    pub(crate) fn waited(&mut self, ns: u64, woken: Woken, took_ns: i64) {
-        self.is_brisk = woken == Woken::Rung && took_ns < BRISK_NS;
+    pub(crate) fn waited(&mut self, ns: u64, woken: WakeReason, took_ns: i64) {
+        self.woken_quickly = woken == WakeReason::Signal && took_ns < QUICK_WAKE_NS;
         if self.grown_ns > ns {
             // The park had the maximum duration.
-            self.lost = self.lost.saturating_sub(1);
+            self.polling_parks_left = self.polling_parks_left.saturating_sub(1);
         }
         self.grown_ns = ns.saturating_mul(2);
-        self.ran_out = woken == Woken::Late;
-        if woken == Woken::Rung {
-            self.next = Next::Cycle;
+        self.ran_out = woken == WakeReason::Timeout;
+        if woken == WakeReason::Signal {
+            self.next = NextStep::Cycle;
         }
     }
 
     /// Records that work arrived without a wake-up, so that parks start short for a while.
-    pub(crate) fn lose(&mut self) {
-        self.lost = FORGOTTEN_AFTER;
+    pub(crate) fn start_polling(&mut self) {
+        self.polling_parks_left = POLLING_PARKS;
     }
 }
 
@@ -287,7 +287,7 @@ mod tests {
         wait_policy.note(CycleStatus::Worked(0));
         assert!(wait_policy.may_wait());
         let ns = wait_policy.next_wait(LONGEST_NS, LONGEST_NS);
-        wait_policy.waited(ns, Woken::Late, ns.cast_signed());
+        wait_policy.waited(ns, WakeReason::Timeout, ns.cast_signed());
         ns
     }
 
@@ -298,10 +298,10 @@ mod tests {
         assert!(!wait_policy.may_wait(), "there may be more");
         assert_eq!([(); 2].map(|()| wait(&mut wait_policy)), [LONGEST_NS; 2]);
         assert!(wait_policy.note(CycleStatus::Worked(1)), "no wake-up");
-        wait_policy.lose();
+        wait_policy.start_polling();
         let waits = [(); 4].map(|()| wait(&mut wait_policy));
         assert_eq!(waits, [SHORT_NS, 2 * SHORT_NS, LONGEST_NS, LONGEST_NS]);
-        for _ in 0..FORGOTTEN_AFTER {
+        for _ in 0..POLLING_PARKS {
             wait(&mut wait_policy);
         }
         wait_policy.note(CycleStatus::Worked(1));
@@ -312,15 +312,15 @@ mod tests {
     fn who_is_rung_looks_for_work_before_it_announces_that_it_waits() {
         let mut wait_policy = WaitPolicy::default();
         for (woken, may_wait) in [
-            (Woken::Rung, false),
-            (Woken::Due, true),
-            (Woken::Late, true),
+            (WakeReason::Signal, false),
+            (WakeReason::Due, true),
+            (WakeReason::Timeout, true),
         ] {
             wait_policy.note(CycleStatus::Worked(0));
-            wait_policy.waited(LONGEST_NS, woken, BRISK_NS);
+            wait_policy.waited(LONGEST_NS, woken, QUICK_WAKE_NS);
             assert_eq!(wait_policy.may_wait(), may_wait, "{woken:?}");
         }
-        wait_policy.waited(LONGEST_NS, Woken::Due, BRISK_NS);
+        wait_policy.waited(LONGEST_NS, WakeReason::Due, QUICK_WAKE_NS);
         assert!(
             !wait_policy.note(CycleStatus::Worked(1)),
             "an agent's deadline was due"
@@ -330,8 +330,8 @@ mod tests {
     #[test]
     fn who_is_rung_soon_looks_some_more_times_before_the_next_wait() {
         let mut wait_policy = WaitPolicy::default();
-        for (took_ns, tries) in [(BRISK_NS - 1, TRIES), (BRISK_NS, 0)] {
-            wait_policy.waited(LONGEST_NS, Woken::Rung, took_ns);
+        for (took_ns, tries) in [(QUICK_WAKE_NS - 1, TRIES), (QUICK_WAKE_NS, 0)] {
+            wait_policy.waited(LONGEST_NS, WakeReason::Signal, took_ns);
             wait_policy.note(CycleStatus::Worked(1));
             for _ in 0..tries {
                 wait_policy.note(CycleStatus::Worked(0));
@@ -344,9 +344,9 @@ mod tests {
 
     #[test]
     fn who_expects_no_more_spares_the_cycle_before_its_look_unless_it_is_rung_soon() {
-        for (took_ns, may_wait) in [(BRISK_NS - 1, false), (BRISK_NS, true)] {
+        for (took_ns, may_wait) in [(QUICK_WAKE_NS - 1, false), (QUICK_WAKE_NS, true)] {
             let mut wait_policy = WaitPolicy::default();
-            wait_policy.waited(LONGEST_NS, Woken::Rung, took_ns);
+            wait_policy.waited(LONGEST_NS, WakeReason::Signal, took_ns);
             wait_policy.note(CycleStatus::Worked(1));
             wait_policy.expect_no_more();
             assert_eq!(wait_policy.may_wait(), may_wait);

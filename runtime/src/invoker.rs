@@ -9,9 +9,9 @@ use std::{
 use crate::{
     agent::{Agent, Fault},
     cycle::Rng,
-    group::{AgentGroup, Looked, Turns},
+    group::{AgentGroup, ParkCheck, Turns},
     halt::Halt,
-    heartbeat::{HeartbeatWriter, TurnClock},
+    heartbeat::{CycleClock, HeartbeatWriter},
     io::{Backend, IoWork},
     thread_bound::ThreadBound,
     wakers::Listener,
@@ -33,7 +33,7 @@ pub struct Invoker {
     state: State,
     on_fault: FaultHandler,
     halt: Halt,
-    clock: TurnClock,
+    clock: CycleClock,
 }
 
 enum State {
@@ -46,7 +46,7 @@ struct Unbound {
     agents: Vec<Box<dyn Agent>>,
     backend: BackendMaker,
     rng: Rng,
-    signs: Vec<Box<dyn HeartbeatWriter>>,
+    writers: Vec<Box<dyn HeartbeatWriter>>,
 }
 
 /// The error for calling an invoker from a thread other than the one that it is bound to.
@@ -84,25 +84,25 @@ impl Invoker {
                 agents,
                 backend,
                 rng,
-                signs: Vec::new(),
+                writers: Vec::new(),
             }),
             on_fault,
             halt,
-            clock: TurnClock::new(),
+            clock: CycleClock::new(),
         }
     }
 
     /// Registers a heartbeat to be written while this invoker's thread is stalled
     /// ([`crate::heartbeat`]), for an agent that does not register its own. This has an effect only
     /// before the first duty cycle.
-    pub fn keep(&mut self, sign: Box<dyn HeartbeatWriter>) {
+    pub fn keep(&mut self, writer: Box<dyn HeartbeatWriter>) {
         if let State::Unbound(unbound) = &mut self.state {
-            unbound.signs.push(sign);
+            unbound.writers.push(writer);
         }
     }
 
     /// Returns the clock that shows how long this invoker's thread has been stalled.
-    pub(crate) fn clock(&self) -> &TurnClock {
+    pub(crate) fn clock(&self) -> &CycleClock {
         &self.clock
     }
 
@@ -121,7 +121,7 @@ impl Invoker {
 
     /// Like [`Self::cycle`], for a loop that does nothing between calls and so has no reason to
     /// wake other threads first.
-    pub(crate) fn go_round(&mut self) -> Result<CycleStatus, WrongThread> {
+    pub(crate) fn cycle_in_loop(&mut self) -> Result<CycleStatus, WrongThread> {
         self.with_group(|group, halt, on_fault| group.cycle(Turns::All, halt, on_fault))
     }
 
@@ -155,21 +155,21 @@ impl Invoker {
 
     /// Runs one loop iteration of a thread with a waker: a duty cycle, followed by a park if the
     /// thread has been idle for a while.
-    pub(crate) fn go_on(&mut self) -> Result<CycleStatus, WrongThread> {
-        self.with_group(|group, halt, on_fault| group.go_on(halt, on_fault))
+    pub(crate) fn cycle_or_park(&mut self) -> Result<CycleStatus, WrongThread> {
+        self.with_group(|group, halt, on_fault| group.cycle_or_park(halt, on_fault))
     }
 
     /// Announces a park and runs the final duty cycle before it. The caller does the parking, and
     /// then calls [`Self::wake`].
-    pub(crate) fn look(&mut self) -> Result<Looked, WrongThread> {
+    pub(crate) fn look(&mut self) -> Result<ParkCheck, WrongThread> {
         let mut may_wait = false;
         let cycled = self.with_group(|group, halt, on_fault| {
             let looked = group.look(halt, on_fault);
             // A simulated thread does not park after any activity, even if the work count was 0.
-            may_wait = looked.may_wait && !group.has_stirred();
+            may_wait = looked.may_wait && !group.had_activity();
             looked.cycled
         })?;
-        Ok(Looked { cycled, may_wait })
+        Ok(ParkCheck { cycled, may_wait })
     }
 
     /// Withdraws the announcement that the thread is parked.
@@ -273,9 +273,9 @@ impl Invoker {
         let heartbeats = self.halt.heartbeats();
         group.take_heartbeats(heartbeats);
         unbound
-            .signs
+            .writers
             .into_iter()
-            .for_each(|sign| heartbeats.keep(sign));
+            .for_each(|writer| heartbeats.keep(writer));
         self.state = State::Bound(ThreadBound::new(Box::new(group)));
     }
 }

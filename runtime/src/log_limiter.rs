@@ -31,7 +31,7 @@ pub struct LogLimiter(VecDeque<Entry>);
 #[derive(Debug)]
 struct Entry {
     text: String,
-    told_ns: i64,
+    logged_ns: i64,
     /// The number of occurrences since the warning was last logged.
     count: u64,
 }
@@ -54,7 +54,7 @@ impl LogLimiter {
             }
             self.0.push_back(Entry {
                 text: text.to_owned(),
-                told_ns: now_ns,
+                logged_ns: now_ns,
                 count: 0,
             });
             return Some(RepeatCount {
@@ -63,11 +63,11 @@ impl LogLimiter {
             });
         };
         entry.count += 1;
-        let since_ns = now_ns.saturating_sub(entry.told_ns);
+        let since_ns = now_ns.saturating_sub(entry.logged_ns);
         if since_ns < QUIET_NS {
             return None;
         }
-        entry.told_ns = now_ns;
+        entry.logged_ns = now_ns;
         let count = std::mem::take(&mut entry.count);
         Some(RepeatCount { count, since_ns })
     }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn the_same_is_told_once_in_a_while_with_its_count_and_another_at_once() {
-        let mut said = LogLimiter::default();
+        let mut limiter = LogLimiter::default();
         let heard = [
             ("full at 96", 0),
             ("full at 128", 1),
@@ -104,16 +104,17 @@ mod tests {
             ("full at 7", QUIET_NS),
             ("full at 7", QUIET_NS + 1),
         ];
-        let told = heard.map(|(text, now_ns)| said.admit(text, now_ns).map(|again| again.count));
-        assert_eq!(told, [Some(0), None, Some(0), Some(2), None]);
+        let logged =
+            heard.map(|(text, now_ns)| limiter.admit(text, now_ns).map(|again| again.count));
+        assert_eq!(logged, [Some(0), None, Some(0), Some(2), None]);
     }
 
     #[test]
     fn a_flood_of_different_warnings_is_remembered_in_part_alone() {
-        let mut said = LogLimiter::default();
+        let mut limiter = LogLimiter::default();
         for letter in 'a'..='z' {
-            assert!(said.admit(&letter.to_string(), 0).is_some());
+            assert!(limiter.admit(&letter.to_string(), 0).is_some());
         }
-        assert_eq!(said.0.len(), REMEMBERED);
+        assert_eq!(limiter.0.len(), REMEMBERED);
     }
 }

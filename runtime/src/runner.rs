@@ -12,7 +12,7 @@ use std::{
 use crate::{
     clock::Now,
     halt::{Halt, HaltReason},
-    heartbeat::TurnClock,
+    heartbeat::CycleClock,
     idle::{IdleStrategy, Pause},
     invoker::{CycleStatus, Invoker},
     pin::{self, Core},
@@ -36,13 +36,13 @@ pub struct ThreadPlan {
 #[derive(Debug)]
 pub struct Runners {
     halt: Halt,
-    threads: Vec<Started>,
+    threads: Vec<RunnerThread>,
 }
 
 #[derive(Debug)]
-struct Started {
+struct RunnerThread {
     thread: JoinHandle<()>,
-    clock: TurnClock,
+    clock: CycleClock,
     /// Whether shutdown waits only briefly for this thread.
     may_be_left: bool,
 }
@@ -61,13 +61,13 @@ pub struct Left {
 const TIMER_SLACK_NS: libc::c_ulong = 1_000;
 
 /// How long shutdown waits for a thread whose agents it does not need.
-const LEFT_AFTER_NS: i64 = 200_000_000;
+const ABANDON_AFTER_NS: i64 = 200_000_000;
 /// How long shutdown waits for a duty cycle that a callback or a disk blocks. The first limit is
 /// for a cycle that began before the stop request. The second is for one that began after it, in
 /// which an application may be saving its state.
-const HELD_UP_MAX_NS: i64 = 5_000_000_000;
-const ENDING_MAX_NS: i64 = 60_000_000_000;
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const STALL_TIMEOUT_NS: i64 = 5_000_000_000;
+const CLOSE_TIMEOUT_NS: i64 = 60_000_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 impl Runners {
     /// Creates an empty set of threads, which will share `halt`.
@@ -91,7 +91,7 @@ impl Runners {
             place(&plan, unpinned);
             run(plan, invoker, &halt);
         })?;
-        self.threads.push(Started {
+        self.threads.push(RunnerThread {
             thread,
             clock,
             may_be_left,
@@ -134,26 +134,26 @@ impl Runners {
             .partition(|started| started.may_be_left);
         let mut left = Vec::new();
         for started in others {
-            left.extend(self.join_or_leave(started));
+            left.extend(self.join_or_abandon(started));
         }
         for helper in helpers {
-            self.join_or_leave(helper);
+            self.join_or_abandon(helper);
         }
         left
     }
 
     /// Joins a thread. After a stop request, it abandons a thread that stays blocked for too long.
-    fn join_or_leave(&self, started: Started) -> Option<Left> {
+    fn join_or_abandon(&self, started: RunnerThread) -> Option<Left> {
         let mut since_ns = None;
         while !started.thread.is_finished() {
             if self.halt.is_requested() {
                 let now_ns = Now::read().mono_ns;
                 let waited_ns = now_ns - *since_ns.get_or_insert(now_ns);
-                if let Some(left) = started.is_to_be_left(waited_ns, now_ns) {
+                if let Some(left) = started.should_abandon(waited_ns, now_ns) {
                     return Some(left);
                 }
             }
-            thread::park_timeout(LOOK_AGAIN);
+            thread::park_timeout(POLL_INTERVAL);
         }
         // A panic has already been caught in the thread and recorded as the stop reason.
         let _ = started.thread.join();
@@ -161,10 +161,10 @@ impl Runners {
     }
 }
 
-impl Started {
-    fn is_to_be_left(&self, waited_ns: i64, now_ns: i64) -> Option<Left> {
-        let held_ns = self.clock.held_up(now_ns).map_or(0, |(_, ns)| ns);
-        let is_helper = self.may_be_left && waited_ns >= LEFT_AFTER_NS;
+impl RunnerThread {
+    fn should_abandon(&self, waited_ns: i64, now_ns: i64) -> Option<Left> {
+        let held_ns = self.clock.current_cycle(now_ns).map_or(0, |(_, ns)| ns);
+        let is_helper = self.may_be_left && waited_ns >= ABANDON_AFTER_NS;
         if !is_given_up(held_ns, waited_ns) && !is_helper {
             return None;
         }
@@ -179,9 +179,9 @@ impl Started {
 const fn is_given_up(held_ns: i64, waited_ns: i64) -> bool {
     let had_begun_before = held_ns >= waited_ns;
     if had_begun_before {
-        waited_ns >= HELD_UP_MAX_NS
+        waited_ns >= STALL_TIMEOUT_NS
     } else {
-        held_ns >= ENDING_MAX_NS
+        held_ns >= CLOSE_TIMEOUT_NS
     }
 }
 
@@ -216,8 +216,8 @@ fn place(plan: &ThreadPlan, unpinned: Option<pin::Mask>) {
     } else if let [only] = pin::present_cores()[..]
         && pin::allowed_cores().len() > 1
     {
-        static SAID: Once = Once::new();
-        SAID.call_once(|| {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
             tracing::warn!(
                 "thread {} and other unpinned threads all run on core {}, because they inherited the affinity of the thread that started them",
                 plan.name,
@@ -242,17 +242,17 @@ fn run(plan: ThreadPlan, mut invoker: Invoker, halt: &Halt) {
 
 fn run_loop(invoker: &mut Invoker, mut idle: IdleStrategy) {
     // This thread owns the invoker, so `WrongThread` cannot occur.
-    let Ok(CycleStatus::Worked(_)) = invoker.go_round() else {
+    let Ok(CycleStatus::Worked(_)) = invoker.cycle_in_loop() else {
         return;
     };
     if matches!(
         (invoker.listens(), idle),
         (Some(Listener::Helper), _) | (Some(_), IdleStrategy::Backoff(_))
     ) {
-        while let Ok(CycleStatus::Worked(_)) = invoker.go_on() {}
+        while let Ok(CycleStatus::Worked(_)) = invoker.cycle_or_park() {}
         return;
     }
-    while let Ok(CycleStatus::Worked(work)) = invoker.go_round() {
+    while let Ok(CycleStatus::Worked(work)) = invoker.cycle_in_loop() {
         match idle.idle(work) {
             Pause::None => {}
             Pause::Spin => hint::spin_loop(),

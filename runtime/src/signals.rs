@@ -109,7 +109,7 @@ impl SignalAgent {
 }
 
 /// The interval between checks for a signal.
-const LOOK_AGAIN_NS: i64 = 20_000_000;
+const POLL_INTERVAL_NS: i64 = 20_000_000;
 /// The value of the first signal's time until a signal arrives.
 const NEVER: i64 = i64::MIN;
 /// Signals within this time count as one request, because GNU `timeout` signals both the child and
@@ -206,7 +206,7 @@ impl Agent for SignalAgent {
         if let Some(signal) = self.signals.raised() {
             self.halt.request(Self::NAME, signal);
         }
-        cycle.wake.at(cycle.now.mono_ns + LOOK_AGAIN_NS);
+        cycle.wake.at(cycle.now.mono_ns + POLL_INTERVAL_NS);
         Ok(WorkStatus::Worked(0))
     }
 

@@ -19,7 +19,7 @@ const ASYNC: [&str; 5] = [
     "async-executor",
 ];
 /// The paths in which `unsafe` code is allowed.
-const UNSAFE_ROOMS: [&str; 2] = ["runtime/", "transport/src/log/"];
+const UNSAFE_PATHS: [&str; 2] = ["runtime/", "transport/src/log/"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -88,7 +88,7 @@ fn unsafe_stands_only_where_it_is_allowed() {
     assert!(!uses_unsafe("// unsafe { y }"));
     for crate_name in CRATES {
         for (name, text) in sources(crate_name) {
-            let allowed = UNSAFE_ROOMS.iter().any(|room| name.starts_with(room));
+            let allowed = UNSAFE_PATHS.iter().any(|room| name.starts_with(room));
             // This file contains the sample violations above, but `runtime/` is allowed anyway.
             assert!(allowed || !uses_unsafe(&text), "{name} holds unsafe code");
         }
@@ -124,7 +124,7 @@ fn no_product_code_comes_in_by_the_door_for_tests() {
 }
 
 /// Returns the `SYNC` labels that occur only once: a release without its acquire, or the reverse.
-fn lonely_labels(texts: &[(String, String)]) -> Vec<String> {
+fn unpaired_labels(texts: &[(String, String)]) -> Vec<String> {
     let mut labels = std::collections::BTreeMap::<String, usize>::new();
     for (_, text) in texts {
         for line in text.lines() {
@@ -150,7 +150,7 @@ fn both_ends_of_every_ordering_are_labelled() {
         "a.rs".to_owned(),
         "store(); // SYNC frame-visible, pairs with x\n// SYNC twice\n// SYNC twice: y".to_owned(),
     );
-    assert_eq!(lonely_labels(&[offender]), ["frame-visible"]);
+    assert_eq!(unpaired_labels(&[offender]), ["frame-visible"]);
     let texts: Vec<_> = CRATES
         .iter()
         .flat_map(|crate_name| sources(crate_name))
@@ -159,7 +159,7 @@ fn both_ends_of_every_ordering_are_labelled() {
         .into_iter()
         .filter(|(name, _)| !name.ends_with("house_rules.rs"))
         .collect();
-    assert_eq!(lonely_labels(&texts), [""; 0]);
+    assert_eq!(unpaired_labels(&texts), [""; 0]);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use super::{
     Catalog, Changes, Room,
-    index::{Held, Slot},
+    index::{EntryContent, Slot},
     layout::HEADER_LENGTH,
 };
 use crate::codecs::RecordingState;
@@ -46,7 +46,9 @@ impl Catalog {
         }
         let (mut ids, mut end) = (Vec::new(), self.end);
         for (&id, slot) in &self.entries {
-            if matches!(slot.entry, Held::Other(RecordingState::Deleted, _)) && !has_files(id) {
+            if matches!(slot.entry, EntryContent::Other(RecordingState::Deleted, _))
+                && !has_files(id)
+            {
                 ids.push(id);
                 end -= slot.frame_length as u64;
             }

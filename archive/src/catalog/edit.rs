@@ -12,7 +12,7 @@
 
 use super::{
     file::{Changes, Room},
-    index::{Catalog, Held, Slot},
+    index::{Catalog, EntryContent, Slot},
     layout::{
         self, CAPACITY_MAX, ENTRY_BLOCK_AT, ENTRY_BLOCK_LENGTH, ENTRY_CHECKSUM_AT,
         ENTRY_HEADER_LENGTH, ENTRY_STATE_AT, NEXT_RECORDING_ID_AT, encode_descriptor,
@@ -201,7 +201,7 @@ impl Catalog {
             frame_length,
             checksum: 0,
             seal: Seal::default(),
-            entry: Held::Valid(recording),
+            entry: EntryContent::Valid(recording),
         };
         let mut body = slot.body();
         if let Some(checksum) = self.checksum {
@@ -359,7 +359,7 @@ impl Catalog {
         let Some(slot) = self.entries.get_mut(&id) else {
             return Err(RefusedEdit::Unknown(id));
         };
-        slot.entry = Held::Valid(recording);
+        slot.entry = EntryContent::Valid(recording);
         slot.frame_length = there.max(needed);
         let body = slot.body();
         if let Some(checksum) = checksum {
@@ -380,7 +380,7 @@ impl Catalog {
         let checksum = self.checksum;
         let slot = self.entries.get_mut(&id);
         let slot = slot.ok_or(RefusedEdit::Unknown(id))?;
-        let Held::Valid(recording) = &mut slot.entry else {
+        let EntryContent::Valid(recording) = &mut slot.entry else {
             return Err(RefusedEdit::Unknown(id));
         };
         edit(recording);
@@ -436,12 +436,12 @@ impl Catalog {
         };
         let frame = [slot.header(), slot.body()].concat();
         let recording = recording_of(&frame).ok();
-        let was_valid = matches!(slot.entry, Held::Valid(_));
+        let was_valid = matches!(slot.entry, EntryContent::Valid(_));
         slot.entry = match (state, recording) {
-            (RecordingState::Valid, Some(recording)) => Held::Valid(recording),
-            (state, _) => Held::Other(state, frame[ENTRY_HEADER_LENGTH..].into()),
+            (RecordingState::Valid, Some(recording)) => EntryContent::Valid(recording),
+            (state, _) => EntryContent::Other(state, frame[ENTRY_HEADER_LENGTH..].into()),
         };
-        let is_valid = matches!(slot.entry, Held::Valid(_));
+        let is_valid = matches!(slot.entry, EntryContent::Valid(_));
         self.valid = self.valid + usize::from(is_valid) - usize::from(was_valid);
         changes.write(
             slot.at + ENTRY_STATE_AT,

@@ -43,11 +43,11 @@ pub(super) struct Slot {
     pub(super) frame_length: usize,
     pub(super) checksum: i32,
     pub(super) seal: Seal,
-    pub(super) entry: Held,
+    pub(super) entry: EntryContent,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Held {
+pub(super) enum EntryContent {
     Valid(Recording),
     /// An invalid or deleted entry, with the raw bytes that follow its header.
     Other(RecordingState, Box<[u8]>),
@@ -118,14 +118,14 @@ impl Catalog {
             });
         }
         let entry = match raw.state {
-            RecordingState::Valid => Held::Valid(
+            RecordingState::Valid => EntryContent::Valid(
                 Recording::of(&descriptor).map_err(|problem| BadCatalog::Recording {
                     at,
                     id,
                     problem,
                 })?,
             ),
-            other => Held::Other(other, raw.frame[ENTRY_HEADER_LENGTH..].into()),
+            other => EntryContent::Other(other, raw.frame[ENTRY_HEADER_LENGTH..].into()),
         };
         self.valid += usize::from(raw.state == RecordingState::Valid);
         let slot = Slot {
@@ -168,16 +168,16 @@ impl Catalog {
     /// Returns the recording with this id, if its entry is valid.
     pub fn get(&self, id: i64) -> Option<&Recording> {
         match &self.entries.get(&id)?.entry {
-            Held::Valid(recording) => Some(recording),
-            Held::Other(..) => None,
+            EntryContent::Valid(recording) => Some(recording),
+            EntryContent::Other(..) => None,
         }
     }
 
     /// Returns the state of an entry, which may also be invalid or deleted.
     pub fn state(&self, id: i64) -> Option<RecordingState> {
         Some(match &self.entries.get(&id)?.entry {
-            Held::Valid(_) => RecordingState::Valid,
-            Held::Other(state, _) => *state,
+            EntryContent::Valid(_) => RecordingState::Valid,
+            EntryContent::Other(state, _) => *state,
         })
     }
 
@@ -187,8 +187,8 @@ impl Catalog {
     pub fn from(&self, id: i64) -> impl Iterator<Item = &Recording> {
         let slots = self.entries.range(id..);
         slots.filter_map(|(_, slot)| match &slot.entry {
-            Held::Valid(recording) => Some(recording),
-            Held::Other(..) => None,
+            EntryContent::Valid(recording) => Some(recording),
+            EntryContent::Other(..) => None,
         })
     }
 
@@ -204,8 +204,8 @@ impl Catalog {
         let slots = self.entries.range(min_id..).rev();
         slots
             .filter_map(|(_, slot)| match &slot.entry {
-                Held::Valid(recording) => Some(recording),
-                Held::Other(..) => None,
+                EntryContent::Valid(recording) => Some(recording),
+                EntryContent::Other(..) => None,
             })
             .find(|recording| {
                 recording.session_id == session_id && recording.is_of(stream_id, fragment)
@@ -263,19 +263,19 @@ impl Slot {
     /// Encodes the part of the entry that follows its header.
     pub(super) fn body(&self) -> Vec<u8> {
         match &self.entry {
-            Held::Valid(recording) => encode_descriptor(
+            EntryContent::Valid(recording) => encode_descriptor(
                 &recording.descriptor(),
                 self.frame_length - ENTRY_HEADER_LENGTH,
             ),
-            Held::Other(_, body) => body.to_vec(),
+            EntryContent::Other(_, body) => body.to_vec(),
         }
     }
 
     /// Encodes the entry's header.
     pub(super) fn header(&self) -> Vec<u8> {
         let state = match &self.entry {
-            Held::Valid(_) => RecordingState::Valid,
-            Held::Other(state, _) => *state,
+            EntryContent::Valid(_) => RecordingState::Valid,
+            EntryContent::Other(state, _) => *state,
         };
         let mut header = encode_entry_header(self.frame_length, state, self.checksum);
         header[ENTRY_SEAL].copy_from_slice(&self.seal.0);

@@ -84,7 +84,7 @@ pub enum BadCatalog {
         length: u64,
     },
     /// The file has an unsupported format version.
-    #[error("incompatible catalog file version {}, archive software is {}{}", dotted(*version), dotted(VERSION), way_from(*version))]
+    #[error("incompatible catalog file version {}, archive software is {}{}", dotted(*version), dotted(VERSION), migration_hint(*version))]
     Version {
         /// The file's version.
         version: i32,
@@ -278,7 +278,7 @@ fn body(message: &impl Encode) -> Vec<u8> {
 }
 
 /// Returns advice on converting a file of this version, to append to an error message.
-fn way_from(version: i32) -> &'static str {
+fn migration_hint(version: i32) -> &'static str {
     match version >> 16 {
         2 => "; `taranis archive migrate DIR --yes` converts it",
         0 | 1 => {

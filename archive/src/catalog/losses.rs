@@ -23,7 +23,7 @@ use super::{
     index::Catalog,
     recording::Recording,
     recover::first_frame,
-    walk::{Frames, Marks, frames},
+    walk::{FrameExpectations, Frames, frames},
 };
 use crate::{
     checksum::Checksum,
@@ -37,7 +37,7 @@ const WRITTEN_WITHIN_MS: i64 = 60_000;
 
 /// The byte ranges of a file that were never written.
 #[derive(Debug, Default)]
-pub(super) struct Unwritten {
+pub(super) struct UnwrittenRanges {
     ranges: Vec<Range<u64>>,
     /// Whether the file system reports unwritten ranges.
     is_known: bool,
@@ -47,7 +47,7 @@ pub(super) struct Unwritten {
     short_length: Option<u64>,
 }
 
-impl Unwritten {
+impl UnwrittenRanges {
     /// Like `of`, for a file of `length` bytes that may be too short. A file created just before a
     /// power failure may have lost its length.
     fn of_short(disk: &dyn Disk, path: &Path, length: u64, to: u64) -> io::Result<Self> {
@@ -129,7 +129,7 @@ pub(super) fn end_before(
         };
         let path = path_of(directory, recording.id, base);
         let length = u64::from(geometry.segment_length().unsigned_abs());
-        let unwritten = Unwritten::of_short(disk, &path, there, length)?;
+        let unwritten = UnwrittenRanges::of_short(disk, &path, there, length)?;
         let lacks_some = unwritten.proves_lost(&(from.offset..length));
         let is_suspect = lacks_some || base >= synced;
         if !is_suspect {
@@ -140,7 +140,7 @@ pub(super) fn end_before(
             &path,
             geometry,
             (from, length),
-            (&unwritten, Marks::of(recording, checksum)),
+            (&unwritten, FrameExpectations::of(recording, checksum)),
         )?;
         if end < length {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));
@@ -169,13 +169,13 @@ pub(super) fn end_of_stopped(
         let path = path_of(directory, recording.id, base);
         let limit = (stop - base).unsigned_abs();
         let limit = limit.min(geometry.segment_length().unsigned_abs().into());
-        let unwritten = Unwritten::of_short(disk, &path, there, limit)?;
+        let unwritten = UnwrittenRanges::of_short(disk, &path, there, limit)?;
         let Frames { end, .. } = frames(
             disk,
             &path,
             geometry,
             (from, limit),
-            (&unwritten, Marks::of(recording, checksum)),
+            (&unwritten, FrameExpectations::of(recording, checksum)),
         )?;
         if end < limit {
             return Ok(Some(base.saturating_add_unsigned(end).max(start)));

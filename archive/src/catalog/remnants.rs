@@ -12,7 +12,7 @@ use std::{
 
 use taranis_runtime::io::Disk;
 
-use super::{losses::Unwritten, recording::Recording};
+use super::{losses::UnwrittenRanges, recording::Recording};
 use crate::segment::{SegmentFiles, SegmentName};
 
 /// The number of bytes that are read at once.
@@ -60,7 +60,7 @@ pub(super) fn keep(
 
 /// Returns the end of the last chunk of `range` that is not all zeros.
 fn end_of_data(disk: &dyn Disk, path: &Path, range: Range<u64>) -> io::Result<Option<u64>> {
-    let unwritten = Unwritten::of(disk, path, range.end)?;
+    let unwritten = UnwrittenRanges::of(disk, path, range.end)?;
     let (mut buffer, zeros) = (vec![0; CHUNK], vec![0; CHUNK]);
     let mut end = unwritten.written_end(range.end);
     while end > range.start {

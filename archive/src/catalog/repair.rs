@@ -15,7 +15,7 @@ use super::{
     recording::{Recording, Stop},
     recover::{Facts, Verdict, first_frame, judge, run_tag},
     remnants, setup,
-    walk::{Marks, Tail, has_frames_up_to, walk_marked},
+    walk::{FrameExpectations, Tail, has_frames_up_to, walk_marked},
 };
 use crate::{
     checksum::Checksum,
@@ -125,7 +125,7 @@ pub fn repair(
                 let end = end_of_stopped(disk, directory, recording, &files, how);
                 repairs.extend(
                     end.map_err(failed(directory))?
-                        .map(|end| lacking(recording, end)),
+                        .map(|end| repair_for_lost_data(recording, end)),
                 );
             }
         }
@@ -142,7 +142,7 @@ pub fn repair(
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_some()) else {
             continue;
         };
-        mend_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
+        repair_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
         if let Ok(changes) = catalog.stop_moved(id, repair.stop) {
             setup::write(disk, &path, changes).map_err(failed(&path))?;
             disk.sync(&path).map_err(failed(&path))?;
@@ -153,7 +153,7 @@ pub fn repair(
         let Some(recording) = catalog.get(id).filter(|it| it.stop.is_none()) else {
             continue;
         };
-        mend_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
+        repair_files(disk, directory, recording, &files, repair).map_err(failed(directory))?;
         let stop = Stop {
             position: repair.stop,
             timestamp_ms: rules.now_ms,
@@ -187,7 +187,7 @@ pub(crate) fn id_of(name: &str) -> Option<i64> {
 }
 
 /// Logs that a recording has lost data, and returns the repair that ends it at `end`.
-fn lacking(recording: &Recording, end: i64) -> Repair {
+fn repair_for_lost_data(recording: &Recording, end: i64) -> Repair {
     let id = recording.id;
     tracing::warn!(
         "recording {id} lost data from position {end} that never reached the disk; it now ends there"
@@ -223,7 +223,9 @@ pub(crate) fn plan(
         torn: false,
     };
     let verdict = match judge(&facts) {
-        Verdict::Exactly { stop } => must_be_borne_out(disk, directory, recording.id, facts, stop)?,
+        Verdict::Exactly { stop } => {
+            confirm_saved_position(disk, directory, recording.id, facts, stop)?
+        }
         other => other,
     };
     match verdict {
@@ -251,11 +253,11 @@ pub(crate) fn plan(
                     error,
                 })?;
                 if let Some(end) = end {
-                    return Ok(lacking(recording, end));
+                    return Ok(repair_for_lost_data(recording, end));
                 }
             }
             let path = path_of(directory, recording.id, from.base);
-            let mut marks = Marks::of(recording, rules.checksum);
+            let mut marks = FrameExpectations::of(recording, rules.checksum);
             marks.cuts_torn_tail = rules.torn_tail == TornTail::Cut;
             let walked = walk_marked(disk, &path, &facts.geometry, from, marks);
             let tail = walked.map_err(|error| RepairError::Io {
@@ -285,7 +287,7 @@ pub(crate) fn plan(
 
 /// Accepts the recorder's saved position only if a frame ends exactly there. Otherwise the frames
 /// must be scanned.
-fn must_be_borne_out(
+fn confirm_saved_position(
     disk: &dyn Disk,
     directory: &Path,
     recording_id: i64,
@@ -317,7 +319,7 @@ fn must_be_borne_out(
 }
 
 /// Saves the bytes after the new stop position, and then makes the files end there.
-pub(crate) fn mend_files(
+pub(crate) fn repair_files(
     disk: &mut dyn Disk,
     directory: &Path,
     recording: &Recording,

@@ -5,7 +5,7 @@ use taranis_runtime::sbe::Decode as _;
 
 use super::{
     Catalog, Changes,
-    index::Held,
+    index::EntryContent,
     layout::{BadCatalog, ENTRY_CHECKSUM_AT, ENTRY_STATE_AT},
 };
 use crate::{
@@ -45,8 +45,8 @@ impl Catalog {
     /// Returns the descriptor of an entry in any state.
     pub(crate) fn descriptor(&self, id: i64) -> Option<RecordingDescriptor<'_>> {
         match &self.entries.get(&id)?.entry {
-            Held::Valid(recording) => Some(recording.descriptor()),
-            Held::Other(_, body) => {
+            EntryContent::Valid(recording) => Some(recording.descriptor()),
+            EntryContent::Other(_, body) => {
                 RecordingDescriptor::decode_body(acting::<RecordingDescriptor<'_>>(), body).ok()
             }
         }
@@ -68,7 +68,7 @@ impl Catalog {
     /// Removes all but the valid entries, and shrinks the capacity to fit. The caller must replace
     /// the file with [`Self::image`].
     pub(crate) fn compact(&mut self) {
-        self.retain(|_, slot| matches!(slot.entry, Held::Valid(_)));
+        self.retain(|_, slot| matches!(slot.entry, EntryContent::Valid(_)));
         self.capacity = self.end;
     }
 }

@@ -6,7 +6,7 @@ use std::{io, ops::Range, path::Path};
 use taranis_runtime::io::Disk;
 use taranis_transport::log::frame::{HEADER_LENGTH, aligned};
 
-use super::{losses::Unwritten, recording::Recording};
+use super::{losses::UnwrittenRanges, recording::Recording};
 use crate::{
     checksum::Checksum,
     frame::{FrameHeader, HEADER},
@@ -56,16 +56,16 @@ pub fn walk(
     from: SegmentPlace,
     checksum: Option<Checksum>,
 ) -> io::Result<Tail> {
-    let marks = Marks {
+    let marks = FrameExpectations {
         checksum,
-        ..Marks::default()
+        ..FrameExpectations::default()
     };
     walk_marked(disk, path, geometry, from, marks)
 }
 
 /// What a scan expects in the session id field of a recording's frames.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct FrameExpectations {
     /// The currently configured checksum. No file stores the one that a frame was recorded with.
     checksum: Option<Checksum>,
     /// The session id of the recording's last run.
@@ -75,7 +75,7 @@ pub(super) struct Marks {
     pub(super) cuts_torn_tail: bool,
 }
 
-impl Marks {
+impl FrameExpectations {
     pub(super) fn of(recording: &Recording, checksum: Option<Checksum>) -> Self {
         Self {
             checksum,
@@ -91,10 +91,10 @@ pub(super) fn walk_marked(
     path: &Path,
     geometry: &Geometry,
     from: SegmentPlace,
-    marks: Marks,
+    marks: FrameExpectations,
 ) -> io::Result<Tail> {
     let limit = u64::from(geometry.segment_length().unsigned_abs());
-    let unwritten = Unwritten::of(disk, path, limit)?;
+    let unwritten = UnwrittenRanges::of(disk, path, limit)?;
     let mut file = Window::new(disk, path);
     let Frames { end, last } = file.frames(geometry, (from, limit), (&unwritten, marks))?;
     let doubtful =
@@ -121,7 +121,7 @@ pub(super) fn frames(
     path: &Path,
     geometry: &Geometry,
     (from, limit): (SegmentPlace, u64),
-    (unwritten, marks): (&Unwritten, Marks),
+    (unwritten, marks): (&UnwrittenRanges, FrameExpectations),
 ) -> io::Result<Frames> {
     Window::new(disk, path).frames(geometry, (from, limit), (unwritten, marks))
 }
@@ -143,7 +143,7 @@ pub fn has_frames_up_to(
         path,
         geometry,
         (from, end),
-        (&Unwritten::default(), Marks::default()),
+        (&UnwrittenRanges::default(), FrameExpectations::default()),
     )?;
     Ok(found.end == end)
 }
@@ -223,7 +223,7 @@ impl<'a> Window<'a> {
         &mut self,
         geometry: &Geometry,
         (from, limit): (SegmentPlace, u64),
-        (unwritten, marks): (&Unwritten, Marks),
+        (unwritten, marks): (&UnwrittenRanges, FrameExpectations),
     ) -> io::Result<Frames> {
         let (mut end, mut last) = (from.offset, None);
         // Some frames may have been recorded before checksums were enabled.
@@ -289,7 +289,7 @@ impl<'a> Window<'a> {
         Ok(bytes.len() == length && checksum.of(bytes) == frame.session_id)
     }
 
-    fn is_whole(&mut self, frame: &FrameAt, marks: Marks) -> io::Result<bool> {
+    fn is_whole(&mut self, frame: &FrameAt, marks: FrameExpectations) -> io::Result<bool> {
         let has_checksum = match marks.checksum {
             _ if marks.cuts_torn_tail => self.has_any_checksum(frame)?,
             Some(checksum) => self.has_checksum(frame, checksum)?,

@@ -10,8 +10,8 @@ use taranis_transport::{
 
 use super::{
     error::ArchiveError,
-    questions::Question,
     request::Replay,
+    request_tracker::RequestTracker,
     session::{Incoming, Session},
 };
 use crate::codecs::ControlResponseCode;
@@ -56,7 +56,7 @@ pub struct ReplayMerge {
     /// A request to add a destination that the driver has not yet confirmed.
     adding: Option<Pending<()>>,
     state: State,
-    question: Question,
+    tracker: RequestTracker,
     replay_id: Option<i64>,
     has_had_image: bool,
     /// The recorded position that the archive last reported. It is queried again no earlier than
@@ -116,7 +116,7 @@ impl ReplayMerge {
             replay_destination: merge.replay_destination.to_owned(),
             live_destination: merge.live_destination.to_owned(),
             state: State::ResolvingPort,
-            question: Question::default(),
+            tracker: RequestTracker::default(),
             replay_id: None,
             has_had_image: false,
             target: merge.start_position,
@@ -232,9 +232,9 @@ impl ReplayMerge {
             Incoming::Response(response) if response.code == ControlResponseCode::Error => {
                 refused = Some(response)
             }
-            other => self.question.hear(&other),
+            other => self.tracker.hear(&other),
         })?;
-        if polled == 0 && !session.hears() {
+        if polled == 0 && !session.is_response_connected() {
             return Err(ArchiveError::Disconnected);
         }
         refused.map_or(Ok(()), |response| response.into_result().map(drop))
@@ -251,7 +251,7 @@ impl ReplayMerge {
     }
 
     fn start_replay(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
-        self.replay_id = self.question.ask(|| {
+        self.replay_id = self.tracker.ask(|| {
             session.replay(&Replay {
                 recording_id: self.recording_id,
                 position: self.position,
@@ -278,14 +278,14 @@ impl ReplayMerge {
             };
         };
         let window = i64::from(image.info().shape().term_length() / 4).min(LIVE_ADD_WINDOW_MAX);
-        let hears_both = image.info().active_transport_count() >= 2;
+        let has_both_transports = image.info().active_transport_count() >= 2;
         self.position = image.position();
         self.has_had_image = true;
         if self.position < self.target || now_ns < self.ask_at_ns {
             return Ok(());
         }
         let Some(recorded) = self
-            .question
+            .tracker
             .ask(|| session.max_recorded_position(self.recording_id))?
         else {
             return Ok(());
@@ -297,7 +297,7 @@ impl ReplayMerge {
                     .async_add_destination(&self.live_destination)?,
             );
             self.state = State::Joining;
-        } else if self.state == State::Joining && recorded <= self.position && hears_both {
+        } else if self.state == State::Joining && recorded <= self.position && has_both_transports {
             self.leave_replay(session);
             self.state = State::Merged;
         }

@@ -9,8 +9,8 @@ use taranis_transport::{
 
 use super::{
     error::ArchiveError,
-    questions::{Question, sent},
     request::Replay,
+    request_tracker::{RequestTracker, sent},
     session::{Incoming, Session},
 };
 use crate::publication::PendingPublication;
@@ -28,7 +28,7 @@ pub struct ResponseRoute {
     subscription_id: i64,
     pending: Option<PendingPublication>,
     publication: Option<ExclusivePublication>,
-    question: Question,
+    tracker: RequestTracker,
     token: Option<i64>,
 }
 
@@ -39,14 +39,14 @@ impl ResponseRoute {
             subscription_id,
             pending: None,
             publication: None,
-            question: Question::default(),
+            tracker: RequestTracker::default(),
             token: None,
         }
     }
 
     /// Processes a message from the archive, and stores the replay token if it carries one.
     pub fn hear(&mut self, incoming: &Incoming<'_>) {
-        self.question.hear(incoming);
+        self.tracker.hear(incoming);
     }
 
     /// Advances by one step. Once the replay request has been sent, returns its correlation id. The
@@ -73,7 +73,7 @@ impl ResponseRoute {
         }
         let Some(token) = self.token else {
             self.token = self
-                .question
+                .tracker
                 .ask(|| session.replay_token(replay.recording_id))?;
             return Ok(None);
         };

@@ -149,7 +149,7 @@ impl Session {
     }
 
     /// Returns whether the response stream is connected.
-    pub(crate) fn hears(&mut self) -> bool {
+    pub(crate) fn is_response_connected(&mut self) -> bool {
         self.subscription.is_connected()
     }
 

@@ -25,7 +25,7 @@ use super::{
     recorders::Recorder,
     removal::Removal,
     replays::Replay,
-    requests::{Asked, Refusal},
+    requests::{ClientRequest, Refusal},
     sealing::Sealer,
     segments::Attachment,
     setup::{ArchiveSettings, ArchiveSetup},
@@ -40,20 +40,20 @@ use crate::{
     recorder::{Progress, ProgressSlot, RecordingSession},
     replayer::ReplaySession,
     replication::ReplicationSession,
-    worker::{Link, Lost},
+    worker::{Link, SessionsLost},
 };
 
 /// An error that stops the archive.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Fatal {
+pub(super) enum FatalError {
     #[error(transparent)]
     Catalog(#[from] CatalogWriteFailed),
     #[error(transparent)]
-    Worker(#[from] Lost),
+    Worker(#[from] SessionsLost),
 }
 
 /// The state of a running archive conductor. Its request handlers are in the sibling modules.
-pub(super) struct Core {
+pub(super) struct ConductorState {
     pub(super) context: Context,
     pub(super) settings: ArchiveSettings,
     pub(super) archive_id: i64,
@@ -63,7 +63,7 @@ pub(super) struct Core {
     /// The queue of catalog edits that need disk space.
     pub(super) edits: VecDeque<Edit>,
     /// Responses, with their relevant ids, that are held until the catalog file reaches a mark.
-    pub(super) unanswered: VecDeque<(Mark, Asked, i64)>,
+    pub(super) unanswered: VecDeque<(Mark, ClientRequest, i64)>,
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
     pub(super) guards: AccessControl,
@@ -75,7 +75,7 @@ pub(super) struct Core {
     pub(super) recorder: Link<RecordingSession>,
     /// The progress slots of stopped recordings. Recovery needs each one until the catalog file has
     /// the stop position.
-    pub(super) leaving: Vec<(Mark, ProgressSlot)>,
+    pub(super) slots_to_free: Vec<(Mark, ProgressSlot)>,
     pub(super) replays: Vec<Replay>,
     pub(super) replayer: Link<ReplaySession>,
     pub(super) replications: Vec<ReplicationSession>,
@@ -93,10 +93,10 @@ pub(super) struct Core {
     pub(super) names: RegionMapper,
     pub(super) next_replay: i64,
     pub(super) now: Now,
-    said: LogLimiter,
+    warning_limiter: LogLimiter,
 }
 
-impl Core {
+impl ConductorState {
     pub(super) fn new(
         mut setup: ArchiveSetup,
         aeron: Aeron,
@@ -142,7 +142,7 @@ impl Core {
             subscriptions: IdMap::new(),
             recorders: Vec::new(),
             recorder,
-            leaving: Vec::new(),
+            slots_to_free: Vec::new(),
             replays: Vec::new(),
             replayer,
             replications: Vec::new(),
@@ -159,13 +159,13 @@ impl Core {
             names,
             next_replay: 1,
             now,
-            said: LogLimiter::default(),
+            warning_limiter: LogLimiter::default(),
             aeron,
         }
     }
 
     /// Runs one duty cycle, and returns the work count.
-    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, Fatal> {
+    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, FatalError> {
         self.now = cycle.now;
         self.mark.beat(self.now);
         let mut work = self.take_completions(cycle);
@@ -194,7 +194,7 @@ impl Core {
 
     /// Runs one duty cycle of the shutdown, which stops recordings, finishes deletions and flushes
     /// the catalog. Returns whether the shutdown is complete.
-    pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, Fatal> {
+    pub(super) fn close_turn(&mut self, cycle: &mut Cycle<'_>) -> Result<bool, FatalError> {
         self.now = cycle.now;
         self.mark.beat(self.now);
         self.take_completions(cycle);
@@ -319,7 +319,7 @@ impl Core {
 
     /// Logs a message at a limited rate, because clients may repeat a request many times.
     fn log(&mut self, text: &str) {
-        if let Some(again) = self.said.admit(text, self.now.mono_ns) {
+        if let Some(again) = self.warning_limiter.admit(text, self.now.mono_ns) {
             tracing::warn!("{text}{again}");
         }
     }

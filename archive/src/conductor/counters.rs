@@ -7,7 +7,7 @@ use taranis_transport::{
     uri::quantity::format_duration_ns,
 };
 
-use super::{ArchiveSetup, ArchiveThreadingMode, ROLE, core::Core};
+use super::{ArchiveSetup, ArchiveThreadingMode, ROLE, core::ConductorState};
 use crate::{
     gauge::Gauge,
     worker::{Cycles, Link, Meters, Session},
@@ -112,7 +112,7 @@ impl Adder<'_> {
     }
 }
 
-impl Core {
+impl ConductorState {
     /// Publishes the current counter values. Called once per duty cycle.
     pub(super) fn show_counters(&mut self) {
         self.counters.cycles.show(self.now.mono_ns);

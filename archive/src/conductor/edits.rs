@@ -6,8 +6,8 @@
 use taranis_transport::client::Image;
 
 use super::{
-    core::Core,
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::{Compaction, Recording, Replacement, layout::FILE_NAME},
@@ -24,13 +24,13 @@ pub(super) enum Edit {
     },
     /// Changes the channel of a recording.
     Channel {
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
         original: String,
         stripped: String,
     },
     /// Prepares a replication's destination from the descriptor of its source.
-    Destine {
+    PrepareDestination {
         replication_id: i64,
         source: Box<Recording>,
     },
@@ -38,7 +38,7 @@ pub(super) enum Edit {
     Compact,
 }
 
-impl Core {
+impl ConductorState {
     /// Applies queued edits in order, until one has to wait for disk space.
     pub(super) fn turn_edits(&mut self) -> usize {
         let mut work = 0;
@@ -72,7 +72,7 @@ impl Core {
                 stripped,
                 ..
             } => catalog.room_to_update_channel(*id, original, stripped),
-            Edit::Destine {
+            Edit::PrepareDestination {
                 replication_id,
                 source,
             } => {
@@ -91,8 +91,8 @@ impl Core {
             },
         };
         self.file.has_room(room?).map_err(|failure| {
-            let words = format!("{FILE_NAME}: no room for the recording: {failure}");
-            Refusal::new(code_of(failure), words)
+            let reason = format!("{FILE_NAME}: no room for the recording: {failure}");
+            Refusal::new(code_of(failure), reason)
         })
     }
 
@@ -114,14 +114,14 @@ impl Core {
                 }
                 Err(error) => self.refuse(asked, &error.into()),
             },
-            Edit::Destine {
+            Edit::PrepareDestination {
                 replication_id,
                 source,
             } => {
                 let Some(at) = self.replication_at(replication_id) else {
                     return;
                 };
-                if let Err(refusal) = self.destine(at, *source) {
+                if let Err(refusal) = self.prepare_destination(at, *source) {
                     self.fail_replication(at, &refusal);
                     self.replications.remove(at);
                 }
@@ -150,7 +150,7 @@ impl Core {
             Edit::Channel { asked, .. } => self.refuse(asked, refusal),
             // The next purge retries the compaction.
             Edit::Compact => {}
-            Edit::Destine { replication_id, .. } => {
+            Edit::PrepareDestination { replication_id, .. } => {
                 if let Some(at) = self.replication_at(replication_id) {
                     self.fail_replication(at, refusal);
                     self.replications.remove(at);

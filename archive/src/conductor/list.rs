@@ -5,9 +5,9 @@ use taranis_runtime::sbe::Message as _;
 use taranis_transport::uri::ChannelUri;
 
 use super::{
-    core::Core,
+    core::ConductorState,
     edits::Edit,
-    requests::{Asked, Refusal},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     codecs::{
@@ -30,7 +30,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(super) fn all(asked: Asked, from: i64, count: i32) -> Self {
+    pub(super) fn all(asked: ClientRequest, from: i64, count: i32) -> Self {
         Self {
             correlation_id: asked.correlation_id,
             next: from,
@@ -40,7 +40,7 @@ impl Listing {
     }
 
     pub(super) fn matching(
-        asked: Asked,
+        asked: ClientRequest,
         (from, count): (i64, i32),
         filter: (i32, Vec<u8>),
     ) -> Self {
@@ -51,8 +51,8 @@ impl Listing {
     }
 }
 
-impl Core {
-    fn must_not_be_listing(&self, asked: Asked) -> Result<(), Refusal> {
+impl ConductorState {
+    fn must_not_be_listing(&self, asked: ClientRequest) -> Result<(), Refusal> {
         if self.listings.contains_key(&asked.session_id) {
             return Err(Refusal::new(
                 ErrorCode::ActiveListing,
@@ -62,7 +62,7 @@ impl Core {
         Ok(())
     }
 
-    pub(super) fn list(&mut self, asked: Asked, listing: Listing) -> Result<(), Refusal> {
+    pub(super) fn list(&mut self, asked: ClientRequest, listing: Listing) -> Result<(), Refusal> {
         self.must_not_be_listing(asked)?;
         self.listings.insert(asked.session_id, listing);
         Ok(())
@@ -72,7 +72,7 @@ impl Core {
     /// each is a subscription in the driver and there are few of them.
     pub(super) fn list_subscriptions(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         request: &ListRecordingSubscriptionsRequest<'_>,
     ) -> Result<(), Refusal> {
         self.must_not_be_listing(asked)?;
@@ -106,7 +106,11 @@ impl Core {
         Ok(())
     }
 
-    pub(super) fn list_one(&mut self, asked: Asked, recording_id: i64) -> Result<(), Refusal> {
+    pub(super) fn list_one(
+        &mut self,
+        asked: ClientRequest,
+        recording_id: i64,
+    ) -> Result<(), Refusal> {
         if !self.describe(asked.session_id, asked.correlation_id, recording_id)
             && let Some(session) = self.session(asked.session_id)
         {
@@ -117,7 +121,7 @@ impl Core {
 
     pub(super) fn find_last_matching(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         min_id: i64,
         (session_id, stream_id): (i32, i32),
         fragment: &str,
@@ -136,7 +140,7 @@ impl Core {
         Ok(())
     }
 
-    pub(super) fn start_position(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn start_position(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
         let position = self.recording(id)?.start_position;
         self.ok(asked, position);
         Ok(())
@@ -144,7 +148,7 @@ impl Core {
 
     pub(super) fn update_channel(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
         channel: &str,
     ) -> Result<(), Refusal> {
@@ -166,20 +170,28 @@ impl Core {
         Ok(())
     }
 
-    pub(super) fn stop_position(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn stop_position(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
         let stop = self.recording(id)?.stop;
         self.ok(asked, stop.map_or(-1, |stop| stop.position));
         Ok(())
     }
 
-    pub(super) fn recording_position(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn recording_position(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+    ) -> Result<(), Refusal> {
         self.recording(id)?;
         let position = self.recorded_position(id).unwrap_or(-1);
         self.ok(asked, position);
         Ok(())
     }
 
-    pub(super) fn max_recorded_position(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn max_recorded_position(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+    ) -> Result<(), Refusal> {
         let stop = self.recording(id)?.stop;
         let position = self
             .recorded_position(id)
@@ -195,7 +207,7 @@ impl Core {
         for (session_id, mut listing) in std::mem::take(&mut self.listings) {
             let is_taken = self.has_room(session_id);
             work += usize::from(is_taken);
-            if !is_taken || self.go_on(session_id, &mut listing) {
+            if !is_taken || self.continue_listing(session_id, &mut listing) {
                 self.listings.insert(session_id, listing);
             }
         }
@@ -208,7 +220,7 @@ impl Core {
     }
 
     /// Sends the next descriptors of a listing, and returns whether there is more to list.
-    fn go_on(&mut self, session_id: i64, listing: &mut Listing) -> bool {
+    fn continue_listing(&mut self, session_id: i64, listing: &mut Listing) -> bool {
         let mut last = None;
         let mut matching = Vec::new();
         for recording in self.catalog.from(listing.next).take(ENTRIES_PER_TURN) {

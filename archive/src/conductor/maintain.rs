@@ -6,9 +6,9 @@ use taranis_runtime::{
 };
 
 use super::{
-    core::Core,
-    removal::{Doomed, Then},
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    removal::{RemovalScope, RemovalWaiter},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{catalog::Recording, error::ErrorCode, frame_check::FrameCheck};
 
@@ -16,7 +16,7 @@ use crate::{catalog::Recording, error::ErrorCode, frame_check::FrameCheck};
 /// position, the request fails and nothing changes.
 #[derive(Debug)]
 pub(super) struct Truncation {
-    asked: Asked,
+    asked: ClientRequest,
     recording: Recording,
     position: i64,
     check: FrameCheck,
@@ -37,8 +37,13 @@ impl Truncation {
     }
 }
 
-impl Core {
-    pub(super) fn truncate(&mut self, asked: Asked, id: i64, position: i64) -> Result<(), Refusal> {
+impl ConductorState {
+    pub(super) fn truncate(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+        position: i64,
+    ) -> Result<(), Refusal> {
         let recording = self.recording(id)?.clone();
         let Some(stop) = recording.stop.filter(|_| !self.is_active(id)) else {
             return Err(Refusal::new(
@@ -48,13 +53,13 @@ impl Core {
         };
         let start = recording.start_position;
         if position < start || position > stop.position || position % 32 != 0 {
-            let words = format!(
+            let reason = format!(
                 "invalid position {position}: start={start} stop={} alignment=32",
                 stop.position
             );
-            return Err(Refusal::new(ErrorCode::InvalidPosition, words));
+            return Err(Refusal::new(ErrorCode::InvalidPosition, reason));
         }
-        self.must_be_at_rest(id)?;
+        self.check_no_file_operation(id)?;
         let base = recording.segment_base(position);
         if position == base || position == start || position == stop.position {
             return self.cut(asked, &recording, position);
@@ -69,11 +74,11 @@ impl Core {
         Ok(())
     }
 
-    pub(super) fn purge(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn purge(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
         let recording = self.recording(id)?;
         if self.replays.iter().any(|replay| replay.reads(id)) {
-            let words = format!("cannot purge recording with active replay {id}");
-            return Err(Refusal::new(ErrorCode::ActiveRecording, words));
+            let reason = format!("cannot purge recording with active replay {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
         }
         if recording.stop.is_none() || self.is_active(id) {
             return Err(Refusal::new(
@@ -81,25 +86,30 @@ impl Core {
                 format!("cannot purge active recording {id}"),
             ));
         }
-        self.must_be_at_rest(id)?;
+        self.check_no_file_operation(id)?;
         let changes = self.catalog.purged(id)?;
         self.stage(changes);
-        self.remove(id, Doomed::EVERYTHING, Then::Purged(asked));
+        self.remove(id, RemovalScope::EVERYTHING, RemovalWaiter::Purged(asked));
         Ok(())
     }
 
     /// Moves the stop position and removes the data after it. This runs even if the position is
     /// unchanged, to remove data left by a crash.
-    fn cut(&mut self, asked: Asked, recording: &Recording, position: i64) -> Result<(), Refusal> {
+    fn cut(
+        &mut self,
+        asked: ClientRequest,
+        recording: &Recording,
+        position: i64,
+    ) -> Result<(), Refusal> {
         let changes = self.catalog.stop_moved(recording.id, position)?;
         self.stage(changes);
         self.abort_replays_of(recording.id);
-        let doomed = if position == recording.start_position {
-            Doomed::EVERYTHING
+        let scope = if position == recording.start_position {
+            RemovalScope::EVERYTHING
         } else {
-            Doomed::behind(recording, position)
+            RemovalScope::behind(recording, position)
         };
-        self.remove(recording.id, doomed, Then::Cut(asked));
+        self.remove(recording.id, scope, RemovalWaiter::Cut(asked));
         Ok(())
     }
 
@@ -116,10 +126,10 @@ impl Core {
             let done = match verdict {
                 Ok(true) => self.cut(truncation.asked, &truncation.recording, position),
                 Ok(false) => {
-                    let words = format!("{position} position not aligned to a data header");
-                    Err(Refusal::generic(words))
+                    let reason = format!("{position} position not aligned to a data header");
+                    Err(Refusal::generic(reason))
                 }
-                Err(words) => Err(Refusal::generic(words)),
+                Err(reason) => Err(Refusal::generic(reason)),
             };
             if let Err(refusal) = done {
                 self.refuse(truncation.asked, &refusal);

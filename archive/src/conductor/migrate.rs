@@ -11,8 +11,8 @@ use taranis_runtime::{
 };
 
 use super::{
-    core::Core,
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::{
@@ -27,7 +27,7 @@ use crate::{
 /// A segment migration in progress. Each step starts when the previous one is durable.
 #[derive(Debug)]
 pub(super) struct Migration {
-    asked: Asked,
+    asked: ClientRequest,
     what: Move,
     /// Whether the source is appended to the destination, rather than prepended.
     is_append: bool,
@@ -36,15 +36,15 @@ pub(super) struct Migration {
     outcome: Option<Outcome>,
     known: Mark,
     moved: i64,
-    standing: Standing,
+    phase: MigrationPhase,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum MigrationPhase {
     /// Nothing has changed yet.
     Preparing,
     /// The intent file is on disk.
-    Noted,
+    IntentWritten,
     /// An I/O error occurred after the intent file was written. Both recordings stay locked, and
     /// the next startup completes the migration.
     Stuck,
@@ -71,7 +71,7 @@ impl Migration {
     }
 
     pub(super) fn is_stuck(&self) -> bool {
-        self.standing == Standing::Stuck
+        self.phase == MigrationPhase::Stuck
     }
 
     /// Handles a completion that belongs to this migration, and returns any other.
@@ -88,10 +88,10 @@ impl Migration {
     }
 }
 
-impl Core {
+impl ConductorState {
     pub(super) fn migrate_segments(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         src_id: i64,
         dst_id: i64,
     ) -> Result<(), Refusal> {
@@ -104,8 +104,8 @@ impl Core {
         if is_append && self.is_being_extended(dst_id) {
             return Err(still_active(dst_id));
         }
-        self.must_be_at_rest(src_id)?;
-        self.must_be_at_rest(dst_id)?;
+        self.check_no_file_operation(src_id)?;
+        self.check_no_file_operation(dst_id)?;
         let what = Move {
             src: src_id,
             dst: dst_id,
@@ -126,7 +126,7 @@ impl Core {
             outcome: None,
             known: self.file.mark(),
             moved: 0,
-            standing: Standing::Preparing,
+            phase: MigrationPhase::Preparing,
         });
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Core {
         let mut migrations = self.migrations.iter();
         // Run one migration at a time, to leave capacity for the recorders' blocking operations.
         let next = migrations.position(|one| !one.is_stuck());
-        let Some(at) = next.filter(|at| self.can_go_on(&self.migrations[*at])) else {
+        let Some(at) = next.filter(|at| self.can_advance(&self.migrations[*at])) else {
             return 0;
         };
         let mut migration = self.migrations.remove(at);
@@ -147,17 +147,17 @@ impl Core {
             Ok(()) if migration.steps.is_empty() => {
                 self.seal_later(migration.what.dst);
                 self.ok(migration.asked, migration.moved);
-                self.tell_deleted(migration.asked, migration.what.src);
+                self.signal_deleted(migration.asked, migration.what.src);
             }
             Ok(()) => self.migrations.insert(at, migration),
             Err(refusal) => {
                 self.refuse(migration.asked, &refusal);
-                if migration.standing == Standing::Noted {
+                if migration.phase == MigrationPhase::IntentWritten {
                     self.report_error(&format!(
                         "segment migration failed; the next startup will complete it: {}",
                         refusal.words
                     ));
-                    migration.standing = Standing::Stuck;
+                    migration.phase = MigrationPhase::Stuck;
                     self.migrations.insert(at, migration);
                 }
             }
@@ -167,7 +167,7 @@ impl Core {
 
     /// Returns whether a migration can take its next step. Pending deletions must finish first, or
     /// their files would be mistaken for conflicting segments.
-    fn can_go_on(&self, migration: &Migration) -> bool {
+    fn can_advance(&self, migration: &Migration) -> bool {
         let Move { src, dst, .. } = migration.what;
         migration.ticket.is_none()
             && self.file.is_written(migration.known)
@@ -227,7 +227,7 @@ impl Core {
                 migration.steps.push_front(Step::Sync(file));
             }
             (Step::Note, Outcome::File(_)) => {
-                migration.standing = Standing::Noted;
+                migration.phase = MigrationPhase::IntentWritten;
                 self.abort_replays_of(migration.what.src);
             }
             (Step::Sync(_) | Step::Do(_), Outcome::Done) => {}

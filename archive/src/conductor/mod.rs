@@ -48,7 +48,7 @@ use taranis_runtime::{
 };
 use taranis_transport::client::ClientConductor;
 
-use self::{core::Core, start::Starting};
+use self::{core::ConductorState, start::Starting};
 
 const ROLE: &str = "archive-conductor";
 
@@ -61,7 +61,7 @@ enum Phase {
     Starting(Box<Starting>),
     Running {
         client: Box<ClientConductor>,
-        core: Box<Core>,
+        core: Box<ConductorState>,
     },
 }
 
@@ -82,7 +82,7 @@ impl Agent for ArchiveConductor {
 
     fn on_start(&mut self, cycle: &mut Cycle<'_>) -> Result<(), Fault> {
         if let Phase::Starting(starting) = &self.phase {
-            starting.keep_up(cycle.heartbeats);
+            starting.register_heartbeat(cycle.heartbeats);
         }
         Ok(())
     }

@@ -8,9 +8,9 @@ use taranis_transport::{
 };
 
 use super::{
-    core::Core,
+    core::ConductorState,
     recorders::Recorder,
-    requests::{Asked, Refusal, is_local},
+    requests::{ClientRequest, Refusal, is_local},
 };
 use crate::{codecs::SourceLocation, control::channel, error::ErrorCode};
 
@@ -24,7 +24,7 @@ pub(super) struct Extend {
 /// A subscription whose images are recorded.
 #[derive(Debug)]
 pub(super) struct RecordingSubscription {
-    pub(super) asked: Asked,
+    pub(super) asked: ClientRequest,
     key: String,
     /// The channel as given in the request.
     pub(super) original: String,
@@ -74,18 +74,18 @@ impl RecordingSubscription {
     }
 }
 
-impl Core {
+impl ConductorState {
     pub(super) fn start_recording(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         stream: (&str, i32),
         location: SourceLocation,
         auto_stop: bool,
     ) -> Result<(), Refusal> {
         let max = self.settings.max_concurrent_recordings;
         if self.recorders.len() >= max {
-            let words = format!("max concurrent recordings reached {max}");
-            return Err(Refusal::new(ErrorCode::MaxRecordings, words));
+            let reason = format!("max concurrent recordings reached {max}");
+            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
         }
         self.must_have_storage()?;
         self.subscribe(asked, stream, location, (None, auto_stop))
@@ -95,24 +95,24 @@ impl Core {
     /// Starts extending a recording, and returns the id of the recording subscription.
     pub(super) fn extend_recording(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         stream: (&str, i32),
         location: SourceLocation,
         extend: Extend,
     ) -> Result<i64, Refusal> {
         let max = self.settings.max_concurrent_recordings;
         if self.recorders.len() >= max {
-            let words = format!("max concurrent recordings reached at {max}");
-            return Err(Refusal::new(ErrorCode::MaxRecordings, words));
+            let reason = format!("max concurrent recordings reached at {max}");
+            return Err(Refusal::new(ErrorCode::MaxRecordings, reason));
         }
         let id = extend.recording_id;
         let recording = self.recording(id)?;
         if recording.stream_id != stream.1 {
-            let words = format!(
+            let reason = format!(
                 "cannot extend recording {id} with streamId={} for existing streamId={}",
                 stream.1, recording.stream_id
             );
-            return Err(Refusal::new(ErrorCode::UnknownRecording, words));
+            return Err(Refusal::new(ErrorCode::UnknownRecording, reason));
         }
         self.must_be_extensible(id)?;
         self.must_have_storage()?;
@@ -127,8 +127,8 @@ impl Core {
             && usable <= threshold
         {
             // This is Aeron's message, in which the comparison is the wrong way round.
-            let words = format!("low storage threshold={threshold} <= usableSpace={usable}");
-            return Err(Refusal::new(ErrorCode::StorageSpace, words));
+            let reason = format!("low storage threshold={threshold} <= usableSpace={usable}");
+            return Err(Refusal::new(ErrorCode::StorageSpace, reason));
         }
         Ok(())
     }
@@ -136,20 +136,20 @@ impl Core {
     /// Fails if the recording is active, or is being extended or truncated.
     pub(super) fn must_be_extensible(&self, id: i64) -> Result<(), Refusal> {
         if self.is_active(id) || self.is_being_extended(id) {
-            let words = format!("cannot extend active recording {id}");
-            return Err(Refusal::new(ErrorCode::ActiveRecording, words));
+            let reason = format!("cannot extend active recording {id}");
+            return Err(Refusal::new(ErrorCode::ActiveRecording, reason));
         }
         if self.is_being_cut(id) {
-            let words =
+            let reason =
                 format!("cannot extend recording {id} due to an outstanding delete operation");
-            return Err(Refusal::generic(words));
+            return Err(Refusal::generic(reason));
         }
         Ok(())
     }
 
     fn subscribe(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         (text, stream_id): (&str, i32),
         location: SourceLocation,
         (extends, auto_stop): (Option<i64>, bool),
@@ -161,8 +161,8 @@ impl Core {
             .values()
             .any(|one| one.key == key && !one.is_stopped)
         {
-            let words = format!("recording exists for streamId={stream_id} channel={text}");
-            return Err(Refusal::new(ErrorCode::ActiveSubscription, words));
+            let reason = format!("recording exists for streamId={stream_id} channel={text}");
+            return Err(Refusal::new(ErrorCode::ActiveSubscription, reason));
         }
         let recorded = channel::recorded(&uri, is_local(location))?;
         let pending = self.aeron.async_add_subscription(
@@ -188,7 +188,7 @@ impl Core {
 
     pub(super) fn stop_recording(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         text: &str,
         stream_id: i32,
     ) -> Result<(), Refusal> {
@@ -199,8 +199,8 @@ impl Core {
             .iter()
             .find(|(_, one)| one.key == key && !one.is_stopped);
         let Some(id) = found.map(|(id, _)| id) else {
-            let words = format!("no recording found for streamId={stream_id} channel={text}");
-            return Err(Refusal::new(ErrorCode::UnknownSubscription, words));
+            let reason = format!("no recording found for streamId={stream_id} channel={text}");
+            return Err(Refusal::new(ErrorCode::UnknownSubscription, reason));
         };
         self.stop_subscription(id);
         self.ok(asked, 0);
@@ -209,12 +209,12 @@ impl Core {
 
     pub(super) fn stop_recording_subscription(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
     ) -> Result<(), Refusal> {
         if self.subscriptions.get(id).is_none_or(|one| one.is_stopped) {
-            let words = format!("no recording subscription found for subscriptionId={id}");
-            return Err(Refusal::new(ErrorCode::UnknownSubscription, words));
+            let reason = format!("no recording subscription found for subscriptionId={id}");
+            return Err(Refusal::new(ErrorCode::UnknownSubscription, reason));
         }
         self.stop_subscription(id);
         self.ok(asked, 0);
@@ -225,7 +225,7 @@ impl Core {
     /// requested the extension may have died, and no other client knows its subscription id.
     pub(super) fn stop_recording_by_identity(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
     ) -> Result<(), Refusal> {
         self.recording(id)?;
@@ -282,7 +282,7 @@ impl Core {
         work += self.recorder.turn(cycle);
         if let Some(events) = &mut self.events {
             for recorder in &mut self.recorders {
-                work += usize::from(recorder.tell_progress(events));
+                work += usize::from(recorder.publish_progress(events));
             }
         }
         work += self.turn_replications();

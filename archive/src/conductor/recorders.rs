@@ -8,13 +8,13 @@ use taranis_transport::{
 };
 
 use super::{
-    core::Core,
+    core::ConductorState,
     edits::Edit,
     events::Events,
     record::RecordingSubscription,
-    removal::{Doomed, Then},
-    requests::{Asked, Refusal},
-    sealing::Sealing,
+    removal::{RemovalScope, RemovalWaiter},
+    requests::{ClientRequest, Refusal},
+    sealing::SealerStatus,
 };
 use crate::{
     catalog::{Extension, Mark, NewRecording, Recording, Stop, recover::run_tag},
@@ -25,7 +25,7 @@ use crate::{
     },
     error::ErrorCode,
     recorder::{
-        RecPosKey, RecordingSession, RecordingWords, Writer, WriterSettings, write::OPENING,
+        RecPosKey, RecordingAtomics, RecordingSession, Writer, WriterSettings, write::OPENING,
     },
     segment::Geometry,
 };
@@ -34,9 +34,9 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Recorder {
     pub(super) recording_id: i64,
-    pub(super) words: RecordingWords,
+    pub(super) words: RecordingAtomics,
     pub(super) subscription_id: i64,
-    asked: Asked,
+    asked: ClientRequest,
     pub(super) image: ImageInfo,
     counter: CounterState,
     /// The recording session, until it is handed to the recorder.
@@ -46,7 +46,7 @@ pub(super) struct Recorder {
     signal: RecordingSignal,
     join_position: i64,
     /// The position in the last published recording event.
-    told_position: i64,
+    published_position: i64,
     auto_stop: bool,
 }
 
@@ -60,7 +60,7 @@ enum CounterState {
 
 /// A recording that has begun: its catalog entry, the signal for its client, and the mark at which
 /// the entry is in the catalog file.
-type Begun = (Recording, RecordingSignal, Mark);
+type RecordingStart = (Recording, RecordingSignal, Mark);
 
 impl Recorder {
     /// Stops reading from the image. Data that was already read is still written.
@@ -70,20 +70,20 @@ impl Recorder {
 
     /// Publishes a progress event if the position has advanced, and returns whether it did. If the
     /// offer fails, a later call publishes the position at that time.
-    pub(super) fn tell_progress(&mut self, events: &mut Events) -> bool {
+    pub(super) fn publish_progress(&mut self, events: &mut Events) -> bool {
         let progress = RecordingProgress {
             recording_id: self.recording_id,
             start_position: self.join_position,
             position: self.words.position(),
         };
-        let is_told = progress.position > self.told_position && events.publish(&progress);
-        if is_told {
-            self.told_position = progress.position;
+        let is_published = progress.position > self.published_position && events.publish(&progress);
+        if is_published {
+            self.published_position = progress.position;
         }
-        is_told
+        is_published
     }
 
-    fn tell_start(&self, channel: &str, events: &mut Events) {
+    fn publish_start(&self, channel: &str, events: &mut Events) {
         let info = &self.image;
         events.publish(&RecordingStarted {
             recording_id: self.recording_id,
@@ -122,7 +122,7 @@ impl Recorder {
     }
 }
 
-impl Core {
+impl ConductorState {
     pub(super) fn on_image(&mut self, subscription_id: i64, image: Image) {
         let Some(subscription) = self.subscriptions.get(subscription_id) else {
             return;
@@ -135,7 +135,7 @@ impl Core {
             });
         };
         match self.check_extension(id, &image) {
-            Ok(recording) => self.clear_way(subscription_id, &recording, image),
+            Ok(recording) => self.remove_stale_tail(subscription_id, &recording, image),
             Err(refusal) => self.refuse_image(subscription_id, image, &refusal),
         }
     }
@@ -163,7 +163,12 @@ impl Core {
         self.begin(subscription_id, image, begun);
     }
 
-    fn begin(&mut self, subscription_id: i64, image: Image, begun: Result<Begun, Refusal>) {
+    fn begin(
+        &mut self,
+        subscription_id: i64,
+        image: Image,
+        begun: Result<RecordingStart, Refusal>,
+    ) {
         match begun {
             Ok(begun) => self.begin_recorder(subscription_id, image, &begun),
             Err(refusal) => self.refuse_image(subscription_id, image, &refusal),
@@ -210,7 +215,7 @@ impl Core {
         })
     }
 
-    fn begin_new(&mut self, new: NewRecording) -> Result<Begun, Refusal> {
+    fn begin_new(&mut self, new: NewRecording) -> Result<RecordingStart, Refusal> {
         let (id, changes) = self.catalog.added(new)?;
         let known = self.stage(changes);
         let recording = self.recording(id)?.clone();
@@ -219,13 +224,13 @@ impl Core {
 
     /// Removes data after the stop position before an extension. An interrupted truncation may have
     /// left some. Recovery would mistake it for the extension's, and its files would conflict.
-    fn clear_way(&mut self, subscription_id: i64, recording: &Recording, image: Image) {
+    fn remove_stale_tail(&mut self, subscription_id: i64, recording: &Recording, image: Image) {
         let stop = image.info().join_position();
-        let then = Then::Extend {
+        let then = RemovalWaiter::Extend {
             subscription_id,
             image: Box::new(image),
         };
-        self.remove(recording.id, Doomed::behind(recording, stop), then);
+        self.remove(recording.id, RemovalScope::behind(recording, stop), then);
     }
 
     /// Checks that the image continues the recording exactly where it stopped (07 §4.5).
@@ -272,7 +277,12 @@ impl Core {
         Ok(recording.clone())
     }
 
-    fn begin_extension(&mut self, id: i64, asked: Asked, image: &Image) -> Result<Begun, Refusal> {
+    fn begin_extension(
+        &mut self,
+        id: i64,
+        asked: ClientRequest,
+        image: &Image,
+    ) -> Result<RecordingStart, Refusal> {
         self.check_extension(id, image)?;
         let by = Extension {
             control_session_id: asked.session_id,
@@ -289,7 +299,7 @@ impl Core {
         &mut self,
         subscription_id: i64,
         image: Image,
-        (recording, signal, known): &Begun,
+        (recording, signal, known): &RecordingStart,
     ) {
         let Some(subscription) = self.subscriptions.get(subscription_id) else {
             return;
@@ -333,7 +343,7 @@ impl Core {
             signal: *signal,
             known: *known,
             join_position,
-            told_position: join_position,
+            published_position: join_position,
             auto_stop,
         });
     }
@@ -362,7 +372,7 @@ impl Core {
                     if let Some(events) = &mut self.events
                         && let Some(subscription) = self.subscriptions.get(recorder.subscription_id)
                     {
-                        recorder.tell_start(&subscription.original, events);
+                        recorder.publish_start(&subscription.original, events);
                     }
                 }
                 Ok(None) => {}
@@ -371,7 +381,7 @@ impl Core {
         }
         let work = begun.len();
         for (session_id, signal) in begun {
-            self.tell(session_id, signal);
+            self.send_signal(session_id, signal);
         }
         work
     }
@@ -434,7 +444,7 @@ impl Core {
                 });
             }
             let signal = recorder.signalling(RecordingSignal::Stop, position);
-            self.tell(asked.session_id, signal);
+            self.send_signal(asked.session_id, signal);
         }
         if recorder.auto_stop {
             self.stop_subscription(recorder.subscription_id);
@@ -442,7 +452,7 @@ impl Core {
             subscription.leave_unrecorded(session.image);
         }
         if let Some(slot) = session.slot {
-            self.leaving.push((known, slot));
+            self.slots_to_free.push((known, slot));
         }
     }
 
@@ -464,12 +474,12 @@ impl Core {
                 || self.migrations.iter().any(|one| one.involves(id))
         };
         match self.sealer.turn(&self.catalog, is_busy, cycle) {
-            Sealing::Worked(work) => return work,
-            Sealing::Synced(id) => {
+            SealerStatus::Worked(work) => return work,
+            SealerStatus::Synced(id) => {
                 let changes = self.catalog.sealed(id);
                 self.stage(changes);
             }
-            Sealing::Failed(id, failure) => {
+            SealerStatus::Failed(id, failure) => {
                 self.forbid_seal(id);
                 self.report_error(&format!("recording {id}: syncing failed: {failure}"));
             }
@@ -480,12 +490,12 @@ impl Core {
     /// Frees the progress slots of recordings whose stop position is now in the catalog file.
     pub(super) fn free_progress(&mut self) {
         let Self {
-            leaving,
+            slots_to_free,
             progress,
             file,
             ..
         } = self;
-        leaving.retain(|(known, slot)| {
+        slots_to_free.retain(|(known, slot)| {
             let is_needed = !file.is_written(*known);
             if !is_needed {
                 progress.free(slot);

@@ -22,9 +22,9 @@ use taranis_runtime::io::{
 use taranis_transport::client::Image;
 
 use super::{
-    core::Core,
+    core::ConductorState,
     edits::Edit,
-    requests::{Asked, Refusal},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::{Mark, Recording},
@@ -36,7 +36,7 @@ use crate::{
 
 /// The part of a recording's data that a removal deletes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Doomed {
+pub(super) struct RemovalScope {
     /// A segment, and the offset from which it is zeroed.
     tail: Option<(SegmentName, u64)>,
     /// The range of base positions whose segments are deleted.
@@ -46,11 +46,11 @@ pub(super) struct Doomed {
 /// The operation that waits for a removal. A request is answered as soon as the files have been
 /// counted, because deleting thousands of them takes long.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum RemovalWaiter {
     /// A truncation. The client may extend the recording as soon as it has the response.
-    Cut(Asked),
+    Cut(ClientRequest),
     /// A purge of the recording or of some of its segments.
-    Purged(Asked),
+    Purged(ClientRequest),
     /// An extension with this image. It waits for all earlier removals that overlap its range.
     Extend {
         subscription_id: i64,
@@ -62,10 +62,10 @@ pub(super) enum Then {
 #[derive(Debug)]
 pub(super) struct Removal {
     recording_id: i64,
-    doomed: Doomed,
+    doomed: RemovalScope,
     /// The mark at which the catalog file no longer refers to the data.
     known: Mark,
-    then: Then,
+    then: RemovalWaiter,
     directory: PathBuf,
     /// The files that remain to be deleted.
     files: VecDeque<PathBuf>,
@@ -89,13 +89,13 @@ enum State {
 }
 
 /// The result of one duty cycle of a removal.
-enum Removing {
+enum RemovalStatus {
     Worked(usize),
     Counted,
     Over,
 }
 
-impl Doomed {
+impl RemovalScope {
     /// All files of the recording.
     pub(super) const EVERYTHING: Self = Self::segments(i64::MIN..i64::MAX);
 
@@ -213,7 +213,7 @@ impl Removal {
     }
 
     /// Advances the removal. `may_begin` is whether it no longer has to wait for other operations.
-    fn turn(&mut self, may_begin: bool, chores: &mut BlockingOps) -> Removing {
+    fn turn(&mut self, may_begin: bool, chores: &mut BlockingOps) -> RemovalStatus {
         match &mut self.state {
             State::Waiting if may_begin => self.state = State::Zeroing(None),
             State::Zeroing(ticket @ None) => match self.doomed.tail {
@@ -235,16 +235,16 @@ impl Removal {
             }
             State::Counted => {
                 self.state = State::Deleting(None);
-                return Removing::Counted;
+                return RemovalStatus::Counted;
             }
-            State::Deleting(None) if self.files.is_empty() => return Removing::Over,
+            State::Deleting(None) if self.files.is_empty() => return RemovalStatus::Over,
             State::Waiting
             | State::Zeroing(_)
             | State::Listing(_)
             | State::Deleting(_)
-            | State::Renaming(_) => return Removing::Worked(0),
+            | State::Renaming(_) => return RemovalStatus::Worked(0),
         }
-        Removing::Worked(1)
+        RemovalStatus::Worked(1)
     }
 
     fn delete_next(&mut self, chores: &mut BlockingOps) {
@@ -276,9 +276,9 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending == "rec")
 }
 
-impl Core {
+impl ConductorState {
     /// Queues the removal of data that the in-memory catalog no longer refers to.
-    pub(super) fn remove(&mut self, recording_id: i64, doomed: Doomed, then: Then) {
+    pub(super) fn remove(&mut self, recording_id: i64, doomed: RemovalScope, then: RemovalWaiter) {
         self.removals.push(Removal {
             recording_id,
             doomed,
@@ -298,20 +298,20 @@ impl Core {
         self.truncations.iter().any(|one| one.recording_id() == id)
             || self.migrations.iter().any(|one| one.moves_stop_of(id))
             || self.is_removing(id, |one| {
-                matches!(one.then, Then::Cut(_)) && one.is_unanswered()
+                matches!(one.then, RemovalWaiter::Cut(_)) && one.is_unanswered()
             })
     }
 
     /// Returns whether an image is waiting to extend the recording, and its subscription is active.
     pub(super) fn is_being_extended(&self, id: i64) -> bool {
         self.is_removing(id, |one| match one.then {
-            Then::Extend {
+            RemovalWaiter::Extend {
                 subscription_id, ..
             } => {
                 let subscription = self.subscriptions.get(subscription_id);
                 subscription.is_some_and(|one| !one.is_stopped())
             }
-            Then::Cut(_) | Then::Purged(_) => false,
+            RemovalWaiter::Cut(_) | RemovalWaiter::Purged(_) => false,
         })
     }
 
@@ -330,8 +330,8 @@ impl Core {
     }
 
     /// Fails if another operation is changing the recording's files. Only one may run at a time.
-    pub(super) fn must_be_at_rest(&self, id: i64) -> Result<(), Refusal> {
-        let is_purged = self.is_removing(id, |one| matches!(one.then, Then::Purged(_)));
+    pub(super) fn check_no_file_operation(&self, id: i64) -> Result<(), Refusal> {
+        let is_purged = self.is_removing(id, |one| matches!(one.then, RemovalWaiter::Purged(_)));
         let what = if self.is_migrating(id) {
             "migrate"
         } else if is_purged || self.is_being_cut(id) {
@@ -355,15 +355,15 @@ impl Core {
                 && !is_behind_another
                 && !self.sealer.is_trimming(removal.recording_id);
             match removal.turn(may_begin, chores) {
-                Removing::Worked(done) => work += done,
-                Removing::Counted => {
-                    if let Then::Cut(asked) | Then::Purged(asked) = removal.then {
+                RemovalStatus::Worked(done) => work += done,
+                RemovalStatus::Counted => {
+                    if let RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) = removal.then {
                         let count = removal.count;
                         self.ok(asked, count);
                     }
                     work += 1;
                 }
-                Removing::Over => {
+                RemovalStatus::Over => {
                     let removal = self.removals.remove(at);
                     self.end_removal(removal);
                     work += 1;
@@ -396,7 +396,7 @@ impl Core {
     /// the extension's new files. Removals below the extension's start do not conflict.
     fn is_behind_another(&self, at: usize) -> bool {
         let (before, this) = (&self.removals[..at], &self.removals[at]);
-        matches!(this.then, Then::Extend { .. })
+        matches!(this.then, RemovalWaiter::Extend { .. })
             && before.iter().any(|one| {
                 one.recording_id == this.recording_id
                     && one.doomed.bases.end > this.doomed.bases.start
@@ -419,7 +419,7 @@ impl Core {
         }
         let failed = removal.failed.map(Refusal::generic);
         let asked = match removal.then {
-            Then::Extend {
+            RemovalWaiter::Extend {
                 subscription_id,
                 image,
             } => {
@@ -429,15 +429,15 @@ impl Core {
                 }
                 return;
             }
-            Then::Cut(asked) | Then::Purged(asked) => asked,
+            RemovalWaiter::Cut(asked) | RemovalWaiter::Purged(asked) => asked,
         };
         if let Some(refusal) = failed {
             self.refuse(asked, &refusal);
         }
-        self.tell_deleted(asked, removal.recording_id);
+        self.signal_deleted(asked, removal.recording_id);
     }
 
-    pub(super) fn tell_deleted(&mut self, asked: Asked, recording_id: i64) {
+    pub(super) fn signal_deleted(&mut self, asked: ClientRequest, recording_id: i64) {
         let signal = Signal {
             correlation_id: asked.correlation_id,
             recording_id,
@@ -445,6 +445,6 @@ impl Core {
             position: -1,
             signal: RecordingSignal::Delete,
         };
-        self.tell(asked.session_id, signal);
+        self.send_signal(asked.session_id, signal);
     }
 }

@@ -3,9 +3,9 @@
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
-    core::Core,
+    core::ConductorState,
     replays::{Preparing, Replay},
-    requests::{Asked, Refusal},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::Recording,
@@ -26,7 +26,7 @@ const READ_MAX: usize = 256 * 1024;
 
 /// The parameters of a replay request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReplayAsk<'a> {
+pub(super) struct ReplayParams<'a> {
     pub(super) recording_id: i64,
     position: i64,
     length: i64,
@@ -38,7 +38,7 @@ pub(super) struct ReplayAsk<'a> {
     pub(super) answers_image: Option<i64>,
 }
 
-impl<'a> ReplayAsk<'a> {
+impl<'a> ReplayParams<'a> {
     pub(super) fn of(request: &ReplayRequest<'a>) -> Self {
         Self {
             recording_id: request.recording_id,
@@ -66,8 +66,12 @@ impl<'a> ReplayAsk<'a> {
     }
 }
 
-impl Core {
-    pub(super) fn replay(&mut self, asked: Asked, ask: &ReplayAsk<'_>) -> Result<(), Refusal> {
+impl ConductorState {
+    pub(super) fn replay(
+        &mut self,
+        asked: ClientRequest,
+        ask: &ReplayParams<'_>,
+    ) -> Result<(), Refusal> {
         let mut uri = ChannelUri::parse(ask.channel)?;
         if let Some(image_id) = ask.answers_image {
             uri = channel::answering(uri, image_id)?;
@@ -129,7 +133,7 @@ impl Core {
         Ok(())
     }
 
-    fn bound_of(&self, ask: &ReplayAsk<'_>) -> Result<Option<Bound>, Refusal> {
+    fn bound_of(&self, ask: &ReplayParams<'_>) -> Result<Option<Bound>, Refusal> {
         let Some(id) = ask.limit_counter_id else {
             return Ok(None);
         };
@@ -152,7 +156,7 @@ impl Core {
     }
 }
 
-fn begin_of(ask: &ReplayAsk<'_>, recording: &Recording) -> Result<i64, Refusal> {
+fn begin_of(ask: &ReplayParams<'_>, recording: &Recording) -> Result<i64, Refusal> {
     let (id, position) = (ask.recording_id, ask.position);
     if position == -1 {
         return Ok(recording.start_position);
@@ -181,7 +185,7 @@ fn begin_of(ask: &ReplayAsk<'_>, recording: &Recording) -> Result<i64, Refusal> 
 
 /// Returns the end position of the replay, or `i64::MAX` if it follows future data.
 fn end_of(
-    ask: &ReplayAsk<'_>,
+    ask: &ReplayParams<'_>,
     recording: &Recording,
     begin: i64,
     limit: Option<i64>,
@@ -217,7 +221,7 @@ fn end_of(
 }
 
 fn read_length(
-    ask: &ReplayAsk<'_>,
+    ask: &ReplayParams<'_>,
     recording: &Recording,
     configured: u64,
 ) -> Result<usize, Refusal> {

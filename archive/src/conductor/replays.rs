@@ -8,15 +8,15 @@ use taranis_runtime::{
 use taranis_transport::client::ExclusivePublication;
 
 use super::{
-    core::Core,
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::Recording,
     error::ErrorCode,
     frame_check::FrameCheck,
     publication::PendingPublication,
-    replayer::{ReplayEnd, ReplaySession, ReplaySettings, ReplayWords, place_of},
+    replayer::{ReplayAtomics, ReplayEnd, ReplaySession, ReplaySettings, place_of},
     segment::SegmentName,
 };
 
@@ -26,12 +26,12 @@ pub(super) struct Replay {
     /// The replay session id, or -1 until the publication has been added.
     pub(super) id: i64,
     pub(super) recording: Recording,
-    pub(super) words: ReplayWords,
-    asked: Asked,
+    pub(super) words: ReplayAtomics,
+    asked: ClientRequest,
     stream: (String, i32),
     preparing: Option<Preparing>,
     /// The stop requests that are waiting for this replay to end.
-    stoppers: Vec<Asked>,
+    stoppers: Vec<ClientRequest>,
 }
 
 /// The state of a replay before it is handed to the replayer.
@@ -44,12 +44,12 @@ pub(super) struct Preparing {
 }
 
 impl Replay {
-    pub(super) fn new(asked: Asked, recording: Recording, preparing: Preparing) -> Self {
+    pub(super) fn new(asked: ClientRequest, recording: Recording, preparing: Preparing) -> Self {
         let settings = &preparing.settings;
         Self {
             id: -1,
             recording,
-            words: ReplayWords::new(settings.position),
+            words: ReplayAtomics::new(settings.position),
             asked,
             stream: (settings.channel.clone(), settings.stream_id),
             preparing: Some(preparing),
@@ -123,12 +123,12 @@ impl Replay {
     }
 }
 
-impl Core {
+impl ConductorState {
     /// Stops the matching replays, and responds once they have ended. The client's next request
     /// then finds their slots free and their publications closed.
     pub(super) fn stop_replays(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         is_it: impl Fn(&Replay) -> bool,
     ) -> Result<(), Refusal> {
         for replay in self.replays.iter_mut().filter(|replay| is_it(replay)) {
@@ -139,7 +139,7 @@ impl Core {
         Ok(())
     }
 
-    fn answer_stopper(&mut self, asked: Asked) {
+    fn answer_stopper(&mut self, asked: ClientRequest) {
         if !self.replays.iter().any(|one| one.stoppers.contains(&asked)) {
             self.ok(asked, 0);
         }

@@ -4,11 +4,11 @@
 use taranis_transport::uri::{ChannelUri, keys};
 
 use super::{
-    core::Core,
+    core::ConductorState,
     edits::Edit,
     record::{Extend, RecordingSubscription},
     recorders::Recorder,
-    requests::{Asked, Refusal},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::{Mark, Recording, Replacement},
@@ -19,17 +19,18 @@ use crate::{
     },
     error::ErrorCode,
     replication::{
-        Copied, Copying, Failure, Replicating, ReplicationOrder, ReplicationSession, Seen,
+        CopyParams, Failure, ImageProgress, LocalRecording, Replicating, ReplicationOrder,
+        ReplicationSession,
     },
 };
 
 /// The null value for ids and positions in requests, signals and responses.
 const NULL: i64 = -1;
 
-impl Core {
+impl ConductorState {
     pub(super) fn replicate(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         request: &ReplicateRequest2<'_>,
     ) -> Result<(), Refusal> {
         let text = match request.replication_channel {
@@ -101,7 +102,11 @@ impl Core {
         })
     }
 
-    pub(super) fn stop_replication(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn stop_replication(
+        &mut self,
+        asked: ClientRequest,
+        id: i64,
+    ) -> Result<(), Refusal> {
         let found = self
             .replications
             .iter_mut()
@@ -123,11 +128,11 @@ impl Core {
         let mut at = 0;
         while let Some(session) = self.replications.get_mut(at) {
             let subscription = session.subscription_id();
-            let seen = Seen {
+            let local = LocalRecording {
                 is_written: session.mark().is_none_or(|mark| self.file.is_written(mark)),
-                ..seen(subscription, &self.subscriptions, &self.recorders)
+                ..local(subscription, &self.subscriptions, &self.recorders)
             };
-            let turned = session.turn(&self.aeron, self.now, seen);
+            let turned = session.turn(&self.aeron, self.now, local);
             let is_over = match turned {
                 Replicating::Worked(done) => {
                     work += done;
@@ -153,20 +158,22 @@ impl Core {
             Replicating::Worked(_) => Ok(()),
             Replicating::Found(source) => {
                 let replication_id = self.replications[at].id;
-                self.edits.push_back(Edit::Destine {
+                self.edits.push_back(Edit::PrepareDestination {
                     replication_id,
                     source,
                 });
                 Ok(())
             }
-            Replicating::Destined(copying) => match self.on_destined(at, copying) {
-                Ok(None) => Ok(()),
-                Ok(Some(synced)) => {
-                    self.end_replication(at, Some(synced));
-                    return true;
+            Replicating::DestinationPrepared(copying) => {
+                match self.on_destination_prepared(at, copying) {
+                    Ok(None) => Ok(()),
+                    Ok(Some(synced)) => {
+                        self.end_replication(at, Some(synced));
+                        return true;
+                    }
+                    Err(refusal) => Err(refusal),
                 }
-                Err(refusal) => Err(refusal),
-            },
+            }
             Replicating::Extend {
                 copying,
                 live,
@@ -200,7 +207,11 @@ impl Core {
 
     /// Creates or prepares the destination recording from the source's descriptor (07 §8.2,
     /// descriptor handling).
-    pub(super) fn destine(&mut self, at: usize, source: Recording) -> Result<(), Refusal> {
+    pub(super) fn prepare_destination(
+        &mut self,
+        at: usize,
+        source: Recording,
+    ) -> Result<(), Refusal> {
         let order = &self.replications[at].order;
         let mtu = source.mtu_length;
         if let Some(most) = order.file_io_max_length.filter(|most| *most < mtu) {
@@ -210,7 +221,7 @@ impl Core {
             return Err(Refusal::generic(words));
         }
         let dst = order.dst_recording_id;
-        let copying = Copying {
+        let copying = CopyParams {
             dst_recording_id: dst.unwrap_or(NULL),
             position: source.start_position,
             src_stop: source.stop.map(|stop| stop.position),
@@ -222,7 +233,7 @@ impl Core {
                 let empty = Replacement::empty_copy(source);
                 let (id, changes) = self.catalog.added_with(empty)?;
                 let dst_recording_id = id;
-                let copying = Copying {
+                let copying = CopyParams {
                     dst_recording_id,
                     ..copying
                 };
@@ -231,7 +242,7 @@ impl Core {
             Some(id) => self.continued(id, source, copying)?,
         };
         let now = self.now;
-        self.replications[at].destined(copying, known, now);
+        self.replications[at].destination_prepared(copying, known, now);
         Ok(())
     }
 
@@ -241,8 +252,8 @@ impl Core {
         &mut self,
         id: i64,
         source: Recording,
-        copying: Copying,
-    ) -> Result<(Copying, Mark), Refusal> {
+        copying: CopyParams,
+    ) -> Result<(CopyParams, Mark), Refusal> {
         if self.is_migrating(id) {
             return Err(active_destination(id));
         }
@@ -251,7 +262,7 @@ impl Core {
         let position = stop.ok_or_else(|| active_destination(id))?.position;
         if position != destination.start_position {
             return Ok((
-                Copying {
+                CopyParams {
                     position,
                     ..copying
                 },
@@ -263,7 +274,11 @@ impl Core {
     }
 
     /// Signals a newly created destination. Returns the stop position if there is nothing to copy.
-    fn on_destined(&mut self, at: usize, copying: Copying) -> Result<Option<i64>, Refusal> {
+    fn on_destination_prepared(
+        &mut self,
+        at: usize,
+        copying: CopyParams,
+    ) -> Result<Option<i64>, Refusal> {
         if self.replications[at].order.dst_recording_id.is_none() {
             self.signal_of(at, copying.position, RecordingSignal::Replicate);
         }
@@ -277,7 +292,7 @@ impl Core {
     fn extend_copy(
         &mut self,
         at: usize,
-        (copying, live): (Copying, Option<i64>),
+        (copying, live): (CopyParams, Option<i64>),
         channel: &str,
     ) -> Result<(), Refusal> {
         let asked = asked_of(&self.replications[at]);
@@ -300,16 +315,16 @@ impl Core {
         if let Some(id) = self.replications[at].subscription_id() {
             self.stop_subscription(id);
         }
-        self.tell_of_end(at, synced.is_some());
+        self.signal_end(at, synced.is_some());
     }
 
     /// Ends a replication whose recording continues from the live stream.
     fn end_merged(&mut self, at: usize, position: i64) {
         self.signal_as(at, NULL, position, RecordingSignal::Merge);
-        self.tell_of_end(at, false);
+        self.signal_end(at, false);
     }
 
-    fn tell_of_end(&mut self, at: usize, is_finished: bool) {
+    fn signal_end(&mut self, at: usize, is_finished: bool) {
         self.signal_as(at, NULL, NULL, RecordingSignal::ReplicateEnd);
         self.replications[at].close(is_finished);
     }
@@ -342,7 +357,7 @@ impl Core {
             position,
             signal,
         };
-        self.tell(session.control_session_id, signal);
+        self.send_signal(session.control_session_id, signal);
     }
 }
 
@@ -416,27 +431,27 @@ fn active_destination(id: i64) -> Refusal {
     )
 }
 
-fn asked_of(session: &ReplicationSession) -> Asked {
-    Asked {
+fn asked_of(session: &ReplicationSession) -> ClientRequest {
+    ClientRequest {
         session_id: session.control_session_id,
         correlation_id: session.id,
     }
 }
 
 /// Returns the current state of the subscription and the recorder that a replication feeds.
-fn seen<'a>(
+fn local<'a>(
     subscription_id: Option<i64>,
     subscriptions: &'a taranis_runtime::idmap::IdMap<RecordingSubscription>,
     recorders: &[Recorder],
-) -> Seen<'a> {
+) -> LocalRecording<'a> {
     let subscription = subscription_id.and_then(|id| subscriptions.get(id));
     let recorder = recorders
         .iter()
         .find(|recorder| Some(recorder.subscription_id) == subscription_id);
-    Seen {
+    LocalRecording {
         subscription: subscription.and_then(RecordingSubscription::added),
         is_gone: subscription.is_none_or(RecordingSubscription::is_stopped),
-        image: recorder.map(|recorder| Copied {
+        image: recorder.map(|recorder| ImageProgress {
             session_id: recorder.image.session_id(),
             is_over: recorder.image.is_closed() || recorder.image.is_end_of_stream(),
             is_closed: recorder.image.is_closed(),

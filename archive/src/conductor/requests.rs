@@ -8,7 +8,7 @@ use taranis_transport::{
 };
 
 use super::{
-    core::Core, list::Listing, record::Extend, replay::ReplayAsk, replicate,
+    core::ConductorState, list::Listing, record::Extend, replay::ReplayParams, replicate,
     tokens::replay_by_token,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     publication::PendingPublication,
 };
 
-pub(super) use crate::control::Asked;
+pub(super) use crate::control::ClientRequest;
 
 /// The maximum number of fragments read from one control image per duty cycle.
 const REQUESTS_PER_TURN: usize = 10;
@@ -70,7 +70,7 @@ impl From<ClientError> for Refusal {
     }
 }
 
-impl Core {
+impl ConductorState {
     /// Polls all control streams for requests.
     pub(super) fn take_requests(&mut self) -> usize {
         let mut taken = 0;
@@ -194,7 +194,7 @@ impl Core {
                     "Unknown session or token timeout for replayToken={token}"
                 ));
             };
-            let asked = Asked {
+            let asked = ClientRequest {
                 session_id,
                 ..asked
             };
@@ -222,7 +222,7 @@ impl Core {
 
     fn if_allowed(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         request: &ControlRequest<'_>,
         execute: impl FnOnce(&mut Self) -> Result<(), Refusal>,
     ) {
@@ -255,7 +255,11 @@ impl Core {
         authorisation.is_authorised(schema, template, None, &session.principal)
     }
 
-    fn execute(&mut self, asked: Asked, request: &ControlRequest<'_>) -> Result<(), Refusal> {
+    fn execute(
+        &mut self,
+        asked: ClientRequest,
+        request: &ControlRequest<'_>,
+    ) -> Result<(), Refusal> {
         match request {
             ControlRequest::StartRecordingRequest(one) => self.start_recording(
                 asked,
@@ -304,9 +308,9 @@ impl Core {
             ControlRequest::StopRecordingByIdentityRequest(one) => {
                 self.stop_recording_by_identity(asked, one.recording_id)
             }
-            ControlRequest::ReplayRequest(one) => self.replay(asked, &ReplayAsk::of(one)),
+            ControlRequest::ReplayRequest(one) => self.replay(asked, &ReplayParams::of(one)),
             ControlRequest::BoundedReplayRequest(one) => {
-                self.replay(asked, &ReplayAsk::of_bounded(one))
+                self.replay(asked, &ReplayParams::of_bounded(one))
             }
             ControlRequest::StopReplayRequest(one) => {
                 self.stop_replays(asked, |replay| replay.id == one.replay_session_id)
@@ -354,7 +358,11 @@ impl Core {
     }
 
     /// Dispatches the requests that replicate or modify recordings.
-    fn maintain(&mut self, asked: Asked, request: &ControlRequest<'_>) -> Result<(), Refusal> {
+    fn maintain(
+        &mut self,
+        asked: ClientRequest,
+        request: &ControlRequest<'_>,
+    ) -> Result<(), Refusal> {
         match request {
             ControlRequest::TruncateRecordingRequest(one) => {
                 self.truncate(asked, one.recording_id, one.position)
@@ -393,20 +401,20 @@ impl Core {
         }
     }
 
-    pub(super) fn refuse(&mut self, asked: Asked, refusal: &Refusal) {
+    pub(super) fn refuse(&mut self, asked: ClientRequest, refusal: &Refusal) {
         if let Some(session) = self.session(asked.session_id) {
             session.error(asked.correlation_id, refusal.code, &refusal.words);
         }
     }
 
     /// Sends a recording signal to a control session, if it still exists.
-    pub(super) fn tell(&mut self, session_id: i64, signal: Signal) {
+    pub(super) fn send_signal(&mut self, session_id: i64, signal: Signal) {
         if let Some(session) = self.session(session_id) {
             session.signal(signal);
         }
     }
 
-    pub(super) fn ok(&mut self, asked: Asked, relevant_id: i64) {
+    pub(super) fn ok(&mut self, asked: ClientRequest, relevant_id: i64) {
         if let Some(session) = self.session(asked.session_id) {
             session.ok(asked.correlation_id, relevant_id);
         }
@@ -414,7 +422,7 @@ impl Core {
 
     /// Responds once the catalog file has all current changes. The client may rely on the response,
     /// so a crash must not undo the change.
-    pub(super) fn ok_once_written(&mut self, asked: Asked, relevant_id: i64) {
+    pub(super) fn ok_once_written(&mut self, asked: ClientRequest, relevant_id: i64) {
         let known = self.file.mark();
         self.unanswered.push_back((known, asked, relevant_id));
     }
@@ -457,7 +465,7 @@ macro_rules! asked_of {
     ($request:expr; $($variant:ident),* $(,)?) => {
         match $request {
             $(ControlRequest::$variant(one) => {
-                Some(Asked { session_id: one.control_session_id, correlation_id: one.correlation_id })
+                Some(ClientRequest { session_id: one.control_session_id, correlation_id: one.correlation_id })
             })*
             ControlRequest::ConnectRequest(_)
             | ControlRequest::AuthConnectRequest(_)
@@ -467,7 +475,7 @@ macro_rules! asked_of {
     };
 }
 
-fn asked(request: &ControlRequest<'_>) -> Option<Asked> {
+fn asked(request: &ControlRequest<'_>) -> Option<ClientRequest> {
     asked_of!(
         request;
         StartRecordingRequest, StopRecordingRequest, ReplayRequest, StopReplayRequest, ListRecordingsRequest,

@@ -39,7 +39,7 @@ pub(super) struct Sealer {
 }
 
 /// The result of one duty cycle of the sealer.
-pub(super) enum Sealing {
+pub(super) enum SealerStatus {
     Worked(usize),
     /// All bytes of this recording are on disk.
     Synced(i64),
@@ -138,19 +138,19 @@ impl Sealer {
         catalog: &Catalog,
         is_busy: impl Fn(i64) -> bool,
         cycle: &mut Cycle<'_>,
-    ) -> Sealing {
+    ) -> SealerStatus {
         let now_ns = cycle.now.mono_ns;
         let Some(job) = &mut self.job else {
-            return Sealing::Worked(self.begin(catalog, now_ns));
+            return SealerStatus::Worked(self.begin(catalog, now_ns));
         };
         if job.ticket.is_some() {
-            return Sealing::Worked(0);
+            return SealerStatus::Worked(0);
         }
         let id = job.recording.id;
         let is_busy = is_busy(id);
         let result = match job.step {
-            Step::Failed(failure) => Sealing::Failed(id, failure),
-            Step::GivenUp => Sealing::Worked(1),
+            Step::Failed(failure) => SealerStatus::Failed(id, failure),
+            Step::GivenUp => SealerStatus::Worked(1),
             step if is_busy || catalog.sealable(id) != Some(&job.recording) => {
                 if let Step::Sync(file) = step {
                     cycle.files.release(file);
@@ -160,12 +160,12 @@ impl Sealer {
                 if !(is_busy && self.is_closing) {
                     self.enqueue(id, now_ns + DELAY_NS);
                 }
-                Sealing::Worked(1)
+                SealerStatus::Worked(1)
             }
-            _ if job.segments.is_empty() => Sealing::Synced(id),
+            _ if job.segments.is_empty() => SealerStatus::Synced(id),
             _ => {
                 job.ticket = job.submit(&self.directory, cycle);
-                return Sealing::Worked(1);
+                return SealerStatus::Worked(1);
             }
         };
         self.job = None;

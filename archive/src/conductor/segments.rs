@@ -9,9 +9,9 @@ use taranis_runtime::{
 use taranis_transport::log::frame::FRAME_ALIGNMENT;
 
 use super::{
-    core::Core,
-    removal::{Doomed, Then},
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    removal::{RemovalScope, RemovalWaiter},
+    requests::{ClientRequest, Refusal},
 };
 use crate::{
     catalog::Recording,
@@ -27,7 +27,7 @@ const PIECE: usize = 64 << 10;
 /// recording's start one by one, going backwards, and moves the start to include each.
 #[derive(Debug)]
 pub(super) struct Attachment {
-    asked: Asked,
+    asked: ClientRequest,
     recording: Recording,
     files: SegmentFiles,
     buffer: Region,
@@ -52,7 +52,7 @@ enum State {
 }
 
 /// The result of searching one chunk of a segment for a frame.
-enum Seen {
+enum FrameSearch {
     /// The chunk contains no frame.
     Nothing,
     /// The first frame is at this file offset, and belongs to the recording.
@@ -60,7 +60,7 @@ enum Seen {
 }
 
 impl Attachment {
-    fn new(asked: Asked, recording: Recording) -> Self {
+    fn new(asked: ClientRequest, recording: Recording) -> Self {
         Self {
             asked,
             files: SegmentFiles::default(),
@@ -116,7 +116,7 @@ impl Attachment {
     }
 
     /// Finds the first frame in the buffered chunk, and checks that it belongs to the recording.
-    fn look(&self) -> Result<Seen, String> {
+    fn find_first_frame(&self) -> Result<FrameSearch, String> {
         for at in (0..PIECE).step_by(FRAME_ALIGNMENT as usize) {
             let mut bytes = [0; HEADER];
             let read = self.buffer.read(at, &mut bytes);
@@ -136,9 +136,9 @@ impl Attachment {
                     ));
                 }
             }
-            return Ok(Seen::Frame(self.offset + at));
+            return Ok(FrameSearch::Frame(self.offset + at));
         }
-        Ok(Seen::Nothing)
+        Ok(FrameSearch::Nothing)
     }
 
     /// Moves on to the preceding segment. Returns true if there is none.
@@ -169,7 +169,7 @@ fn adopt(token: FileToken, files: &mut FileOps) -> State {
     }
 }
 
-impl Core {
+impl ConductorState {
     /// Checks that the recording's start may move to `new_start`. The checks run in the same order
     /// as in Aeron (07 §5.4).
     fn check_detach(&self, recording: &Recording, new_start: i64) -> Result<(), Refusal> {
@@ -219,13 +219,13 @@ impl Core {
 
     pub(super) fn detach_segments(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
         new_start: i64,
     ) -> Result<(), Refusal> {
         let recording = self.recording(id)?.clone();
         self.check_detach(&recording, new_start)?;
-        self.must_be_at_rest(id)?;
+        self.check_no_file_operation(id)?;
         self.move_start(id, new_start)?;
         self.ok_once_written(asked, 0);
         Ok(())
@@ -233,34 +233,42 @@ impl Core {
 
     pub(super) fn purge_segments(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
         new_start: i64,
     ) -> Result<(), Refusal> {
         let recording = self.recording(id)?.clone();
         self.check_detach(&recording, new_start)?;
-        self.must_be_at_rest(id)?;
+        self.check_no_file_operation(id)?;
         self.move_start(id, new_start)?;
         let first = recording.segment_base(recording.start_position);
-        self.remove(id, Doomed::segments(first..new_start), Then::Purged(asked));
+        self.remove(
+            id,
+            RemovalScope::segments(first..new_start),
+            RemovalWaiter::Purged(asked),
+        );
         Ok(())
     }
 
     pub(super) fn delete_detached_segments(
         &mut self,
-        asked: Asked,
+        asked: ClientRequest,
         id: i64,
     ) -> Result<(), Refusal> {
         let recording = self.recording(id)?;
         let start = recording.segment_base(recording.start_position);
-        self.must_be_at_rest(id)?;
-        self.remove(id, Doomed::segments(i64::MIN..start), Then::Purged(asked));
+        self.check_no_file_operation(id)?;
+        self.remove(
+            id,
+            RemovalScope::segments(i64::MIN..start),
+            RemovalWaiter::Purged(asked),
+        );
         Ok(())
     }
 
-    pub(super) fn attach_segments(&mut self, asked: Asked, id: i64) -> Result<(), Refusal> {
+    pub(super) fn attach_segments(&mut self, asked: ClientRequest, id: i64) -> Result<(), Refusal> {
         let recording = self.recording(id)?.clone();
-        self.must_be_at_rest(id)?;
+        self.check_no_file_operation(id)?;
         if self.is_losing_files(id) {
             let words = format!("another delete operation in progress for recording id: {id}");
             return Err(Refusal::generic(words));
@@ -306,7 +314,7 @@ impl Core {
             }
             State::Piece(file) => {
                 let file = *file;
-                return self.look_at(attachment, file, cycle.files);
+                return self.examine_chunk(attachment, file, cycle.files);
             }
             State::Failed(words) => {
                 let refusal = Refusal::generic(words);
@@ -318,10 +326,15 @@ impl Core {
         false
     }
 
-    fn look_at(&mut self, attachment: &mut Attachment, file: File, files: &mut FileOps) -> bool {
-        let seen = attachment.look();
+    fn examine_chunk(
+        &mut self,
+        attachment: &mut Attachment,
+        file: File,
+        files: &mut FileOps,
+    ) -> bool {
+        let seen = attachment.find_first_frame();
         let term_length = attachment.recording.geometry.shape().term_length();
-        if let Ok(Seen::Nothing) = seen {
+        if let Ok(FrameSearch::Nothing) = seen {
             attachment.offset += PIECE;
             if attachment.offset < term_length.unsigned_abs() as usize {
                 attachment.state = State::Read(file, None);
@@ -331,8 +344,8 @@ impl Core {
         files.release(file);
         let (id, base) = (attachment.recording.id, attachment.base);
         let offset = match seen {
-            Ok(Seen::Frame(offset)) => offset,
-            Ok(Seen::Nothing) => {
+            Ok(FrameSearch::Frame(offset)) => offset,
+            Ok(FrameSearch::Nothing) => {
                 attachment.state = State::Failed(format!(
                     "fragment not found in first term of segment {id}-{base}.rec"
                 ));

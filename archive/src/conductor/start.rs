@@ -11,7 +11,7 @@ use taranis_transport::client::{
     Aeron, ClientConductor, ClientError, Connect, Handlers, ImageHandlers, Pending, Subscription,
 };
 
-use super::{core::Core, events::Events, setup::ArchiveSetup};
+use super::{core::ConductorState, events::Events, setup::ArchiveSetup};
 use crate::{
     catalog::{CatalogFile, layout::FILE_NAME},
     publication::PendingPublication,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The interval between checks for counters left by a previous archive.
-const LOOK_NS: i64 = 10_000_000;
+const POLL_INTERVAL_NS: i64 = 10_000_000;
 
 /// The reason why an archive could not start.
 #[derive(Debug, thiserror::Error)]
@@ -54,20 +54,20 @@ enum Step {
 }
 
 /// The Aeron client and the conductor state of an archive that has started.
-pub(super) type Started = (Box<ClientConductor>, Box<Core>);
+pub(super) type StartupResult = (Box<ClientConductor>, Box<ConductorState>);
 
 struct Subscribe {
     client: Box<ClientConductor>,
     aeron: Aeron,
     file: CatalogFile,
-    pending: Vec<Wanted>,
+    pending: Vec<PendingControlStream>,
     done: Vec<Subscription>,
     pending_events: Option<PendingPublication>,
     events: Option<Events>,
 }
 
 /// The channel and stream id of a control stream, and its subscription once it is requested.
-type Wanted = ((String, i32), Option<Pending<Subscription>>);
+type PendingControlStream = ((String, i32), Option<Pending<Subscription>>);
 
 impl Starting {
     pub(super) fn new(setup: ArchiveSetup) -> Self {
@@ -78,7 +78,10 @@ impl Starting {
     }
 
     /// Takes one startup step if possible. Returns the running state after the last step.
-    pub(super) fn turn(&mut self, cycle: &mut Cycle<'_>) -> Result<Option<Started>, StartFailed> {
+    pub(super) fn turn(
+        &mut self,
+        cycle: &mut Cycle<'_>,
+    ) -> Result<Option<StartupResult>, StartFailed> {
         let step = std::mem::replace(&mut self.step, Step::Failed);
         self.step = match step {
             Step::Begin => {
@@ -107,7 +110,7 @@ impl Starting {
             Step::Await { mut client, aeron } => {
                 turn_of(&mut client, cycle)?;
                 if self.id_of_another(&aeron).is_some() {
-                    cycle.wake.at(cycle.now.mono_ns + LOOK_NS);
+                    cycle.wake.at(cycle.now.mono_ns + POLL_INTERVAL_NS);
                     Step::Await { client, aeron }
                 } else {
                     self.open(aeron, client, cycle)?
@@ -157,8 +160,8 @@ impl Starting {
 
     /// Has the heartbeat thread continue the archive's heartbeat while the archive's thread is
     /// stalled.
-    pub(super) fn keep_up(&self, heartbeats: &Heartbeats) {
-        self.setup().mark.keep_up(heartbeats);
+    pub(super) fn register_heartbeat(&self, heartbeats: &Heartbeats) {
+        self.setup().mark.register_heartbeat(heartbeats);
     }
 
     /// Marks the archive as terminated when it is closed before startup has finished.
@@ -254,12 +257,12 @@ impl Starting {
         })))
     }
 
-    fn run(&mut self, subscribe: Subscribe, cycle: &mut Cycle<'_>) -> Started {
+    fn run(&mut self, subscribe: Subscribe, cycle: &mut Cycle<'_>) -> StartupResult {
         let setup = self
             .setup
             .take()
             .expect("the setup is there until the archive runs");
-        let core = Core::new(
+        let core = ConductorState::new(
             setup,
             subscribe.aeron,
             subscribe.file,

@@ -13,9 +13,9 @@ use taranis_runtime::{cycle::Rng, io::Disk};
 use taranis_transport::uri::ChannelUri;
 
 use super::{
-    core::Core,
-    replay::ReplayAsk,
-    requests::{Asked, Refusal},
+    core::ConductorState,
+    replay::ReplayParams,
+    requests::{ClientRequest, Refusal},
 };
 use crate::codecs::ControlRequest;
 
@@ -79,10 +79,12 @@ impl Tokens {
 }
 
 /// Returns the replay and its token, if the request is a replay by token on a response channel.
-pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(ReplayAsk<'a>, i64)> {
+pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(ReplayParams<'a>, i64)> {
     let (ask, token) = match request {
-        ControlRequest::ReplayRequest(one) => (ReplayAsk::of(one), one.replay_token),
-        ControlRequest::BoundedReplayRequest(one) => (ReplayAsk::of_bounded(one), one.replay_token),
+        ControlRequest::ReplayRequest(one) => (ReplayParams::of(one), one.replay_token),
+        ControlRequest::BoundedReplayRequest(one) => {
+            (ReplayParams::of_bounded(one), one.replay_token)
+        }
         _ => return None,
     };
     let is_by_token = token != -1
@@ -92,8 +94,12 @@ pub(super) fn replay_by_token<'a>(request: &ControlRequest<'a>) -> Option<(Repla
     is_by_token.then_some((ask, token))
 }
 
-impl Core {
-    pub(super) fn give_token(&mut self, asked: Asked, recording_id: i64) -> Result<(), Refusal> {
+impl ConductorState {
+    pub(super) fn give_token(
+        &mut self,
+        asked: ClientRequest,
+        recording_id: i64,
+    ) -> Result<(), Refusal> {
         self.tokens.expire(self.now.mono_ns);
         if self.tokens.given.len() == TOKENS_MAX {
             return Err(Refusal::generic(format!(

@@ -14,9 +14,9 @@ use crate::error::ErrorCode;
 
 /// The state of a client's authentication.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum AuthState {
     /// The authenticator has the client's credentials and has not decided yet.
-    Asked,
+    ClientRequest,
     /// This challenge must be sent to the client.
     ToChallenge(Vec<u8>),
     Challenged,
@@ -32,7 +32,7 @@ impl ControlSession {
         authenticator: &mut dyn Authenticator,
         now: Now,
     ) {
-        if matches!(&self.state, State::Judged(_, Standing::Challenged)) {
+        if matches!(&self.state, State::Authenticating(_, AuthState::Challenged)) {
             self.connect_correlation_id = response.correlation_id;
             let credentials = response.encoded_credentials;
             authenticator.on_challenge_response(self.id, credentials, now.epoch_ms());
@@ -40,30 +40,30 @@ impl ControlSession {
     }
 
     /// Advances the authentication of a client whose response stream is connected.
-    pub(super) fn judge(
+    pub(super) fn authenticate(
         &mut self,
         mut publication: Box<ExclusivePublication>,
-        standing: Standing,
+        auth_state: AuthState,
         (authenticator, now): (&mut dyn Authenticator, Now),
     ) -> usize {
         let now_ms = now.epoch_ms();
-        let verdict = match &standing {
-            Standing::Asked => authenticator.on_connected_session(self.id, now_ms),
-            Standing::Challenged => authenticator.on_challenged_session(self.id, now_ms),
-            Standing::ToChallenge(_) | Standing::Rejected => Verdict::Undecided,
+        let verdict = match &auth_state {
+            AuthState::ClientRequest => authenticator.on_connected_session(self.id, now_ms),
+            AuthState::Challenged => authenticator.on_challenged_session(self.id, now_ms),
+            AuthState::ToChallenge(_) | AuthState::Rejected => Verdict::Undecided,
         };
-        let standing = match verdict {
-            Verdict::Undecided => standing,
-            Verdict::Challenge(challenge) => Standing::ToChallenge(challenge),
+        let auth_state = match verdict {
+            Verdict::Undecided => auth_state,
+            Verdict::Challenge(challenge) => AuthState::ToChallenge(challenge),
             Verdict::Authenticated(principal) if principal.len() <= PRINCIPAL_MAX => {
                 self.principal = principal;
                 self.accept(publication);
                 return self.answer_connect(now.mono_ns);
             }
-            Verdict::Authenticated(_) | Verdict::Rejected => Standing::Rejected,
+            Verdict::Authenticated(_) | Verdict::Rejected => AuthState::Rejected,
         };
-        let (standing, work) = match standing {
-            Standing::ToChallenge(challenge) => {
+        let (auth_state, work) = match auth_state {
+            AuthState::ToChallenge(challenge) => {
                 let message = Challenge {
                     control_session_id: self.id,
                     correlation_id: self.connect_correlation_id,
@@ -71,23 +71,23 @@ impl ControlSession {
                     encoded_challenge: &challenge,
                 };
                 if publication.offer(&message.to_vec()).is_ok() {
-                    (Standing::Challenged, 1)
+                    (AuthState::Challenged, 1)
                 } else {
-                    (Standing::ToChallenge(challenge), 0)
+                    (AuthState::ToChallenge(challenge), 0)
                 }
             }
-            Standing::Rejected => {
-                let work = self.say_rejected(&mut publication, now.mono_ns);
-                (Standing::Rejected, work)
+            AuthState::Rejected => {
+                let work = self.send_rejection(&mut publication, now.mono_ns);
+                (AuthState::Rejected, work)
             }
             undecided => (undecided, 0),
         };
-        self.state = State::Judged(publication, standing);
+        self.state = State::Authenticating(publication, auth_state);
         work
     }
 
     /// Resends the rejection periodically, until the client disconnects or the session times out.
-    fn say_rejected(&mut self, publication: &mut ExclusivePublication, now_ns: i64) -> usize {
+    fn send_rejection(&mut self, publication: &mut ExclusivePublication, now_ns: i64) -> usize {
         if !self.is_time_to_answer(now_ns) {
             return 0;
         }
@@ -104,7 +104,7 @@ impl ControlSession {
     fn is_undecided(&self) -> bool {
         match &self.state {
             State::Adding(_) | State::Connecting(_) => true,
-            State::Judged(_, standing) => *standing != Standing::Rejected,
+            State::Authenticating(_, auth_state) => *auth_state != AuthState::Rejected,
             State::Authenticated(_) | State::Active(_) | State::Done => false,
         }
     }

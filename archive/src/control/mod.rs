@@ -4,4 +4,4 @@ mod admission;
 pub mod channel;
 mod session;
 
-pub(crate) use session::{Asked, Connecting, ControlSession};
+pub(crate) use session::{ClientRequest, Connecting, ControlSession};

@@ -9,7 +9,7 @@ use taranis_transport::{
     security::Authenticator,
 };
 
-use super::admission::Standing;
+use super::admission::AuthState;
 use crate::{
     client::Signal,
     codecs::{
@@ -28,7 +28,7 @@ const QUEUE_MAX: usize = 4096;
 
 /// Identifies a request by its control session id and correlation id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct ClientRequest {
     pub(crate) session_id: i64,
     pub(crate) correlation_id: i64,
 }
@@ -78,7 +78,7 @@ pub(super) enum State {
     Adding(PendingPublication),
     Connecting(Box<ExclusivePublication>),
     /// The response stream is connected, and the client is being authenticated.
-    Judged(Box<ExclusivePublication>, Standing),
+    Authenticating(Box<ExclusivePublication>, AuthState),
     /// The connect request was answered, but the client has not sent another request yet.
     Authenticated(Box<ExclusivePublication>),
     Active(Box<ExclusivePublication>),
@@ -107,7 +107,7 @@ impl ControlSession {
             ping_interval_ns,
         } = connecting;
         let is_wrong = version >> 16 != PROTOCOL_VERSION >> 16;
-        let words = format!(
+        let reason = format!(
             "invalid client version {}, archive is {}",
             SemanticVersion::from_wire(version),
             SemanticVersion::from_wire(PROTOCOL_VERSION)
@@ -125,7 +125,7 @@ impl ControlSession {
             ping_ns: now_ns.saturating_add(ping_interval_ns),
             ping_interval_ns,
             queue: VecDeque::new(),
-            version_is_wrong: is_wrong.then_some(words),
+            version_is_wrong: is_wrong.then_some(reason),
             counter,
             unreferred: None,
         }
@@ -186,7 +186,7 @@ impl ControlSession {
             .deadline_ns
             .is_some_and(|deadline_ns| now_ns > deadline_ns)
         {
-            if matches!(&self.state, State::Judged(_, Standing::Rejected)) {
+            if matches!(&self.state, State::Authenticating(_, AuthState::Rejected)) {
                 return Err(end("authentication rejected"));
             }
             let timeout_ms = self.timeout_ns / 1_000_000;
@@ -201,17 +201,19 @@ impl ControlSession {
                 Ok(0)
             }
             State::Connecting(publication) => match authenticator {
-                Some(authenticator) if self.is_introduced => {
-                    Ok(self.judge(publication, Standing::Asked, (authenticator, now)))
-                }
+                Some(authenticator) if self.is_introduced => Ok(self.authenticate(
+                    publication,
+                    AuthState::ClientRequest,
+                    (authenticator, now),
+                )),
                 _ => {
                     self.accept(publication);
                     Ok(self.answer_connect(now_ns))
                 }
             },
-            State::Judged(publication, standing) => match authenticator {
+            State::Authenticating(publication, auth_state) => match authenticator {
                 Some(authenticator) if publication.is_connected() => {
-                    Ok(self.judge(publication, standing, (authenticator, now)))
+                    Ok(self.authenticate(publication, auth_state, (authenticator, now)))
                 }
                 _ => Err(end("control response publication is not connected")),
             },
@@ -275,7 +277,7 @@ impl ControlSession {
             return 0;
         }
         let (code, message) = match &self.version_is_wrong {
-            Some(words) => (ControlResponseCode::Error, words.clone()),
+            Some(reason) => (ControlResponseCode::Error, reason.clone()),
             None => (ControlResponseCode::Ok, String::new()),
         };
         let response = self.response(self.connect_correlation_id, self.id, code, &message);

@@ -17,8 +17,8 @@ const TRIES_MAX: u32 = 16;
 /// The in-flight writes of a recording. They may complete in any order, and only the data before
 /// the first incomplete write counts as recorded.
 #[derive(Debug)]
-pub(super) struct Flight {
-    writes: VecDeque<UnderWay>,
+pub(super) struct WriteQueue {
+    writes: VecDeque<InFlightWrite>,
     durability: Durability,
     /// The alignment at which the remainder of a short direct write must start.
     block: usize,
@@ -34,12 +34,12 @@ pub(super) struct Write {
     /// The recorded position once this write and all earlier ones have completed.
     pub(super) recorded_to: i64,
     /// The buffer that the write holds until it completes.
-    pub(super) hold: Hold,
+    pub(super) hold: WriteBuffer,
 }
 
 /// An in-flight write and its progress.
 #[derive(Debug)]
-struct UnderWay {
+struct InFlightWrite {
     write: Write,
     state: WriteState,
     done: usize,
@@ -48,7 +48,7 @@ struct UnderWay {
 
 /// The recorder's buffer that a write takes its data from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum WriteBuffer {
     /// None, because the data comes straight from the term buffer.
     Term,
     /// A full page, which is released when the write completes.
@@ -69,7 +69,7 @@ enum WriteState {
     Failed,
 }
 
-impl Flight {
+impl WriteQueue {
     pub(super) fn new(durability: Durability) -> Self {
         Self {
             writes: VecDeque::with_capacity(WRITES_MAX),
@@ -98,12 +98,14 @@ impl Flight {
 
     /// Returns whether a write of the partly filled page is in flight.
     pub(super) fn has_open_page(&self) -> bool {
-        self.writes.iter().any(|it| it.write.hold == Hold::OpenPage)
+        self.writes
+            .iter()
+            .any(|it| it.write.hold == WriteBuffer::OpenPage)
     }
 
     /// Adds a write, and submits it if the queue of file operations has space.
     pub(super) fn add(&mut self, write: Write, files: &mut FileOps) {
-        self.writes.push_back(UnderWay {
+        self.writes.push_back(InFlightWrite {
             write,
             state: WriteState::Waiting,
             done: 0,
@@ -139,7 +141,7 @@ impl Flight {
         &mut self,
         ticket: Ticket,
         outcome: &Outcome,
-    ) -> Result<Option<Hold>, IoFailure> {
+    ) -> Result<Option<WriteBuffer>, IoFailure> {
         let state = WriteState::Staged(ticket);
         let Some(write) = self.writes.iter_mut().find(|write| write.state == state) else {
             return Ok(None);
@@ -175,7 +177,7 @@ impl Flight {
     }
 }
 
-impl UnderWay {
+impl InFlightWrite {
     fn stage(&self, files: &mut FileOps, durability: Durability) -> Option<Ticket> {
         let Write { file, span, at, .. } = &self.write;
         let left = span.len() - self.done;

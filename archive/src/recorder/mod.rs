@@ -42,5 +42,5 @@ pub use block::Piece;
 pub use progress::{Evidence, Progress, ProgressSlot};
 pub use rec_pos::{RecPos, RecPosKey};
 pub use recorded::Recorded;
-pub(crate) use session::{RecordingSession, RecordingWords};
+pub(crate) use session::{RecordingAtomics, RecordingSession};
 pub use write::{UNSYNCED_SEGMENTS, WriteFailed, Writer, WriterSettings};

@@ -10,13 +10,13 @@ use crate::io_failure::failure_of;
 /// Tracks a recording's new segment files whose directory entries are not yet synced. A power
 /// failure could lose those files entirely.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct DirectorySync {
     unsynced: usize,
     /// The directory sync in progress, and the number of files that it covers.
     under_way: Option<(Ticket, usize)>,
 }
 
-impl Names {
+impl DirectorySync {
     /// Records that a segment file was created.
     pub(super) fn added(&mut self) {
         self.unsynced += 1;

@@ -7,7 +7,7 @@ use taranis_runtime::io::{
     BlockingOps, Durability, File, FileAccess, FileOps, FileToken, IoFailure, Outcome, Ticket,
 };
 
-use super::names::Names;
+use super::names::DirectorySync;
 use crate::{
     io_failure::{TOO_MANY_FILES, failure_of},
     segment::{Geometry, SegmentName},
@@ -41,7 +41,7 @@ pub(super) struct SegmentOpener {
     may_buffer: bool,
     durability: Durability,
     state: State,
-    names: Names,
+    names: DirectorySync,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +88,7 @@ impl SegmentOpener {
                 opening,
                 ticket: None,
             },
-            names: Names::default(),
+            names: DirectorySync::default(),
         }
     }
 
@@ -115,7 +115,7 @@ impl SegmentOpener {
     }
 
     /// Returns the tracker of directory syncs for newly created files.
-    pub(super) fn names(&mut self) -> &mut Names {
+    pub(super) fn names(&mut self) -> &mut DirectorySync {
         &mut self.names
     }
 

@@ -56,7 +56,7 @@ const LENGTH: usize = HEADER_LENGTH + SLOTS * SLOT_LENGTH;
 /// One agent claims and frees slots. A claimed slot belongs to the recorder of its recording.
 #[derive(Debug)]
 pub struct Progress {
-    slots: Vec<Words>,
+    slots: Vec<SlotFields>,
 }
 
 /// One recording's slot in the progress file. Release it with [`Progress::free`].
@@ -67,7 +67,7 @@ pub struct ProgressSlot {
 }
 
 #[derive(Debug)]
-struct Words {
+struct SlotFields {
     id: Word64,
     tag: Word64,
     position: Word64,
@@ -96,7 +96,7 @@ impl Progress {
     }
 
     fn over(region: &Region, boot_id: Option<u128>) -> Result<Self, OutOfRegion> {
-        let slots = (0..SLOTS).map(|index| Words::of(region, index));
+        let slots = (0..SLOTS).map(|index| SlotFields::of(region, index));
         let slots = slots.collect::<Result<_, _>>()?;
         if let Some(boot_id) = boot_id {
             let (low, high) = halves(boot_id);
@@ -148,7 +148,7 @@ impl ProgressSlot {
     }
 }
 
-impl Words {
+impl SlotFields {
     fn of(region: &Region, index: usize) -> Result<Self, OutOfRegion> {
         let at = HEADER_LENGTH + index * SLOT_LENGTH;
         Ok(Self {
@@ -212,7 +212,7 @@ impl Evidence {
         }
         let mut recorded = BTreeMap::new();
         for index in 0..SLOTS {
-            let slot = Words::of(region, index).ok()?;
+            let slot = SlotFields::of(region, index).ok()?;
             let id = slot.id.load_acquire();
             if id != 0 {
                 let run = (id.wrapping_sub(1), slot.tag.load_acquire());

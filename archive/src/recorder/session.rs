@@ -19,7 +19,7 @@ use crate::worker::{Session, Transfers};
 
 /// The atomic values that the conductor and the recorder share for one recording.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordingWords {
+pub(crate) struct RecordingAtomics {
     recorded: Word64,
     stop: Word64,
 }
@@ -33,14 +33,14 @@ pub(crate) struct RecordingSession {
     pub(crate) slot: Option<ProgressSlot>,
     /// The `rec-pos` counter, which is set when the recording starts.
     pub(crate) counter: Option<Counter>,
-    pub(crate) words: RecordingWords,
+    pub(crate) words: RecordingAtomics,
     /// The time at which the current write started, for the write time counters.
     writing_since_ns: i64,
     is_stopping: bool,
     is_over: bool,
 }
 
-impl RecordingWords {
+impl RecordingAtomics {
     /// Returns the recorded position, which has also been saved for recovery.
     pub(crate) fn position(&self) -> i64 {
         self.recorded.load_acquire()
@@ -62,7 +62,7 @@ impl RecordingSession {
     ) -> Self {
         Self {
             recording_id,
-            words: RecordingWords {
+            words: RecordingAtomics {
                 recorded: Word64::alone(writer.recorded().position()),
                 stop: Word64::alone(0),
             },

@@ -15,7 +15,7 @@ use super::{
     Recorded,
     block::Piece,
     copies::Copies,
-    flight::{Flight, Hold, Write},
+    flight::{Write, WriteBuffer, WriteQueue},
     open::{OpenSegment, Opening, SegmentOpener},
     pages::{OpenPages, PAGE},
 };
@@ -77,11 +77,11 @@ pub struct Writer {
     paused: (i64, u32),
     recorded: i64,
     bytes_left: usize,
-    flight: Flight,
+    flight: WriteQueue,
     /// Whether only one piece may be in flight. A completing direct write may hold the file's
     /// extent lock while it waits for the disk, which would block this thread in the next write.
     is_one_at_a_time: bool,
-    loading: Loading,
+    loading: PageLoad,
     pages: Option<OpenPages>,
     copies: Option<Copies>,
     failed: Option<WriteFailed>,
@@ -99,10 +99,10 @@ struct FullSegment {
 
 /// The state of reading back the partial page in which an extension starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Loading {
+enum PageLoad {
     /// The page must be read.
     Wanted,
-    UnderWay(Ticket),
+    InFlight(Ticket),
     Done,
 }
 
@@ -168,9 +168,9 @@ impl Writer {
             paused: (position, 0),
             recorded: position,
             bytes_left: 0,
-            flight: Flight::new(settings.durability),
+            flight: WriteQueue::new(settings.durability),
             is_one_at_a_time: false,
-            loading: Loading::Done,
+            loading: PageLoad::Done,
             pages,
             copies,
             failed: None,
@@ -221,7 +221,7 @@ impl Writer {
         let writes = if is_direct { 2 } else { 1 };
         let left_in_segment = self.geometry.next_base(open.base) - self.taken;
         let is_possible = self.failed.is_none()
-            && self.loading == Loading::Done
+            && self.loading == PageLoad::Done
             && self.bytes_left > 0
             && left_in_segment > 0
             && self.full.len() < self.unsynced_max
@@ -251,7 +251,7 @@ impl Writer {
     /// Returns whether the writer can be closed: no write or open is in flight, and either it has
     /// failed, or all data taken is recorded and its files' directory entries are synced.
     pub fn is_settled(&self) -> bool {
-        let is_loading = matches!(self.loading, Loading::UnderWay(_));
+        let is_loading = matches!(self.loading, PageLoad::InFlight(_));
         let is_opening = self.segment.ticket().is_some() || is_loading;
         let is_named = self.segment.unsynced_names() == 0 || self.failed.is_some();
         // If the segment is full, the next one must be created before the recording ends.
@@ -294,7 +294,7 @@ impl Writer {
             Some(open) if self.is_full(&open) => {
                 work += self.roll(files);
             }
-            Some(open) if self.loading == Loading::Wanted => work += self.load_page(open, files),
+            Some(open) if self.loading == PageLoad::Wanted => work += self.load_page(open, files),
             Some(open) => work += self.write_open_page(open, files),
             None => {}
         }
@@ -327,13 +327,13 @@ impl Writer {
 
     fn sync_full(&mut self, files: &mut FileOps) -> usize {
         let (_, turns) = self.paused;
-        let at_leisure = if turns < TURNS_OF_A_PAUSE {
+        let deferred = if turns < TURNS_OF_A_PAUSE {
             // Defer some syncs until the stream pauses, because a disk flush stalls later writes.
             self.unsynced_max / 2
         } else {
             0
         };
-        let due = self.full.len().saturating_sub(at_leisure);
+        let due = self.full.len().saturating_sub(deferred);
         let mut work = 0;
         for full in self.full.iter_mut().take(due) {
             if full.sync.is_some() {
@@ -359,7 +359,7 @@ impl Writer {
             self.write_ended(completion.ticket, &completion.outcome);
             return None;
         }
-        if self.loading == Loading::UnderWay(completion.ticket) {
+        if self.loading == PageLoad::InFlight(completion.ticket) {
             self.page_loaded(&completion.outcome);
             return None;
         }
@@ -443,7 +443,7 @@ impl Writer {
                         span: full,
                         at: page_at,
                         recorded_to,
-                        hold: Hold::Page(page),
+                        hold: WriteBuffer::Page(page),
                     },
                     files,
                 );
@@ -463,7 +463,7 @@ impl Writer {
                 },
                 files,
             );
-        } else if let (Hold::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
+        } else if let (WriteBuffer::Copy(slot), Some(copies)) = (hold, &mut self.copies) {
             copies.give_back(slot);
         }
         if done < span.len() {
@@ -485,7 +485,7 @@ impl Writer {
         }
         let (page, full) = pages.write_full();
         let at = page_end - PAGE as u64;
-        let hold = Hold::Page(page);
+        let hold = WriteBuffer::Page(page);
         self.flight.add(
             Write {
                 file: to.file,
@@ -505,12 +505,12 @@ impl Writer {
         let Ok(ticket) = files.read(from.file, pages.load(), at) else {
             return 0;
         };
-        self.loading = Loading::UnderWay(ticket);
+        self.loading = PageLoad::InFlight(ticket);
         1
     }
 
     fn page_loaded(&mut self, outcome: &Outcome) {
-        self.loading = Loading::Done;
+        self.loading = PageLoad::Done;
         match (outcome, &self.pages) {
             (Outcome::Moved(PAGE), Some(pages)) => pages.loaded(),
             (other, _) => self.fail("reading a page", self.taken, failure_of(other)),
@@ -534,7 +534,7 @@ impl Writer {
                 span,
                 at,
                 recorded_to: self.taken,
-                hold: Hold::OpenPage,
+                hold: WriteBuffer::OpenPage,
             },
             files,
         );
@@ -542,29 +542,29 @@ impl Writer {
     }
 
     /// Returns the memory to write a piece from: the term buffer, or a copy with checksums.
-    fn source(&mut self, piece: &Piece, at: u64) -> (Span, Hold) {
+    fn source(&mut self, piece: &Piece, at: u64) -> (Span, WriteBuffer) {
         match &mut self.copies {
             Some(copies) if !piece.is_padding => {
                 let (slot, span) = copies.copy(&piece.span, at);
-                (span, Hold::Copy(slot))
+                (span, WriteBuffer::Copy(slot))
             }
-            _ => (piece.span.clone(), Hold::Term),
+            _ => (piece.span.clone(), WriteBuffer::Term),
         }
     }
 
     fn write_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
         match self.flight.ended(ticket, outcome) {
-            Ok(Some(Hold::Page(page))) => {
+            Ok(Some(WriteBuffer::Page(page))) => {
                 if let Some(pages) = &mut self.pages {
                     pages.give_back(page);
                 }
             }
-            Ok(Some(Hold::Copy(slot))) => {
+            Ok(Some(WriteBuffer::Copy(slot))) => {
                 if let Some(copies) = &mut self.copies {
                     copies.give_back(slot);
                 }
             }
-            Ok(Some(Hold::Term | Hold::OpenPage) | None) => {}
+            Ok(Some(WriteBuffer::Term | WriteBuffer::OpenPage) | None) => {}
             Err(failure) => self.fail("writing", self.recorded, failure),
         }
         if let Some(recorded) = self.flight.contiguous() {
@@ -585,7 +585,7 @@ impl Writer {
             let filled = open.offset(self.taken) % PAGE as u64;
             pages.begin(filled as usize);
             if filled > 0 && !open.is_new {
-                self.loading = Loading::Wanted;
+                self.loading = PageLoad::Wanted;
             }
         }
     }

@@ -22,7 +22,7 @@ impl Bound {
     }
 
     /// Reads the counter. Returns the limit, and whether it is final because the counter was freed.
-    pub(super) fn look(&mut self) -> (i64, bool) {
+    pub(super) fn read_limit(&mut self) -> (i64, bool) {
         let value = self.counter.get_if_alive();
         self.last = value.unwrap_or(self.last);
         (self.last, value.is_none())

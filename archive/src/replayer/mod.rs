@@ -7,4 +7,4 @@ mod words;
 
 pub(crate) use bound::Bound;
 pub(crate) use session::{ReplayEnd, ReplaySession, ReplaySettings, place_of};
-pub(crate) use words::ReplayWords;
+pub(crate) use words::ReplayAtomics;

@@ -16,14 +16,14 @@ use taranis_transport::{
     },
 };
 
-use super::{Bound, ReplayWords, checksums::Checksums};
+use super::{Bound, ReplayAtomics, checksums::Checksums};
 use crate::{
     catalog::Recording,
     checksum::Checksum,
     error::ErrorCode,
     frame::HEADER,
     io_failure::failure_of,
-    recorder::RecordingWords,
+    recorder::RecordingAtomics,
     segment::SegmentName,
     worker::{Session, Transfers},
 };
@@ -49,7 +49,7 @@ pub(crate) struct ReplaySettings {
     pub(crate) bound: Option<Bound>,
     /// The shared position of an active recording, so that following it does not involve the
     /// conductor.
-    pub(crate) live: Option<RecordingWords>,
+    pub(crate) live: Option<RecordingAtomics>,
     pub(crate) checksum: Option<Checksum>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct ReplaySettings {
 #[derive(Debug)]
 pub(crate) struct ReplaySession {
     pub(crate) id: i64,
-    words: ReplayWords,
+    words: ReplayAtomics,
     recording: Recording,
     settings: ReplaySettings,
     position: i64,
@@ -159,7 +159,7 @@ impl Session for ReplaySession {
         if let Some(bytes) = self.uncounted.take() {
             reads.add(bytes as i64, cycle.now.mono_ns - self.read_since_ns);
         }
-        self.go_on(cycle).unwrap_or_else(|end| {
+        self.advance(cycle).unwrap_or_else(|end| {
             if let Segment::Open { file, .. } | Segment::Reading { file, .. } = self.segment {
                 cycle.files.release(file);
             }
@@ -183,7 +183,7 @@ impl ReplaySession {
         recording: Recording,
         settings: ReplaySettings,
         publication: ExclusivePublication,
-        words: ReplayWords,
+        words: ReplayAtomics,
     ) -> Self {
         let checks = |checksum| Checksums::new(checksum, settings.read_length);
         Self {
@@ -214,7 +214,7 @@ impl ReplaySession {
         end
     }
 
-    fn go_on(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
+    fn advance(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ReplayEnd> {
         // Read the limit before the abort flag. A truncation sets the flag first, so seeing its new
         // stop position implies seeing the abort.
         let (readable_to, is_final) = self.readable();
@@ -265,7 +265,7 @@ impl ReplaySession {
         match &mut self.settings.bound {
             None => (recorded, is_final),
             Some(bound) => {
-                let (limit, is_gone) = bound.look();
+                let (limit, is_gone) = bound.read_limit();
                 let is_reached = is_final || limit <= recorded;
                 (limit.min(recorded), is_gone && is_reached)
             }
@@ -323,7 +323,7 @@ impl ReplaySession {
         }
         let rest = match self.publication.room(length) {
             Ok(rest) => rest,
-            Err(refused) => return bear(refused).map(|()| 0),
+            Err(refused) => return ignore_temporary(refused).map(|()| 0),
         };
         if let Some(checksums) = &mut self.checksums {
             checksums.expect_in(&rest);
@@ -464,7 +464,7 @@ impl ReplaySession {
             return Ok(());
         }
         if let Err(refused) = self.publication.append_padding(length - HEADER) {
-            return bear(refused);
+            return ignore_temporary(refused);
         }
         self.moved(length);
         Ok(())
@@ -478,7 +478,7 @@ impl ReplaySession {
 }
 
 /// Ignores a temporary failure of the publication, and ends the replay on any other.
-fn bear(refused: Refused) -> Result<(), ReplayEnd> {
+fn ignore_temporary(refused: Refused) -> Result<(), ReplayEnd> {
     match refused {
         Refused::Closed | Refused::NotConnected => Err(ReplayEnd::Abandoned),
         _ if refused.is_temporary() => Ok(()),

@@ -10,7 +10,7 @@ use taranis_runtime::mem::Word64;
 
 /// The atomic values of one replay. Clones share the same memory.
 #[derive(Clone, Debug)]
-pub(crate) struct ReplayWords {
+pub(crate) struct ReplayAtomics {
     position: Word64,
     connected: Word64,
     /// The readable position, bitwise inverted if the recording has stopped there.
@@ -18,7 +18,7 @@ pub(crate) struct ReplayWords {
     aborted: Word64,
 }
 
-impl ReplayWords {
+impl ReplayAtomics {
     pub(crate) fn new(position: i64) -> Self {
         Self {
             position: Word64::alone(position),
@@ -58,11 +58,11 @@ impl ReplayWords {
     /// Sets the readable position, and returns whether it has changed.
     pub(crate) fn set_readable(&self, (position, is_final): (i64, bool)) -> bool {
         let word = if is_final { !position } else { position };
-        let is_news = self.readable.load_relaxed() != word;
-        if is_news {
+        let has_changed = self.readable.load_relaxed() != word;
+        if has_changed {
             self.readable.store_release(word);
         }
-        is_news
+        has_changed
     }
 
     /// Aborts the replay. Nothing that is read from now on is published.

@@ -5,7 +5,7 @@ use taranis_transport::client::{Pending, Subscription};
 
 use super::{
     order::ReplicationOrder,
-    session::{Copied, Copying, Failure, Replicating, Seen},
+    session::{CopyParams, Failure, ImageProgress, LocalRecording, Replicating},
     steps::{Connected, Step, late},
 };
 
@@ -73,7 +73,7 @@ impl Connected {
     pub(super) fn position(
         &mut self,
         order: &ReplicationOrder,
-        copying: Copying,
+        copying: CopyParams,
         asked: Option<i64>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
@@ -93,7 +93,10 @@ impl Connected {
         Ok(Replicating::Worked(1))
     }
 
-    pub(super) fn catch_up(&mut self, image: Option<Copied>) -> Result<Replicating, Failure> {
+    pub(super) fn catch_up(
+        &mut self,
+        image: Option<ImageProgress>,
+    ) -> Result<Replicating, Failure> {
         let Step::CatchingUp {
             copying,
             live,
@@ -121,7 +124,7 @@ impl Connected {
         Ok(Replicating::Worked(0))
     }
 
-    pub(super) fn ask_how_far(
+    pub(super) fn query_source_position(
         &mut self,
         order: &ReplicationOrder,
         is_late: bool,
@@ -140,11 +143,11 @@ impl Connected {
         &mut self,
         order: &ReplicationOrder,
         correlation_id: i64,
-        seen: Seen<'_>,
+        local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         let answer = self.source.answer(correlation_id)?;
-        let image = seen.image.ok_or_else(closed)?;
+        let image = local.image.ok_or_else(closed)?;
         let Step::Joining {
             asked,
             is_added,
@@ -169,7 +172,7 @@ impl Connected {
         (*asked, *attempts_left) = (None, ATTEMPTS);
         let ahead = active(position)? - image.position;
         let window = i64::from(image.term_length / 4).min(LIVE_ADD_WINDOW_MAX);
-        let (Some(subscription), Some(live)) = (seen.subscription, &order.live_destination) else {
+        let (Some(subscription), Some(live)) = (local.subscription, &order.live_destination) else {
             return Err(closed());
         };
         if !*is_added && ahead <= window {

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A [`ReplicationSession`] asks the source archive for the recording's descriptor and for a
-//! replay, and then monitors the local recorder's progress (`Seen`). It returns the actions that it
+//! replay, and then monitors the local recorder's progress (`LocalRecording`). It returns the actions that it
 //! needs from the local archive (`Replicating`) to the conductor. Start reading at `session.rs`,
 //! then `steps.rs`.
 
@@ -22,4 +22,6 @@ mod source;
 mod steps;
 
 pub(crate) use order::ReplicationOrder;
-pub(crate) use session::{Copied, Copying, Failure, Replicating, ReplicationSession, Seen};
+pub(crate) use session::{
+    CopyParams, Failure, ImageProgress, LocalRecording, Replicating, ReplicationSession,
+};

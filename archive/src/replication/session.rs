@@ -39,7 +39,7 @@ enum State {
 
 /// The parameters of the copy, which are known once the source has described its recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Copying {
+pub(crate) struct CopyParams {
     pub(crate) dst_recording_id: i64,
     /// The position at which the replay starts.
     pub(crate) position: i64,
@@ -51,19 +51,19 @@ pub(crate) struct Copying {
 
 /// The current state of the local recording that a replication feeds, provided by the conductor.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen<'a> {
+pub(crate) struct LocalRecording<'a> {
     /// The recording subscription, once the driver has added it.
     pub(crate) subscription: Option<&'a Subscription>,
     /// Whether the subscription has been stopped or removed.
     pub(crate) is_gone: bool,
-    pub(crate) image: Option<Copied>,
+    pub(crate) image: Option<ImageProgress>,
     /// Whether the catalog file has reached the mark returned by [`ReplicationSession::mark`].
     pub(crate) is_written: bool,
 }
 
 /// The state of the image that a replication records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Copied {
+pub(crate) struct ImageProgress {
     pub(crate) session_id: i32,
     pub(crate) position: i64,
     /// Whether the image has closed or reached the end of the stream.
@@ -79,14 +79,14 @@ pub(crate) struct Copied {
 pub(crate) enum Replicating {
     Worked(usize),
     /// The source has described its recording. The conductor must prepare the destination and then
-    /// call [`ReplicationSession::destined`].
+    /// call [`ReplicationSession::destination_prepared`].
     Found(Box<Recording>),
     /// The destination's catalog entry has been written, as durably as the sync level requires.
-    Destined(Copying),
+    DestinationPrepared(CopyParams),
     /// The conductor must extend the destination from this channel and then call
     /// [`ReplicationSession::extended`].
     Extend {
-        copying: Copying,
+        copying: CopyParams,
         /// The source's recorded position, for a live merge.
         live: Option<i64>,
         channel: String,
@@ -177,14 +177,14 @@ impl ReplicationSession {
     }
 
     /// Notifies the replication that its destination is in the in-memory catalog.
-    pub(crate) fn destined(&mut self, copying: Copying, known: Mark, now: Now) {
-        self.enter(Step::Destined { copying, known }, now);
+    pub(crate) fn destination_prepared(&mut self, copying: CopyParams, known: Mark, now: Now) {
+        self.enter(Step::DestinationPrepared { copying, known }, now);
     }
 
     /// Notifies the replication that this subscription now records into the destination.
     pub(crate) fn extended(
         &mut self,
-        (copying, live): (Copying, Option<i64>),
+        (copying, live): (CopyParams, Option<i64>),
         subscription_id: i64,
         now: Now,
     ) {
@@ -198,12 +198,17 @@ impl ReplicationSession {
     }
 
     /// Runs one duty cycle.
-    pub(crate) fn turn(&mut self, aeron: &Aeron, now: Now, seen: Seen<'_>) -> Replicating {
+    pub(crate) fn turn(
+        &mut self,
+        aeron: &Aeron,
+        now: Now,
+        local: LocalRecording<'_>,
+    ) -> Replicating {
         if self.is_aborted {
             return Replicating::Ended { synced: None };
         }
-        if self.subscription_id().is_some() && seen.is_gone {
-            let synced = self.synced(seen.image);
+        if self.subscription_id().is_some() && local.is_gone {
+            let synced = self.synced(local.image);
             return Replicating::Ended { synced };
         }
         let before_ns = self.since_ns;
@@ -220,7 +225,7 @@ impl ReplicationSession {
             },
             State::Connected(connected) => {
                 let is_late = now.mono_ns >= before_ns.saturating_add(self.order.timeout_ns);
-                match connected.turn(&self.order, seen, is_late) {
+                match connected.turn(&self.order, local, is_late) {
                     Ok(Replicating::Worked(done)) => connected
                         .listen(now.mono_ns)
                         .map(|()| Replicating::Worked(done)),
@@ -263,13 +268,13 @@ impl ReplicationSession {
     }
 
     /// Returns the recorded position if the copy has caught up with a stopped source.
-    fn synced(&self, image: Option<Copied>) -> Option<i64> {
+    fn synced(&self, image: Option<ImageProgress>) -> Option<i64> {
         self.step()?.copying()?.synced(image?)
     }
 }
 
-impl Copying {
-    pub(super) fn synced(&self, image: Copied) -> Option<i64> {
+impl CopyParams {
+    pub(super) fn synced(&self, image: ImageProgress) -> Option<i64> {
         let stop = self.src_stop?;
         (image.position >= stop).then_some(image.position)
     }

@@ -21,11 +21,11 @@ pub(super) struct Source {
 }
 
 /// The correlation id of a request, or `None` if it has not been sent yet.
-pub(super) type Asked = Option<i64>;
+pub(super) type SentRequestId = Option<i64>;
 
 /// The source's response to a request for a recording's descriptor.
 #[derive(Debug)]
-pub(super) enum Described {
+pub(super) enum DescriptorResponse {
     /// There is no response yet. The value is the number of messages polled.
     Nothing(usize),
     Unknown,
@@ -45,7 +45,7 @@ impl Source {
     pub(super) fn ask(
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
-    ) -> Result<Asked, Failure> {
+    ) -> Result<SentRequestId, Failure> {
         match request(&mut self.session) {
             Ok(correlation_id) => Ok(Some(correlation_id)),
             Err(ArchiveError::Send { cause, .. }) if is_worth_another_try(cause) => Ok(None),
@@ -60,8 +60,8 @@ impl Source {
         subscription_id: i64,
         replay: &Replay<'_>,
         file_io_max_length: Option<i32>,
-    ) -> Result<Asked, Failure> {
-        self.hear_errors()?;
+    ) -> Result<SentRequestId, Failure> {
+        self.poll_errors()?;
         let route = self
             .route
             .get_or_insert_with(|| ResponseRoute::to(subscription_id));
@@ -91,7 +91,7 @@ impl Source {
     }
 
     /// Polls for the response to a request for one recording's descriptor.
-    pub(super) fn described(&mut self, correlation_id: i64) -> Result<Described, Failure> {
+    pub(super) fn described(&mut self, correlation_id: i64) -> Result<DescriptorResponse, Failure> {
         let mut described = None;
         let mut refused = None;
         let polled = self.poll(|incoming| match incoming {
@@ -107,19 +107,19 @@ impl Source {
             | Incoming::Challenged => {}
         })?;
         match (described, refused) {
-            (Some(Ok(recording)), _) => Ok(Described::Recording(recording)),
+            (Some(Ok(recording)), _) => Ok(DescriptorResponse::Recording(recording)),
             (Some(Err(problem)), _) => Err(Failure::error(format!(
                 "the source recording has an invalid descriptor: {problem}"
             ))),
             (None, Some(response)) if response.code == ControlResponseCode::RecordingUnknown => {
-                Ok(Described::Unknown)
+                Ok(DescriptorResponse::Unknown)
             }
             (None, Some(response)) if response.code == ControlResponseCode::Error => {
                 let words = &response.message;
                 let words = format!("response for correlationId={correlation_id}, error: {words}");
                 Err(Failure::error(words))
             }
-            (None, _) => Ok(Described::Nothing(polled)),
+            (None, _) => Ok(DescriptorResponse::Nothing(polled)),
         }
     }
 
@@ -130,13 +130,13 @@ impl Source {
             return Ok(());
         }
         self.listened_ns = now_ns;
-        if !self.session.hears() {
+        if !self.session.is_response_connected() {
             return Err(Failure::error("not connected"));
         }
-        self.hear_errors()
+        self.poll_errors()
     }
 
-    fn hear_errors(&mut self) -> Result<(), Failure> {
+    fn poll_errors(&mut self) -> Result<(), Failure> {
         let mut refused: Option<Response> = None;
         self.poll(|incoming| {
             if let Incoming::Response(response) = incoming

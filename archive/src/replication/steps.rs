@@ -5,8 +5,8 @@ use taranis_transport::client::Subscription;
 use super::{
     live::Destinations,
     order::ReplicationOrder,
-    session::{Copied, Copying, Failure, Replicating, Seen},
-    source::{Described, Source},
+    session::{CopyParams, Failure, ImageProgress, LocalRecording, Replicating},
+    source::{DescriptorResponse, Source},
 };
 use crate::{catalog::Mark, client::Replay, error::ErrorCode};
 
@@ -25,42 +25,45 @@ pub(super) enum Step {
     /// Requesting the recording's descriptor from the source.
     Describing { asked: Option<i64> },
     /// Waiting for the destination to be in the catalog file, before any client learns of it.
-    Destined { copying: Copying, known: Mark },
+    DestinationPrepared { copying: CopyParams, known: Mark },
     /// Requesting the source's recorded position, before a live merge.
     Positioning {
-        copying: Copying,
+        copying: CopyParams,
         asked: Option<i64>,
     },
     /// Extending the destination. `live` is the source's recorded position, for a live merge.
-    Extending { copying: Copying, live: Option<i64> },
+    Extending {
+        copying: CopyParams,
+        live: Option<i64>,
+    },
     /// Requesting a replay from the source, once the local endpoint is known.
     Replaying {
-        copying: Copying,
+        copying: CopyParams,
         live: Option<i64>,
         to: i64,
         asked: Option<i64>,
     },
     AwaitingImage {
-        copying: Copying,
+        copying: CopyParams,
         live: Option<i64>,
         to: i64,
         replay_id: i64,
     },
     Replicating {
-        copying: Copying,
+        copying: CopyParams,
         to: i64,
         replay_id: i64,
     },
     /// Waiting for the copy to reach the position that the source reported.
     CatchingUp {
-        copying: Copying,
+        copying: CopyParams,
         live: i64,
         to: i64,
         replay_id: i64,
     },
     /// Joining the live stream, while repeatedly querying the source's recorded position.
     Joining {
-        copying: Copying,
+        copying: CopyParams,
         to: i64,
         replay_id: i64,
         asked: Option<i64>,
@@ -70,10 +73,10 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) fn copying(self) -> Option<Copying> {
+    pub(super) fn copying(self) -> Option<CopyParams> {
         match self {
             Self::Describing { .. } => None,
-            Self::Destined { copying, .. }
+            Self::DestinationPrepared { copying, .. }
             | Self::Positioning { copying, .. }
             | Self::Extending { copying, .. }
             | Self::Replaying { copying, .. }
@@ -87,7 +90,7 @@ impl Step {
     pub(super) fn subscription_id(self) -> Option<i64> {
         match self {
             Self::Describing { .. }
-            | Self::Destined { .. }
+            | Self::DestinationPrepared { .. }
             | Self::Positioning { .. }
             | Self::Extending { .. } => None,
             Self::Replaying { to, .. }
@@ -102,7 +105,7 @@ impl Step {
     pub(super) fn replay_id(self) -> Option<i64> {
         match self {
             Self::Describing { .. }
-            | Self::Destined { .. }
+            | Self::DestinationPrepared { .. }
             | Self::Positioning { .. }
             | Self::Extending { .. }
             | Self::Replaying { .. } => None,
@@ -114,7 +117,7 @@ impl Step {
     }
 
     pub(super) fn mark(self) -> Option<Mark> {
-        if let Self::Destined { known, .. } = self {
+        if let Self::DestinationPrepared { known, .. } = self {
             return Some(known);
         }
         None
@@ -144,13 +147,13 @@ impl Connected {
     pub(super) fn turn(
         &mut self,
         order: &ReplicationOrder,
-        seen: Seen<'_>,
+        local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         self.destinations.poll()?;
         match self.step {
             Step::Describing { asked } => self.describe(order, asked, is_late),
-            Step::Destined { copying, .. } if seen.is_written => {
+            Step::DestinationPrepared { copying, .. } if local.is_written => {
                 self.step = match order.live_destination {
                     Some(_) => Step::Positioning {
                         copying,
@@ -161,9 +164,9 @@ impl Connected {
                         live: None,
                     },
                 };
-                Ok(Replicating::Destined(copying))
+                Ok(Replicating::DestinationPrepared(copying))
             }
-            Step::Destined { .. } => Ok(Replicating::Worked(0)),
+            Step::DestinationPrepared { .. } => Ok(Replicating::Worked(0)),
             Step::Positioning { copying, asked } => self.position(order, copying, asked, is_late),
             Step::Extending { copying, live } => {
                 let channel = order.recording_channel(copying.session_id);
@@ -174,17 +177,17 @@ impl Connected {
                     channel,
                 })
             }
-            Step::Replaying { asked: None, .. } => self.ask_for_replay(order, seen, is_late),
+            Step::Replaying { asked: None, .. } => self.ask_for_replay(order, local, is_late),
             Step::Replaying {
                 asked: Some(asked), ..
             } => self.await_replay(order, asked, is_late),
-            Step::AwaitingImage { .. } => self.await_image(seen, is_late),
-            Step::Replicating { copying, .. } => Ok(replicate(order, copying, seen.image)),
-            Step::CatchingUp { .. } => self.catch_up(seen.image),
-            Step::Joining { asked: None, .. } => self.ask_how_far(order, is_late),
+            Step::AwaitingImage { .. } => self.await_image(local, is_late),
+            Step::Replicating { copying, .. } => Ok(replicate(order, copying, local.image)),
+            Step::CatchingUp { .. } => self.catch_up(local.image),
+            Step::Joining { asked: None, .. } => self.query_source_position(order, is_late),
             Step::Joining {
                 asked: Some(asked), ..
-            } => self.join(order, asked, seen, is_late),
+            } => self.join(order, asked, local, is_late),
         }
     }
 
@@ -210,22 +213,22 @@ impl Connected {
             return late(sent, is_late, "failed to list remote recording descriptor");
         };
         match self.source.described(correlation_id)? {
-            Described::Nothing(polled) => {
+            DescriptorResponse::Nothing(polled) => {
                 let words = "failed to fetch remote recording descriptor";
                 late(0, is_late && polled == 0, words)
             }
-            Described::Unknown => Err(Failure {
+            DescriptorResponse::Unknown => Err(Failure {
                 code: ErrorCode::UnknownRecording,
                 words: format!("unknown src recording id {id}"),
             }),
-            Described::Recording(recording) => Ok(Replicating::Found(recording)),
+            DescriptorResponse::Recording(recording) => Ok(Replicating::Found(recording)),
         }
     }
 
     fn ask_for_replay(
         &mut self,
         order: &ReplicationOrder,
-        seen: Seen<'_>,
+        local: LocalRecording<'_>,
         is_late: bool,
     ) -> Result<Replicating, Failure> {
         let Step::Replaying {
@@ -234,8 +237,8 @@ impl Connected {
         else {
             return Ok(Replicating::Worked(0));
         };
-        let Some(bound) = self.bound(order, seen.subscription)? else {
-            let channel = channel_of(seen.subscription);
+        let Some(bound) = self.bound(order, local.subscription)? else {
+            let channel = channel_of(local.subscription);
             let words = format_args!("failed to resolve subscription endpoint: channel={channel}");
             return late(0, is_late, words);
         };
@@ -313,7 +316,11 @@ impl Connected {
         Ok(Replicating::Worked(1))
     }
 
-    fn await_image(&mut self, seen: Seen<'_>, is_late: bool) -> Result<Replicating, Failure> {
+    fn await_image(
+        &mut self,
+        local: LocalRecording<'_>,
+        is_late: bool,
+    ) -> Result<Replicating, Failure> {
         let Step::AwaitingImage {
             copying,
             live,
@@ -324,11 +331,11 @@ impl Connected {
             return Ok(Replicating::Worked(0));
         };
         let session_id = session_of(replay_id);
-        if seen
+        if local
             .image
             .is_none_or(|image| image.session_id != session_id)
         {
-            let channel = channel_of(seen.subscription);
+            let channel = channel_of(local.subscription);
             let words = format_args!(
                 "failed get replay image for sessionId={session_id} on channel={channel}"
             );
@@ -353,7 +360,11 @@ impl Connected {
 
 /// Checks the progress of the copy. The replication ends at the requested stop position, at the
 /// stop position of the source, or when the replay's image ends.
-fn replicate(order: &ReplicationOrder, copying: Copying, image: Option<Copied>) -> Replicating {
+fn replicate(
+    order: &ReplicationOrder,
+    copying: CopyParams,
+    image: Option<ImageProgress>,
+) -> Replicating {
     let Some(image) = image else {
         return Replicating::Ended { synced: None };
     };
@@ -410,7 +421,7 @@ mod tests {
             tags: None,
             timeout_ns: 0,
         };
-        let copying = Copying {
+        let copying = CopyParams {
             dst_recording_id: 0,
             position: 0,
             src_stop: Some(4096),
@@ -423,7 +434,7 @@ mod tests {
             (4096, false, Some(Some(4096))),
             (4096, true, Some(Some(4096))),
         ] {
-            let image = Copied {
+            let image = ImageProgress {
                 session_id: 0,
                 position,
                 is_over,

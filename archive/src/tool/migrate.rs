@@ -22,7 +22,7 @@ use crate::{
         },
     },
     codecs::mark::MarkFileHeader,
-    mark::{self, must_not_live},
+    mark::{self, check_not_running},
 };
 
 /// The length of the catalog's header and of each entry in format 2.
@@ -53,7 +53,7 @@ impl ArchiveTool<'_> {
         };
         let new = new.map_err(|problem| CatalogError::Bad { path, problem })?;
         if let Some(owners) = owners {
-            must_not_live(disk, names, directory, owners)?;
+            check_not_running(disk, names, directory, owners)?;
             let mark = mark::path_of(disk, directory).map_err(at(directory))?;
             set_version(disk, &mark).map_err(at(&mark))?;
             // Replace the catalog last, because its version shows whether the conversion is

@@ -35,7 +35,7 @@ use taranis_runtime::{
 use crate::{
     catalog::{Catalog, CatalogError, Changes, RefusedEdit, layout::FILE_NAME, migration, setup},
     codecs::{RecordingState, catalog::RecordingDescriptor},
-    mark::{ArchiveMarkError, must_not_live},
+    mark::{ArchiveMarkError, check_not_running},
     segment::BadSegmentName,
 };
 
@@ -111,7 +111,7 @@ impl<'a> ArchiveTool<'a> {
     /// [`ToolError::Live`] if an archive that does not use the lock is running, or
     /// [`ToolError::File`].
     pub fn take_over(self, owners: (Owner, Predecessors)) -> Result<Self, ToolError> {
-        must_not_live(self.disk, self.names, &self.directory, owners)?;
+        check_not_running(self.disk, self.names, &self.directory, owners)?;
         let mut tool = Self::open(self.disk, self.names, &self.directory)?;
         migration::finish_all(tool.disk, &tool.directory, &mut tool.catalog)
             .map_err(at(&tool.directory))?;

@@ -91,14 +91,14 @@ impl ArchiveTool<'_> {
                 .is_some_and(|stop| segment.base > stop.position)
     }
 
-    fn delete(&mut self, is_doomed: impl Fn(&Self, &str) -> bool) -> Result<Tidied, ToolError> {
+    fn delete(&mut self, should_delete: impl Fn(&Self, &str) -> bool) -> Result<Tidied, ToolError> {
         let mut tidied = Tidied::default();
         for entry in self
             .disk
             .list(&self.directory)
             .map_err(at(&self.directory))?
         {
-            if !is_doomed(self, &entry.name) {
+            if !should_delete(self, &entry.name) {
                 continue;
             }
             if self.may_write {

@@ -9,7 +9,7 @@ use super::{ArchiveTool, ToolError, at};
 use crate::{
     catalog::{
         Recording, RefusedEdit, Stop,
-        repair::{Repair, RepairError, Rules, mend_files, plan},
+        repair::{Repair, RepairError, Rules, plan, repair_files},
         walk::Window,
     },
     checksum::Checksum,
@@ -53,7 +53,7 @@ pub enum Finding {
 }
 
 /// The options and directory state that all recordings are verified against.
-struct Grounds {
+struct VerifyContext {
     asked: Verification,
     files: SegmentFiles,
     evidence: Evidence,
@@ -73,7 +73,7 @@ impl ArchiveTool<'_> {
         now_ms: i64,
     ) -> Result<Vec<(i64, Finding)>, ToolError> {
         self.catalog.use_checksum(asked.checksum);
-        let grounds = Grounds {
+        let verify_context = VerifyContext {
             asked,
             files: self.segment_files()?,
             evidence: self.evidence(),
@@ -82,7 +82,7 @@ impl ArchiveTool<'_> {
         };
         let mut findings = Vec::new();
         for id in self.ids(asked.recording_id)? {
-            let finding = match self.verify_one(id, &grounds) {
+            let finding = match self.verify_one(id, &verify_context) {
                 Err(ToolError::Damaged { problem, .. }) => {
                     self.mark_invalid(id)?;
                     Finding::Damaged(problem)
@@ -174,7 +174,11 @@ impl ArchiveTool<'_> {
         Recording::of(&descriptor).map_err(|problem| damaged(id, problem))
     }
 
-    fn verify_one(&mut self, id: i64, grounds: &Grounds) -> Result<Finding, ToolError> {
+    fn verify_one(
+        &mut self,
+        id: i64,
+        verify_context: &VerifyContext,
+    ) -> Result<Finding, ToolError> {
         if self.catalog.state(id) == Some(RecordingState::Deleted) {
             return Ok(Finding::Skipped("DELETED"));
         }
@@ -183,31 +187,31 @@ impl ArchiveTool<'_> {
             return Err(damaged(id, "its entry in the catalog has a wrong checksum"));
         }
         if let Some(stop) = recording.stop {
-            self.check_files(&recording, stop.position, grounds)?;
+            self.check_files(&recording, stop.position, verify_context)?;
             self.mark_valid(id)?;
             return Ok(Finding::Sound);
         }
-        if grounds.is_live {
+        if verify_context.is_live {
             return Ok(Finding::Skipped("being recorded"));
         }
         let rules = Rules {
-            torn_tail: if grounds.asked.cut_torn_tail {
+            torn_tail: if verify_context.asked.cut_torn_tail {
                 TornTail::Cut
             } else {
                 TornTail::Refuse
             },
-            checksum: grounds.asked.checksum,
-            now_ms: grounds.now_ms,
+            checksum: verify_context.asked.checksum,
+            now_ms: verify_context.now_ms,
         };
         match plan(
             self.disk,
             &self.directory,
             &recording,
-            &grounds.files,
-            &grounds.evidence,
+            &verify_context.files,
+            &verify_context.evidence,
             rules,
         ) {
-            Ok(repair) => self.stop(&recording, &repair, grounds),
+            Ok(repair) => self.stop(&recording, &repair, verify_context),
             Err(RepairError::Torn { path, begin }) => Ok(Finding::Torn(format!(
                 "the last frame, at byte {begin} of {}, may be torn",
                 path.display()
@@ -222,15 +226,15 @@ impl ArchiveTool<'_> {
         &mut self,
         recording: &Recording,
         repair: &Repair,
-        grounds: &Grounds,
+        verify_context: &VerifyContext,
     ) -> Result<Finding, ToolError> {
-        self.check_files(recording, repair.stop, grounds)?;
+        self.check_files(recording, repair.stop, verify_context)?;
         if self.may_write {
-            mend_files(
+            repair_files(
                 self.disk,
                 &self.directory,
                 recording,
-                &grounds.files,
+                &verify_context.files,
                 repair,
             )
             .map_err(at(&self.directory))?;
@@ -238,7 +242,7 @@ impl ArchiveTool<'_> {
         self.mark_valid(recording.id)?;
         let stop = Stop {
             position: repair.stop,
-            timestamp_ms: grounds.now_ms,
+            timestamp_ms: verify_context.now_ms,
         };
         let changes = self.catalog.stopped(recording.id, stop)?;
         self.write(changes)?;
@@ -249,15 +253,17 @@ impl ArchiveTool<'_> {
         &self,
         recording: &Recording,
         stop: i64,
-        grounds: &Grounds,
+        verify_context: &VerifyContext,
     ) -> Result<(), ToolError> {
         // The files and the expected segments are both in ascending order.
-        let mut files = grounds.files.of(recording.id);
+        let mut files = verify_context.files.of(recording.id);
         for segment in segments(recording, stop) {
             if !files.any(|(base, _)| base == segment.base) {
                 return Err(damaged(recording.id, format!("{segment} is missing")));
             }
-            if !grounds.asked.all_segments && recording.geometry.next_base(segment.base) < stop {
+            if !verify_context.asked.all_segments
+                && recording.geometry.next_base(segment.base) < stop
+            {
                 continue;
             }
             self.walk(
@@ -269,7 +275,7 @@ impl ArchiveTool<'_> {
                      session_id: recorded,
                      ..
                  },
-                 payload| match grounds
+                 payload| match verify_context
                     .asked
                     .checksum
                     .map(|checksum| checksum.of(payload))

@@ -50,7 +50,7 @@ struct Queues<S> {
 /// their recordings as it does after a crash.
 #[derive(Debug, thiserror::Error)]
 #[error("{role} has failed or stalled, with {sessions} unfinished sessions")]
-pub(crate) struct Lost {
+pub(crate) struct SessionsLost {
     role: &'static str,
     sessions: usize,
 }
@@ -132,7 +132,7 @@ impl<S: Session> Link<S> {
     }
 
     /// Fails if sessions were lost because the agent panicked.
-    pub(crate) fn check(&self) -> Result<(), Lost> {
+    pub(crate) fn check(&self) -> Result<(), SessionsLost> {
         match self.agent {
             None => self.must_have_all(),
             Some(_) => Ok(()),
@@ -140,7 +140,7 @@ impl<S: Session> Link<S> {
     }
 
     /// Like `check`, during shutdown. Also fails if the agent does not return its sessions in time.
-    pub(crate) fn check_closing(&mut self, now_ns: i64) -> Result<(), Lost> {
+    pub(crate) fn check_closing(&mut self, now_ns: i64) -> Result<(), SessionsLost> {
         if let Some(queues) = &mut self.agent
             && now_ns
                 < *queues
@@ -161,10 +161,10 @@ impl<S: Session> Link<S> {
         }
     }
 
-    fn must_have_all(&self) -> Result<(), Lost> {
+    fn must_have_all(&self) -> Result<(), SessionsLost> {
         match self.handed - self.own.len() {
             0 => Ok(()),
-            sessions => Err(Lost {
+            sessions => Err(SessionsLost {
                 role: S::ROLE,
                 sessions,
             }),

@@ -34,9 +34,9 @@ impl Session for Endless {
 }
 
 /// A test scenario, which runs once the worker agent has received a session.
-struct Scene(fn(Link<Endless>, Box<dyn Agent>, &mut Cycle<'_>));
+struct Scenario(fn(Link<Endless>, Box<dyn Agent>, &mut Cycle<'_>));
 
-impl Agent for Scene {
+impl Agent for Scenario {
     fn name(&self) -> &str {
         "scene"
     }
@@ -52,7 +52,7 @@ impl Agent for Scene {
     }
 }
 
-fn play(scene: Scene) {
+fn play(scene: Scenario) {
     let mut simulation = Simulation::new(Settings::seeded(1));
     let host = simulation.add_host("node", &[[10, 0, 0, 1].into()]);
     let process = simulation.start("archive", host, |place| {
@@ -74,7 +74,7 @@ fn play(scene: Scene) {
 
 #[test]
 fn one_that_closes_first_gives_all_back_and_the_conductor_does_its_work() {
-    play(Scene(|mut link, mut agent, cycle| {
+    play(Scenario(|mut link, mut agent, cycle| {
         assert_eq!(agent.close_work(cycle).unwrap(), WorkStatus::Worked(0));
         cycle.now.mono_ns += 10 * SECOND_NS;
         agent.close_work(cycle).unwrap();
@@ -91,7 +91,7 @@ fn one_that_closes_first_gives_all_back_and_the_conductor_does_its_work() {
 
 #[test]
 fn one_that_is_held_up_or_gone_is_not_waited_for() {
-    play(Scene(|mut link, agent, cycle| {
+    play(Scenario(|mut link, agent, cycle| {
         link.check_closing(0).unwrap();
         link.check_closing(15 * SECOND_NS).unwrap_err();
         link.check().unwrap();

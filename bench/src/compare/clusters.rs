@@ -8,7 +8,7 @@ use super::{
     outcome::Column,
     ports::free_ports,
 };
-use crate::{error::BenchError, rig::Place};
+use crate::{error::BenchError, rig::ScratchDir};
 
 const NODES: usize = 3;
 /// The number of ports per member: ingress, consensus, log, catch-up and archive.
@@ -16,7 +16,7 @@ const PORTS: usize = 5;
 const HOST: &str = "127.0.0.1";
 
 /// The cluster implementations to compare, with their labels.
-pub(super) const MAKES: [(Column, &str); 2] = [
+pub(super) const IMPLEMENTATIONS: [(Column, &str); 2] = [
     (Column::Taranis, "taranis"),
     (Column::Java, "Java cluster, our client"),
 ];
@@ -26,8 +26,8 @@ pub(super) struct Cluster {
     pub(super) contender: Contender,
     nodes: Vec<Option<Peer>>,
     /// The shared-memory directory. It is declared after the processes so that it outlives them.
-    pub(super) place: Place,
-    _disk: Place,
+    pub(super) place: ScratchDir,
+    _disk: ScratchDir,
 }
 
 impl Cluster {
@@ -38,7 +38,7 @@ impl Cluster {
         sync_level: u32,
         programs: &Programs,
     ) -> Result<Option<Self>, BenchError> {
-        let (place, disk) = (Place::make()?, Place::on_disk()?);
+        let (place, disk) = (ScratchDir::make()?, ScratchDir::on_disk()?);
         let ports = free_ports(NODES * PORTS)?;
         let (mut members, mut endpoints) = (Vec::new(), Vec::new());
         for (member, ports) in ports.chunks(PORTS).enumerate() {
@@ -81,7 +81,10 @@ impl Cluster {
     }
 
     /// Runs a measurement and kills the leader after the warm-up, to simulate a crash.
-    pub(super) fn measure_outage(&mut self, command: &str) -> Result<super::Measured, BenchError> {
+    pub(super) fn measure_outage(
+        &mut self,
+        command: &str,
+    ) -> Result<super::SampleWithCost, BenchError> {
         let (nodes, mut killed) = (&mut self.nodes, Ok(()));
         let measured = self.contender.measure(command, &mut |leader| {
             let leader = leader

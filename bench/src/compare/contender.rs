@@ -19,7 +19,7 @@ use super::{
     sample::Sample,
     usage::SystemCalls,
 };
-use crate::{error::BenchError, rig::Place, stopwatch::Stopwatch};
+use crate::{error::BenchError, rig::ScratchDir, stopwatch::Stopwatch};
 
 /// The source of the Java program that runs Aeron's Java components in comparisons.
 const JAVA: &str = include_str!("MeasuringPeer.java");
@@ -95,7 +95,7 @@ impl Contender {
     pub(super) fn system_calls(
         &mut self,
         command: &str,
-        place: &Place,
+        place: &ScratchDir,
     ) -> Result<Option<f64>, BenchError> {
         let Some(counting) = SystemCalls::begin(&self.pids(), place.join("system-calls")) else {
             return Ok(None);
@@ -163,7 +163,7 @@ fn start(name: &str, mut command: Command) -> Result<Peer, BenchError> {
 /// Starts a component of Aeron for Java. If Java or Aeron is missing, reports that and returns
 /// `None`.
 pub(super) fn java(
-    place: &Place,
+    place: &ScratchDir,
     part: &str,
     arguments: &[&str],
 ) -> Result<Option<Peer>, BenchError> {

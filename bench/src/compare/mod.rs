@@ -29,12 +29,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clusters::{Cluster, MAKES};
+use clusters::{Cluster, IMPLEMENTATIONS};
 use contender::{Contender, Programs, START};
 use outcome::{Column, Cost, Outcome};
 use pairs::Contenders;
 use profile::Profile;
-use rows::{ROWS, Row, Shows, Stage};
+use rows::{Metric, ROWS, Row, Stage};
 use sample::Sample;
 use taranis_cluster::command_line::ResultFile;
 use taranis_runtime::{pin, signals::Signals};
@@ -42,11 +42,11 @@ use taranis_runtime::{pin, signals::Signals};
 use crate::{
     error::BenchError,
     picture,
-    rig::{self, Place},
+    rig::{self, ScratchDir},
 };
 
 /// The default durations of a measurement's warm-up and steady phase.
-const USUAL: &str = "warmup_ms=250 steady_ms=500";
+const DEFAULT_DURATIONS: &str = "warmup_ms=250 steady_ms=500";
 const QUICK: &str = "warmup_ms=50 steady_ms=100";
 /// The command that warms up a new cluster, so that JIT compilation and page faults are not
 /// measured.
@@ -54,7 +54,7 @@ const WARM_UP: &str = "throughput size=32 warmup_ms=0 steady_ms=1000";
 
 const FIRST_STREAM: i32 = 1_001;
 
-type Measured = (Sample, Cost);
+type SampleWithCost = (Sample, Cost);
 
 /// The options of a comparison.
 #[derive(Clone, Debug)]
@@ -90,12 +90,12 @@ pub fn row_names() -> Vec<&'static str> {
 }
 
 impl Comparison {
-    /// Runs the comparison and reports progress through `tell`.
+    /// Runs the comparison and reports progress through `on_progress`.
     ///
     /// # Errors
     /// Returns [`BenchError`] if a scenario name is unknown or a measurement fails.
-    pub fn run(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
-        Self::measure(options, tell, None)
+    pub fn run(options: &Options, on_progress: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
+        Self::measure(options, on_progress, None)
     }
 
     /// Like [`Self::run`], but also profiles Taranis with `perf` in one extra measurement per
@@ -103,13 +103,16 @@ impl Comparison {
     ///
     /// # Errors
     /// Returns [`BenchError`] if a measurement fails or `perf` is missing.
-    pub fn profile(options: &Options, tell: &mut dyn FnMut(&str)) -> Result<Self, BenchError> {
-        Self::measure(options, tell, Some(Vec::new()))
+    pub fn profile(
+        options: &Options,
+        on_progress: &mut dyn FnMut(&str),
+    ) -> Result<Self, BenchError> {
+        Self::measure(options, on_progress, Some(Vec::new()))
     }
 
     fn measure(
         options: &Options,
-        tell: &mut dyn FnMut(&str),
+        on_progress: &mut dyn FnMut(&str),
         profiles: Option<Vec<Profile>>,
     ) -> Result<Self, BenchError> {
         let names = row_names();
@@ -127,7 +130,7 @@ impl Comparison {
         let mut session = Session {
             programs: Programs::new(&options.program, options.c.as_deref()),
             options,
-            tell,
+            on_progress,
             profiles,
             next_stream: Cell::new(FIRST_STREAM),
         };
@@ -183,7 +186,7 @@ impl Comparison {
 struct Session<'a> {
     programs: Programs,
     options: &'a Options,
-    tell: &'a mut dyn FnMut(&str),
+    on_progress: &'a mut dyn FnMut(&str),
     /// The CPU profiles taken so far, or `None` if profiling is off.
     profiles: Option<Vec<Profile>>,
     /// The next unused stream id. Each measurement uses new streams, so that messages left over
@@ -212,14 +215,14 @@ impl Session<'_> {
             return Ok(Vec::new());
         }
         if stage == Stage::Drivers && !self.programs.has_c() {
-            (self.tell)(
+            (self.on_progress)(
                 "skipping Aeron's C driver: it is not in target/c-driver/bin, and neither --c nor TARANIS_C_DRIVER names its folder",
             );
         }
         let mut contenders = start(&self.programs)?;
         let mut outcomes = Vec::new();
         for row in rows {
-            (self.tell)(row.title);
+            (self.on_progress)(row.title);
             let mut outcome = Outcome::new(row);
             for round in 0..=self.options.rounds {
                 for contender in &mut contenders.all {
@@ -252,7 +255,7 @@ impl Session<'_> {
         if rows.is_empty() {
             return Ok(outcomes);
         }
-        let disk = Place::on_disk()?;
+        let disk = ScratchDir::on_disk()?;
         let mut floor = Contender {
             column: Column::Machine,
             label: "bare machine",
@@ -262,43 +265,43 @@ impl Session<'_> {
                 .own("client", &[&disk.join("floor").display().to_string()])?,
         };
         floor.client.ready(START)?;
-        let mut makes = MAKES.to_vec();
+        let mut implementations = IMPLEMENTATIONS.to_vec();
         for round in 0..self.options.rounds {
-            for make in makes.clone() {
-                (self.tell)(&format!(
+            for make in implementations.clone() {
+                (self.on_progress)(&format!(
                     "{}, file sync level {sync_level}, round {}",
                     make.1,
                     round + 1
                 ));
                 let Some(mut cluster) = Cluster::start(make, sync_level, &self.programs)? else {
-                    makes.retain(|(column, _)| *column != make.0);
+                    implementations.retain(|(column, _)| *column != make.0);
                     continue;
                 };
                 cluster.contender.measure(WARM_UP, &mut |_| {})?;
                 for (row, outcome) in rows.iter().zip(&mut outcomes) {
                     rig::check(self.options.signals.as_ref())?;
                     let command = self.command(row, make.0).unwrap_or_default();
-                    let is_last = round + 1 == self.options.rounds && row.shows == Shows::Result;
+                    let is_last = round + 1 == self.options.rounds && row.metric == Metric::Result;
                     // Only throughput scenarios need much memory. The disk activity from
                     // pre-faulting would disturb the others.
                     if command.starts_with("throughput") {
                         memory::touch(&env::temp_dir(), row.stage)
                             .map_err(BenchError::system("memory"))?;
                     }
-                    let measured = match row.shows {
-                        Shows::Outage => cluster.measure_outage(&command)?,
+                    let measured = match row.metric {
+                        Metric::Outage => cluster.measure_outage(&command)?,
                         _ => cluster.contender.measure(&command, &mut |_| {})?,
                     };
                     let entry = outcome.entry(&cluster.contender);
-                    entry.samples.push(match row.shows {
-                        Shows::Cpu => measured.0.of_shares(measured.1),
+                    entry.samples.push(match row.metric {
+                        Metric::Cpu => measured.0.of_shares(measured.1),
                         _ => measured,
                     });
                     if is_last {
                         entry.system_calls =
                             cluster.contender.system_calls(&command, &cluster.place)?;
                     }
-                    if round == 0 && row.shows != Shows::Outage {
+                    if round == 0 && row.metric != Metric::Outage {
                         self.profile(row, &mut cluster.contender, &cluster.place)?;
                     }
                 }
@@ -317,7 +320,7 @@ impl Session<'_> {
         &mut self,
         row: &Row,
         contender: &mut Contender,
-        place: &Place,
+        place: &ScratchDir,
     ) -> Result<(), BenchError> {
         if contender.column == Column::Taranis
             && let Some(command) = self.command(row, Column::Taranis)
@@ -345,7 +348,7 @@ impl Session<'_> {
         let stream = self.next_stream.replace(self.next_stream.get() + 2);
         let quick = if self.options.is_quick { QUICK } else { "" };
         Some(
-            format!("{program} {USUAL} {rest} {cores} {quick} stream={stream}")
+            format!("{program} {DEFAULT_DURATIONS} {rest} {cores} {quick} stream={stream}")
                 .split_whitespace()
                 .collect::<Vec<_>>()
                 .join(" "),

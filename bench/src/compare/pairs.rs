@@ -8,24 +8,24 @@ use super::{
     outcome::Column,
     ports::free_ports,
 };
-use crate::{error::BenchError, rig::Place};
+use crate::{error::BenchError, rig::ScratchDir};
 
 /// The running systems under test and their directories. Dropping it stops the processes.
 pub(super) struct Contenders {
     pub(super) all: Vec<Contender>,
     _servers: Vec<Peer>,
     /// The shared-memory directory. It is declared after the processes so that it outlives them.
-    pub(super) place: Place,
-    _disk: Option<Place>,
+    pub(super) place: ScratchDir,
+    _disk: Option<ScratchDir>,
 }
 
 /// A client that is starting: its column, its label, the index of its server and its process.
-type Starting = (Column, &'static str, Option<usize>, Peer);
+type StartingClient = (Column, &'static str, Option<usize>, Peer);
 
 impl Contenders {
     /// Starts each available driver, with a client of the same implementation and a Taranis client.
     pub(super) fn drivers(programs: &Programs) -> Result<Self, BenchError> {
-        let place = Place::make()?;
+        let place = ScratchDir::make()?;
         let dir = |name: &str| place.join(name).display().to_string();
         let (ours, c, java_dir) = (dir("taranis"), dir("c"), dir("java"));
         let client = |dir: &str| programs.own("client", &[dir]);
@@ -61,17 +61,17 @@ impl Contenders {
 
     /// Starts each available archive with a Taranis client.
     pub(super) fn archives(programs: &Programs) -> Result<Self, BenchError> {
-        let (place, disk) = (Place::make()?, Place::on_disk()?);
+        let (place, disk) = (ScratchDir::make()?, ScratchDir::on_disk()?);
         let ports = free_ports(2)?;
         let mut servers: Vec<Peer> = Vec::new();
         let floor = disk.join("floor").display().to_string();
         let floor = programs.own("client", &[&floor])?;
         let mut clients = vec![(Column::Machine, "bare file", None, floor)];
-        let makes = [
+        let implementations = [
             (Column::Taranis, "taranis"),
             (Column::Java, "Java archive, our client"),
         ];
-        for ((column, label), port) in makes.into_iter().zip(ports) {
+        for ((column, label), port) in implementations.into_iter().zip(ports) {
             let name = port.to_string();
             let [aeron, dir] = [&place, &disk].map(|place| place.join(&name).display().to_string());
             let channel = format!("aeron:udp?endpoint=127.0.0.1:{port}");
@@ -91,10 +91,10 @@ impl Contenders {
     }
 
     fn when_ready(
-        clients: Vec<Starting>,
+        clients: Vec<StartingClient>,
         servers: Vec<Peer>,
-        place: Place,
-        disk: Option<Place>,
+        place: ScratchDir,
+        disk: Option<ScratchDir>,
     ) -> Result<Self, BenchError> {
         let mut all = Vec::new();
         for (column, label, server, mut client) in clients {

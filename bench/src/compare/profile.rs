@@ -8,7 +8,7 @@ use super::{
     contender::{Contender, START},
     table::markdown,
 };
-use crate::{error::BenchError, rig::Place};
+use crate::{error::BenchError, rig::ScratchDir};
 
 /// The CPU time that one sample represents.
 const PERIOD_NS: u64 = 250_000;
@@ -36,7 +36,7 @@ impl Profile {
         title: &'static str,
         contender: &mut Contender,
         command: &str,
-        place: &Place,
+        place: &ScratchDir,
     ) -> Result<Self, BenchError> {
         let file = place.join("samples");
         let pids: Vec<_> = contender.pids().iter().map(u32::to_string).collect();

@@ -12,7 +12,7 @@ pub(super) struct Row {
     pub(super) command: &'static str,
     /// The command that measures the machine's baseline for this scenario, if any.
     pub(super) floor: Option<&'static str>,
-    pub(super) shows: Shows,
+    pub(super) metric: Metric,
     /// Whether the C and Java implementations also run this scenario.
     pub(super) has_peers: bool,
 }
@@ -28,7 +28,7 @@ pub(super) enum Stage {
 
 /// The kind of result that a scenario reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shows {
+pub(super) enum Metric {
     /// The throughput or latency that the client measures.
     Result,
     /// The CPU usage of the servers.
@@ -50,12 +50,12 @@ impl Row {
             stage,
             command,
             floor: None,
-            shows: Shows::Result,
+            metric: Metric::Result,
             has_peers: true,
         }
     }
 
-    const fn beside(self, floor: &'static str) -> Self {
+    const fn with_baseline(self, floor: &'static str) -> Self {
         Self {
             floor: Some(floor),
             ..self
@@ -69,8 +69,8 @@ impl Row {
         }
     }
 
-    const fn showing(self, shows: Shows) -> Self {
-        Self { shows, ..self }
+    const fn with_metric(self, metric: Metric) -> Self {
+        Self { metric, ..self }
     }
 }
 
@@ -84,14 +84,14 @@ pub(super) const ROWS: [Row; 20] = [
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0 size=1344",
     )
-    .beside("bare-throughput size=1344"),
+    .with_baseline("bare-throughput size=1344"),
     Row::new(
         "udp-1344-2m",
         "UDP, 1,344 B, windows and buffers of 2 MiB",
         Drivers,
         "throughput channel=aeron:udp?endpoint=127.0.0.1:0|so-sndbuf=2m|so-rcvbuf=2m|rcv-wnd=2m size=1344",
     )
-    .beside("bare-throughput size=1344"),
+    .with_baseline("bare-throughput size=1344"),
     Row::new(
         "udp-32",
         "UDP, 32 B",
@@ -110,14 +110,14 @@ pub(super) const ROWS: [Row; 20] = [
         Drivers,
         "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
     )
-    .beside("bare-rtt size=64"),
+    .with_baseline("bare-rtt size=64"),
     Row::new(
         "udp-rtt-invoked",
         "UDP round trip, 64 B, drivers invoked",
         Drivers,
         "invoked-rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64",
     )
-    .beside("bare-rtt size=64")
+    .with_baseline("bare-rtt size=64")
     .alone(),
     Row::new(
         "udp-rtt-10000",
@@ -125,49 +125,49 @@ pub(super) const ROWS: [Row; 20] = [
         Drivers,
         "rtt channel=aeron:udp?endpoint=127.0.0.1:0 size=64 rate=10000",
     )
-    .beside("bare-rtt size=64 rate=10000"),
+    .with_baseline("bare-rtt size=64 rate=10000"),
     Row::new(
         "ipc-32",
         "IPC, 32 B",
         Drivers,
         "throughput channel=aeron:ipc size=32",
     )
-    .beside("bare-lines size=32 window=33554432"),
+    .with_baseline("bare-lines size=32 window=33554432"),
     Row::new(
         "ipc-32-1m",
         "IPC, 32 B, terms of 1 MiB",
         Drivers,
         "throughput channel=aeron:ipc?term-length=1m size=32",
     )
-    .beside("bare-lines size=32 window=524288"),
+    .with_baseline("bare-lines size=32 window=524288"),
     Row::new(
         "ipc-32-64k",
         "IPC, 32 B, terms of 64 KiB",
         Drivers,
         "throughput channel=aeron:ipc?term-length=64k size=32",
     )
-    .beside("bare-lines size=32 window=32768"),
+    .with_baseline("bare-lines size=32 window=32768"),
     Row::new(
         "archive-record",
         "archive: recording, 1,344 B",
         Archives,
         "throughput size=1344",
     )
-    .beside("bare-writes size=1344"),
+    .with_baseline("bare-writes size=1344"),
     Row::new(
         "archive-replay",
         "archive: replay, 1,344 B",
         Archives,
         "replay size=1344",
     )
-    .beside("bare-reads size=1344"),
+    .with_baseline("bare-reads size=1344"),
     Row::new(
         "cluster-1000",
         "cluster, 32 B, 1,000/s",
         Cluster(0),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .beside("hops rate=1000 size=64"),
+    .with_baseline("hops rate=1000 size=64"),
     Row::new(
         "cluster-5000",
         "cluster, 32 B, 5,000/s",
@@ -186,28 +186,28 @@ pub(super) const ROWS: [Row; 20] = [
         Cluster(0),
         "rtt rate=1 size=32 steady_ms=4000",
     )
-    .showing(Shows::Cpu),
+    .with_metric(Metric::Cpu),
     Row::new(
         "cluster-cpu-1000",
         "CPU of a node at 1,000/s",
         Cluster(0),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .showing(Shows::Cpu),
+    .with_metric(Metric::Cpu),
     Row::new(
         "cluster-outage",
         "cluster without answers after kill -9, time-out 1 s",
         Cluster(0),
         "outage rate=1000 size=32 steady_ms=2000",
     )
-    .showing(Shows::Outage),
+    .with_metric(Metric::Outage),
     Row::new(
         "durable-1000",
         "cluster on disk (level 2), 32 B, 1,000/s",
         Cluster(2),
         "rtt rate=1000 size=32 steady_ms=2000",
     )
-    .beside("flushes"),
+    .with_baseline("flushes"),
     Row::new(
         "durable-flood",
         "cluster on disk (level 2), 32 B, flood",

@@ -84,7 +84,7 @@ pub(crate) fn ping_pong(pair: &Pair<'_>, trips: u64) -> Result<Trips, BenchError
 }
 
 /// Measures one-way throughput over a ring of cache lines that is as long as a publication window.
-pub(crate) fn hand_over(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
+pub(crate) fn ring_throughput(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError> {
     let ring = Ring::of(TERM_LENGTH / 2);
     let mut limit = 0;
     let put = |number| Ok(ring.put(number, plan.size, &mut limit));
@@ -166,6 +166,6 @@ fn wait(waiter: &mut Waiter, mut condition: impl FnMut() -> bool) -> Result<(), 
     while !condition() {
         waiter.idle(0)?;
     }
-    waiter.moved();
+    waiter.record_progress();
     Ok(())
 }

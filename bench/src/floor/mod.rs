@@ -9,5 +9,5 @@
 mod cache_line;
 mod udp_socket;
 
-pub(crate) use cache_line::{Ring, hand_over, ping_pong};
+pub(crate) use cache_line::{Ring, ping_pong, ring_throughput};
 pub(crate) use udp_socket::{UdpWire, datagrams};

@@ -15,7 +15,7 @@ use crate::{
     pair::Pair,
     round_trip::Plan,
     throughput,
-    wire::{Message, Order, Wire},
+    wire::{Message, SequenceChecker, Wire},
 };
 
 /// The maximum datagram length.
@@ -111,7 +111,7 @@ pub(crate) fn datagrams(pair: &Pair<'_>, plan: Plan) -> Result<Flow, BenchError>
         .word64(0)
         .expect("a word at 0 lies in 8 bytes");
     let window = (WINDOW_BYTES / plan.size.max(LEAST_CHARGED) as u64).clamp(1, WINDOW_MAX);
-    let (mut message, mut order) = (Message::of(plan.size), Order::new(plan.size));
+    let (mut message, mut order) = (Message::of(plan.size), SequenceChecker::new(plan.size));
     let put = |number: u64| {
         // SYNC floor-datagrams
         let has_room = number - (taken.load_acquire() as u64) < window;

@@ -11,9 +11,9 @@ use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers};
 
 use super::{
-    command::{Command, Program, Timed},
-    say,
-    timed::Taken,
+    command::{Command, Program, TimedPlan},
+    print_line,
+    timed::MessageCount,
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
@@ -29,7 +29,7 @@ const REPLAYED: i32 = 2002;
 const BURST: u64 = 64;
 /// The length of the recording to replay. It exceeds every buffer between archive and subscriber.
 const REPLAY_BYTES: i64 = 1 << 30;
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum time without progress before the measurement fails.
 const TIMEOUT_NS: u64 = 20_000_000_000;
 
@@ -46,13 +46,13 @@ pub(super) fn archive(aeron_dir: &Path, dir: &Path, channel: &str) -> Result<(),
     parts.add_driver(&settings)?;
     parts.add_archive(&settings)?;
     let running = parts.run(&settings.process)?;
-    say(&format!("READY {}", running.backend()))?;
+    print_line(&format!("READY {}", running.backend()))?;
     io::copy(&mut io::stdin(), &mut io::sink()).map_err(BenchError::system("standard input"))?;
     Ok(())
 }
 
 /// Runs benchmark commands against the archive on `channel` until standard input closes.
-pub(super) fn keeper(aeron_dir: &Path, channel: &str) -> Result<(), BenchError> {
+pub(super) fn archive_client(aeron_dir: &Path, channel: &str) -> Result<(), BenchError> {
     let launch = || Client::launch(Context::new(aeron_dir), Handlers::default());
     let (mut requests, streams) = (launch()?, launch()?);
     let context = ArchiveContext {
@@ -60,61 +60,61 @@ pub(super) fn keeper(aeron_dir: &Path, channel: &str) -> Result<(), BenchError> 
         control_response_channel: "aeron:udp?endpoint=127.0.0.1:0".to_owned(),
         ..ArchiveContext::default()
     };
-    let mut keeper = Keeper {
+    let mut archive_client = ArchiveBenchmark {
         archive: Archive::connect(&mut requests, context)?,
         streams,
         clock: Stopwatch::new(),
-        kept: None,
+        replay_source: None,
     };
-    say("READY")?;
+    print_line("READY")?;
     for line in io::stdin().lines() {
         let line = line.map_err(BenchError::system("standard input"))?;
         let command = Command::parse(&line)?;
         let result = match command.program {
-            Program::Replay => keeper.replay(command.plan)?,
-            _ => keeper.record(command.plan)?,
+            Program::Replay => archive_client.replay(command.plan)?,
+            _ => archive_client.record(command.plan)?,
         };
-        say(&format!("DONE {result}"))?;
+        print_line(&format!("DONE {result}"))?;
     }
     Ok(())
 }
 
-struct Keeper<'c> {
+struct ArchiveBenchmark<'c> {
     archive: Archive<'c>,
     streams: Client,
     clock: Stopwatch,
-    kept: Option<Kept>,
+    replay_source: Option<ReplaySource>,
 }
 
 /// The recording that replay benchmarks read.
 #[derive(Clone, Copy)]
-struct Kept {
+struct ReplaySource {
     recording_id: i64,
     length: i64,
     messages: u64,
 }
 
 /// A stream that is being recorded.
-struct Recorded {
+struct ActiveRecording {
     publication: ExclusivePublication,
     subscription_id: i64,
 }
 
-impl Keeper<'_> {
-    fn begin(&mut self) -> Result<Recorded, BenchError> {
+impl ArchiveBenchmark<'_> {
+    fn begin(&mut self) -> Result<ActiveRecording, BenchError> {
         let subscription_id =
             self.archive
                 .start_recording(CHANNEL, RECORDED, SourceLocation::Local)?;
         let publication = self.streams.add_exclusive_publication(CHANNEL, RECORDED)?;
         self.until(|| publication.is_connected().then_some(()))?;
-        Ok(Recorded {
+        Ok(ActiveRecording {
             publication,
             subscription_id,
         })
     }
 
     /// Waits for the recording to catch up, stops it and returns its id.
-    fn end(&mut self, recorded: Recorded) -> Result<i64, BenchError> {
+    fn end(&mut self, recorded: ActiveRecording) -> Result<i64, BenchError> {
         let session_id = recorded.publication.session_id();
         let position = recorded.publication.position();
         let found =
@@ -128,8 +128,8 @@ impl Keeper<'_> {
             .recording_position(recording_id)?
             .is_some_and(|at| at < position)
         {
-            self.give_up_after(start_ns)?;
-            thread::park_timeout(LOOK_AGAIN);
+            self.check_timeout(start_ns)?;
+            thread::park_timeout(POLL_INTERVAL);
         }
         self.archive.stop_recording(recorded.subscription_id)?;
         Ok(recording_id)
@@ -137,19 +137,19 @@ impl Keeper<'_> {
 
     /// Measures recording throughput at the publisher, which is at most one window ahead of the
     /// recorder.
-    fn record(&mut self, plan: Timed) -> Result<String, BenchError> {
+    fn record(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let mut recorded = self.begin()?;
         let mut message = Message::of(plan.longest());
-        let (start_ns, mut put, mut steady) = (self.clock.ns(), Taken::default(), None);
+        let (start_ns, mut put, mut steady) = (self.clock.ns(), MessageCount::default(), None);
         let result = loop {
             let now_ns = self.clock.ns() - start_ns;
             match steady {
                 None if now_ns >= plan.warmup_ns => {
-                    say("STEADY")?;
+                    print_line("STEADY")?;
                     steady = Some((put, now_ns));
                 }
                 Some((before, since_ns)) if now_ns >= plan.warmup_ns + plan.steady_ns => {
-                    let before: Taken = before;
+                    let before: MessageCount = before;
                     let (messages, bytes) = (put.next - before.next, put.bytes - before.bytes);
                     let elapsed_ns = now_ns - since_ns;
                     break format!(
@@ -186,41 +186,41 @@ impl Keeper<'_> {
             // The archive rejects the purge until the recorder has closed its file.
             match self.archive.wait("purge", request) {
                 Ok(_) => return Ok(()),
-                Err(error) if self.give_up_after(start_ns).is_err() => return Err(error.into()),
-                Err(_) => thread::park_timeout(LOOK_AGAIN),
+                Err(error) if self.check_timeout(start_ns).is_err() => return Err(error.into()),
+                Err(_) => thread::park_timeout(POLL_INTERVAL),
             }
         }
     }
 
     /// Measures the throughput of replaying a whole recording.
-    fn replay(&mut self, plan: Timed) -> Result<String, BenchError> {
-        let kept = match self.kept {
-            Some(kept) => kept,
-            None => self.keep(plan)?,
+    fn replay(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
+        let replay_source = match self.replay_source {
+            Some(replay_source) => replay_source,
+            None => self.record_replay_source(plan)?,
         };
         let replay = Replay {
-            recording_id: kept.recording_id,
+            recording_id: replay_source.recording_id,
             position: -1,
-            length: kept.length,
+            length: replay_source.length,
             channel: CHANNEL,
             stream_id: REPLAYED,
             limit_counter_id: None,
         };
         let mut subscription = self.archive.replay(&replay)?;
-        let (mut replayed, mut is_ordered) = (Taken::default(), true);
+        let (mut replayed, mut is_ordered) = (MessageCount::default(), true);
         let (mut since_ns, mut end_ns) = (self.clock.ns(), 0);
-        while is_ordered && replayed.next < kept.messages {
+        while is_ordered && replayed.next < replay_source.messages {
             let is_first = replayed.next == 0;
             let work = subscription.poll(FRAGMENTS, |fragment| {
                 is_ordered &= replayed.take(fragment.payload);
             });
             if work == 0 {
-                self.give_up_after(since_ns.max(end_ns))?;
+                self.check_timeout(since_ns.max(end_ns))?;
                 thread::yield_now();
                 continue;
             }
             if is_first {
-                say("STEADY")?;
+                print_line("STEADY")?;
                 since_ns = self.clock.ns();
             }
             end_ns = self.clock.ns();
@@ -236,7 +236,7 @@ impl Keeper<'_> {
     }
 
     /// Creates the recording that replay benchmarks read.
-    fn keep(&mut self, plan: Timed) -> Result<Kept, BenchError> {
+    fn record_replay_source(&mut self, plan: TimedPlan) -> Result<ReplaySource, BenchError> {
         let mut recorded = self.begin()?;
         let (mut message, mut messages) = (Message::of(plan.longest()), 0);
         while recorded.publication.position() < REPLAY_BYTES {
@@ -251,13 +251,13 @@ impl Keeper<'_> {
                 thread::yield_now();
             }
         }
-        let kept = Kept {
+        let replay_source = ReplaySource {
             length: recorded.publication.position(),
             recording_id: self.end(recorded)?,
             messages,
         };
-        self.kept = Some(kept);
-        Ok(kept)
+        self.replay_source = Some(replay_source);
+        Ok(replay_source)
     }
 
     fn until<T>(&self, mut condition: impl FnMut() -> Option<T>) -> Result<T, BenchError> {
@@ -266,12 +266,12 @@ impl Keeper<'_> {
             if let Some(value) = condition() {
                 return Ok(value);
             }
-            self.give_up_after(start_ns)?;
-            thread::park_timeout(LOOK_AGAIN);
+            self.check_timeout(start_ns)?;
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 
-    fn give_up_after(&self, since_ns: u64) -> Result<(), BenchError> {
+    fn check_timeout(&self, since_ns: u64) -> Result<(), BenchError> {
         if self.clock.ns() - since_ns < TIMEOUT_NS {
             return Ok(());
         }

@@ -13,9 +13,9 @@ use nix::sys::socket::{SetSockOpt, setsockopt, sockopt};
 use taranis_runtime::mem::Region;
 
 use super::{
-    command::Timed,
-    say,
-    timed::{self, Taken},
+    command::TimedPlan,
+    print_line,
+    timed::{self, MessageCount},
 };
 use crate::{error::BenchError, floor::Ring, measured::Trips, pair::Pair, stopwatch::Stopwatch};
 
@@ -31,10 +31,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Measures throughput over a ring of cache lines, with at most `window` bytes in flight. Each
 /// message includes space for an Aeron header.
-pub(super) fn lines(pair: &Pair<'_>, plan: Timed, window: usize) -> Result<String, BenchError> {
+pub(super) fn lines(pair: &Pair<'_>, plan: TimedPlan, window: usize) -> Result<String, BenchError> {
     let (ring, framed, mut limit) = (Ring::of(window), plan.longest() + HEADER, 0);
     let put = |number| Ok(ring.put(number, framed, &mut limit));
-    let take = |taken: &mut Taken| {
+    let take = |taken: &mut MessageCount| {
         let work = ring.take(&mut taken.next, framed);
         taken.bytes += (work * plan.longest()) as u64;
         Ok(work)
@@ -43,7 +43,7 @@ pub(super) fn lines(pair: &Pair<'_>, plan: Timed, window: usize) -> Result<Strin
 }
 
 /// Measures raw UDP throughput with datagrams as long as Aeron's. The result excludes header bytes.
-pub(super) fn throughput(pair: &Pair<'_>, plan: Timed) -> Result<String, BenchError> {
+pub(super) fn throughput(pair: &Pair<'_>, plan: TimedPlan) -> Result<String, BenchError> {
     let refused = BenchError::system("UDP sockets on 127.0.0.1");
     let segment = plan.longest() + HEADER;
     let (near, far) = sockets(segment).map_err(refused)?;
@@ -58,7 +58,7 @@ pub(super) fn throughput(pair: &Pair<'_>, plan: Timed) -> Result<String, BenchEr
         let has_room = number - (runs.load_acquire() as u64) < WINDOW;
         Ok(has_room && done(near.send(&run))?.is_some())
     };
-    let take = |taken: &mut Taken| {
+    let take = |taken: &mut MessageCount| {
         let Some(length) = done(far.recv(&mut buffer))? else {
             return Ok(0);
         };
@@ -72,12 +72,12 @@ pub(super) fn throughput(pair: &Pair<'_>, plan: Timed) -> Result<String, BenchEr
 }
 
 /// Measures the latency of four hops (two round trips) between two threads with blocking sockets.
-pub(super) fn hops(plan: Timed) -> Result<String, BenchError> {
+pub(super) fn hops(plan: TimedPlan) -> Result<String, BenchError> {
     let failed = BenchError::system("UDP sockets on 127.0.0.1");
     measure_hops(plan).map_err(failed)?
 }
 
-fn measure_hops(plan: Timed) -> io::Result<Result<String, BenchError>> {
+fn measure_hops(plan: TimedPlan) -> io::Result<Result<String, BenchError>> {
     let near = UdpSocket::bind("127.0.0.1:0")?;
     let far = UdpSocket::bind("127.0.0.1:0")?;
     near.connect(far.local_addr()?)?;
@@ -100,13 +100,13 @@ fn measure_hops(plan: Timed) -> io::Result<Result<String, BenchError>> {
         let (mut buffer, mut trips, mut sent) = ([0; 2_048], Trips::new(), 0);
         let warm_ns = plan.warmup_ns;
         let end_ns = warm_ns + plan.steady_ns;
-        let mut said = Ok(());
-        while said.is_ok() && plan.due_ns(sent) < end_ns {
+        let mut printed = Ok(());
+        while printed.is_ok() && plan.due_ns(sent) < end_ns {
             let due_ns = plan.due_ns(sent);
             thread::sleep(Duration::from_nanos(due_ns.saturating_sub(clock.ns())));
             let is_steady = due_ns >= warm_ns;
             if is_steady && trips.histogram().is_empty() {
-                said = say("STEADY");
+                printed = print_line("STEADY");
             }
             let start_ns = clock.ns();
             for _ in 0..2 {
@@ -121,7 +121,7 @@ fn measure_hops(plan: Timed) -> io::Result<Result<String, BenchError>> {
         near.send(&[])?;
         far.join()
             .unwrap_or_else(|_| Err(io::Error::other("the far thread panicked")))?;
-        Ok(said.map(|()| timed::shown(&trips, sent, plan.steady_ns)))
+        Ok(printed.map(|()| timed::format_latencies(&trips, sent, plan.steady_ns)))
     })
 }
 

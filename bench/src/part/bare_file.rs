@@ -11,7 +11,7 @@ use std::{
     path::Path,
 };
 
-use super::{command::Timed, say, timed};
+use super::{command::TimedPlan, print_line, timed};
 use crate::{error::BenchError, measured::Trips, stopwatch::Stopwatch};
 
 /// The length of a data frame header, which is also the frame alignment.
@@ -22,7 +22,7 @@ const BLOCK: usize = 1 << 20;
 const BLOCKS: usize = 128;
 
 /// Measures appending blocks to a new file, counted as framed messages as in a recording.
-pub(super) fn writes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
+pub(super) fn writes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     with_file(dir, "writes", |path| {
         let (mut file, block) = (File::create(path)?, vec![7; BLOCK]);
         flow(plan, BLOCKS, |_| file.write_all(&block))
@@ -30,7 +30,7 @@ pub(super) fn writes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
 }
 
 /// Measures reading blocks from a file that was just written, counted as framed messages.
-pub(super) fn reads(dir: &Path, plan: Timed) -> Result<String, BenchError> {
+pub(super) fn reads(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     with_file(dir, "reads", |path| {
         let mut block = vec![7; BLOCK];
         let mut file = File::create(path)?;
@@ -48,32 +48,32 @@ pub(super) fn reads(dir: &Path, plan: Timed) -> Result<String, BenchError> {
 }
 
 /// Measures the latency of appending one page to a file and syncing it with `fdatasync`.
-pub(super) fn flushes(dir: &Path, plan: Timed) -> Result<String, BenchError> {
+pub(super) fn flushes(dir: &Path, plan: TimedPlan) -> Result<String, BenchError> {
     with_file(dir, "flushes", |path| {
         let mut file = File::create(path)?;
-        let said = say("STEADY");
+        let printed = print_line("STEADY");
         let (clock, mut trips, mut count) = (Stopwatch::new(), Trips::new(), 0);
-        while said.is_ok() && clock.ns() < plan.steady_ns {
+        while printed.is_ok() && clock.ns() < plan.steady_ns {
             let start_ns = clock.ns();
             file.write_all(&[7; 4_096])?;
             file.sync_data()?;
             trips.record(clock.ns() - start_ns);
             count += 1;
         }
-        Ok(said.map(|()| timed::shown(&trips, count, plan.steady_ns)))
+        Ok(printed.map(|()| timed::format_latencies(&trips, count, plan.steady_ns)))
     })
 }
 
 /// Calls `work` with each block number until the plan's duration or `most` blocks are reached, and
 /// formats the throughput.
 fn flow(
-    plan: Timed,
+    plan: TimedPlan,
     most: usize,
     mut work: impl FnMut(usize) -> io::Result<()>,
 ) -> io::Result<Result<String, BenchError>> {
-    let said = say("STEADY");
+    let printed = print_line("STEADY");
     let (clock, mut count) = (Stopwatch::new(), 0);
-    while said.is_ok() && count < most && clock.ns() < plan.steady_ns {
+    while printed.is_ok() && count < most && clock.ns() < plan.steady_ns {
         work(count)?;
         count += 1;
     }
@@ -81,7 +81,7 @@ fn flow(
     let messages = count * BLOCK / framed;
     let bytes = messages * plan.longest();
     let elapsed_ns = clock.ns();
-    Ok(said.map(|()| {
+    Ok(printed.map(|()| {
         format!("messages={messages} bytes={bytes} elapsed_ns={elapsed_ns} total={messages}")
     }))
 }

@@ -19,9 +19,9 @@ use taranis_runtime::{
 use taranis_transport::client::{Client, Context, Handlers};
 
 use super::{
-    command::{Command, Program, Timed},
-    say,
-    timed::{Taken, shown},
+    command::{Command, Program, TimedPlan},
+    print_line,
+    timed::{MessageCount, format_latencies},
 };
 use crate::{
     error::BenchError,
@@ -39,10 +39,10 @@ const BURST: u64 = 32;
 /// The sleep time after a duty cycle without work.
 const PAUSE: Duration = Duration::from_micros(50);
 
-struct Bidder {
+struct ClusterBenchmark {
     session: ClusterSession,
     now: Now,
-    last_word_ns: i64,
+    last_send_ns: i64,
     // Field order matters: the client must close while its driver is still running.
     _client: Client,
     _driver: Running,
@@ -51,15 +51,15 @@ struct Bidder {
 /// Starts a driver, connects to the cluster at the ingress `endpoints`, and runs benchmark commands
 /// until standard input closes.
 pub(super) fn bidder(aeron_dir: &Path, endpoints: &str) -> Result<(), BenchError> {
-    let mut bidder = Bidder::connect(aeron_dir, endpoints)?;
+    let mut bidder = ClusterBenchmark::connect(aeron_dir, endpoints)?;
     let commands = lines()?;
-    say("READY")?;
+    print_line("READY")?;
     loop {
         match commands.try_recv() {
             Ok(line) => {
                 let command = Command::parse(&line)?;
                 let result = bidder.measure(&command)?;
-                say(&format!("DONE {result}"))?;
+                print_line(&format!("DONE {result}"))?;
             }
             Err(TryRecvError::Disconnected) => break,
             // Keep polling between commands so that the session does not time out.
@@ -90,7 +90,7 @@ fn lines() -> Result<Receiver<String>, BenchError> {
     Ok(lines)
 }
 
-impl Bidder {
+impl ClusterBenchmark {
     fn connect(aeron_dir: &Path, endpoints: &str) -> Result<Self, BenchError> {
         let mut settings = super::settings()?;
         settings.process.threading_mode = ThreadingMode::Shared;
@@ -119,7 +119,7 @@ impl Bidder {
         Ok(Self {
             session,
             now: Now::read(),
-            last_word_ns: 0,
+            last_send_ns: 0,
             _client: client,
             _driver: driver,
         })
@@ -135,10 +135,10 @@ impl Bidder {
             }
         })?;
         if self.session.state() == State::Connected
-            && now.mono_ns - self.last_word_ns > KEEP_ALIVE_NS
+            && now.mono_ns - self.last_send_ns > KEEP_ALIVE_NS
             && self.session.keep_alive(now).is_ok()
         {
-            self.last_word_ns = now.mono_ns;
+            self.last_send_ns = now.mono_ns;
         }
         Ok(work)
     }
@@ -146,7 +146,7 @@ impl Bidder {
     fn offer(&mut self, message: &[u8]) -> bool {
         let is_taken = self.session.offer(message, self.now).is_ok();
         if is_taken {
-            self.last_word_ns = self.now.mono_ns;
+            self.last_send_ns = self.now.mono_ns;
         }
         is_taken
     }
@@ -155,33 +155,33 @@ impl Bidder {
         match command.program {
             Program::Throughput => self.flood(command.plan),
             Program::Outage => self.outage(command.plan),
-            _ => self.bids(command.plan),
+            _ => self.round_trips(command.plan),
         }
     }
 
-    fn say_steady(&self) -> Result<(), BenchError> {
-        say(&format!("STEADY {}", self.session.leader_member_id()))
+    fn print_steady(&self) -> Result<(), BenchError> {
+        print_line(&format!("STEADY {}", self.session.leader_member_id()))
     }
 
     /// Measures latency at a fixed rate, from each message's scheduled send time to the response
     /// that follows its commit.
-    fn bids(&mut self, plan: Timed) -> Result<String, BenchError> {
+    fn round_trips(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let (start_ns, mut trips) = (Now::read().mono_ns, Trips::new());
         let warm_ns = plan.warmup_ns;
         let end_ns = warm_ns + plan.steady_ns;
         let since = |now: Now| (now.mono_ns - start_ns) as u64;
         let mut message = Message::of(plan.longest());
-        let (mut sent, mut taken, mut is_steady) = (0, Taken::default(), false);
+        let (mut sent, mut taken, mut is_steady) = (0, MessageCount::default(), false);
         loop {
             let now_ns = since(Now::read());
             if !is_steady && now_ns >= warm_ns {
-                self.say_steady()?;
+                self.print_steady()?;
                 is_steady = true;
             }
             if now_ns >= end_ns && sent == taken.next {
                 break;
             }
-            give_up_after(now_ns, end_ns)?;
+            check_timeout(now_ns, end_ns)?;
             let mut work = 0;
             for _ in 0..BURST {
                 let due_ns = plan.due_ns(sent);
@@ -207,27 +207,27 @@ impl Bidder {
             }
         }
         let elapsed_ns = since(Now::read()) - warm_ns;
-        Ok(shown(&trips, sent, elapsed_ns))
+        Ok(format_latencies(&trips, sent, elapsed_ns))
     }
 
     /// Measures the maximum throughput, counting the messages that get a response.
-    fn flood(&mut self, plan: Timed) -> Result<String, BenchError> {
+    fn flood(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let start_ns = Now::read().mono_ns;
         let end_ns = plan.warmup_ns + plan.steady_ns;
         let mut message = Message::of(plan.longest());
-        let (mut sent, mut taken, mut steady) = (0, Taken::default(), None);
+        let (mut sent, mut taken, mut steady) = (0, MessageCount::default(), None);
         let mut result = None;
         // Drain the remaining responses so that the next command starts with none in flight.
         while result.is_none() || taken.next < sent {
             let now_ns = (Now::read().mono_ns - start_ns) as u64;
-            give_up_after(now_ns, end_ns)?;
+            check_timeout(now_ns, end_ns)?;
             match steady {
                 None if now_ns >= plan.warmup_ns => {
-                    self.say_steady()?;
+                    self.print_steady()?;
                     steady = Some((taken, now_ns));
                 }
                 Some((before, since_ns)) if now_ns >= end_ns && result.is_none() => {
-                    let before: Taken = before;
+                    let before: MessageCount = before;
                     result = Some(format!(
                         "messages={} bytes={} elapsed_ns={}",
                         taken.next - before.next,
@@ -256,7 +256,7 @@ impl Bidder {
 
     /// Measures the longest gap between responses while the parent process kills the leader.
     /// Messages that the dead leader accepted are not resent.
-    fn outage(&mut self, plan: Timed) -> Result<String, BenchError> {
+    fn outage(&mut self, plan: TimedPlan) -> Result<String, BenchError> {
         let start_ns = Now::read().mono_ns;
         let end_ns = plan.warmup_ns + plan.steady_ns;
         let mut message = Message::of(plan.longest());
@@ -265,14 +265,14 @@ impl Bidder {
         loop {
             let now_ns = (Now::read().mono_ns - start_ns) as u64;
             if !is_steady && now_ns >= plan.warmup_ns {
-                self.say_steady()?;
+                self.print_steady()?;
                 is_steady = true;
             }
             // If the outage outlasts the measurement, continue until the first response.
             if now_ns >= end_ns && last_ns >= end_ns {
                 break;
             }
-            give_up_after(now_ns, end_ns)?;
+            check_timeout(now_ns, end_ns)?;
             if plan.due_ns(sent) <= now_ns && self.offer(message.write(sent, 0)) {
                 sent += 1;
             }
@@ -298,7 +298,7 @@ impl Bidder {
 }
 
 /// Fails if more than `TIMEOUT` has passed since the planned end of the measurement.
-fn give_up_after(now_ns: u64, end_ns: u64) -> Result<(), BenchError> {
+fn check_timeout(now_ns: u64, end_ns: u64) -> Result<(), BenchError> {
     if now_ns < end_ns + TIMEOUT.0.unsigned_abs() {
         return Ok(());
     }

@@ -7,8 +7,8 @@ use taranis_runtime::idle::IdleStrategy;
 use super::{
     bare, bare_file,
     command::{Command, Program},
-    invoked, say,
-    timed::{self, Taken},
+    invoked, print_line,
+    timed::{self, MessageCount},
 };
 use crate::{
     aeron_wire::{FRAGMENTS, taken},
@@ -22,11 +22,11 @@ use crate::{
 
 /// Runs benchmark commands against the driver in `dir` until standard input closes.
 pub(super) fn client(dir: &Path) -> Result<(), BenchError> {
-    say("READY")?;
+    print_line("READY")?;
     for line in io::stdin().lines() {
         let line = line.map_err(BenchError::system("standard input"))?;
         let result = measure(dir, &Command::parse(&line)?)?;
-        say(&format!("DONE {result}"))?;
+        print_line(&format!("DONE {result}"))?;
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ fn throughput(pair: &Pair<'_>, command: &Command, rig: &mut Rig) -> Result<Strin
     let mut message = Message::of(plan.longest());
     let put =
         move |number| taken(publication.offer(&message.write(number, 0)[..plan.size(number)]));
-    let take = move |taken: &mut Taken| {
+    let take = move |taken: &mut MessageCount| {
         let mut is_ordered = true;
         let work = subscription.poll(FRAGMENTS, |fragment| {
             is_ordered &= taken.take(fragment.payload);

@@ -52,7 +52,7 @@ const PROGRAMS: [(&str, Program); 12] = [
 pub(super) struct Command {
     pub(super) program: Program,
     pub(super) channel: String,
-    pub(super) plan: Timed,
+    pub(super) plan: TimedPlan,
     pub(super) cores: Option<[Core; 2]>,
     /// The outbound stream id. Replies use `stream + 1`.
     pub(super) stream: i32,
@@ -62,7 +62,7 @@ pub(super) struct Command {
 
 /// The message sizes, duration and rate of a fixed-duration measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Timed {
+pub(super) struct TimedPlan {
     /// The minimum and maximum message length in bytes.
     sizes: (usize, usize),
     pub(super) warmup_ns: u64,
@@ -71,7 +71,7 @@ pub(super) struct Timed {
     pub(super) rate: Option<u64>,
 }
 
-impl Timed {
+impl TimedPlan {
     /// Returns the length of message `number`. Lengths are pseudo-random, but the same in every run
     /// and every client.
     #[inline]
@@ -112,7 +112,7 @@ impl Command {
         let mut command = Self {
             program,
             channel: "aeron:ipc".to_owned(),
-            plan: Timed {
+            plan: TimedPlan {
                 sizes: (32, 32),
                 warmup_ns: 500_000_000,
                 steady_ns: 2_000_000_000,

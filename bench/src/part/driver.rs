@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use taranis_cluster::node::{NodeBuilder, ThreadingMode};
 
-use super::say;
+use super::print_line;
 use crate::error::BenchError;
 
 /// Runs a driver in `dir` until standard input closes.
@@ -15,7 +15,7 @@ pub(super) fn driver(dir: &Path) -> Result<(), BenchError> {
     let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings)?;
     let running = parts.run(&settings.process)?;
-    say(&format!("READY {}", running.backend()))?;
+    print_line(&format!("READY {}", running.backend()))?;
     io::copy(&mut io::stdin(), &mut io::sink()).map_err(BenchError::system("standard input"))?;
     Ok(())
 }

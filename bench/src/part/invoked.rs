@@ -59,7 +59,7 @@ impl Side {
         dir: &Path,
         channel: &str,
         (listens, speaks): (i32, i32),
-        (tell, told): (mpsc::Sender<String>, mpsc::Receiver<String>),
+        (channel_tx, channel_rx): (mpsc::Sender<String>, mpsc::Receiver<String>),
     ) -> Result<Self, BenchError> {
         let mut settings = super::settings()?;
         settings.driver.dir = Some(dir.to_owned());
@@ -76,8 +76,8 @@ impl Side {
             subscription.try_resolve_channel_endpoint_port()
         })?;
         // If this fails, the other side has already failed and reports its own error.
-        let _ = tell.send(resolved);
-        let channel = told
+        let _ = channel_tx.send(resolved);
+        let channel = channel_rx
             .recv_timeout(TIMEOUT)
             .map_err(|_| BenchError::GivenUp)?;
         let publication = aeron.async_add_exclusive_publication(&channel, speaks)?;
@@ -97,7 +97,7 @@ impl Side {
     }
 }
 
-fn turn(driver: &mut Invoked) -> Result<usize, BenchError> {
+fn run_duty_cycle(driver: &mut Invoked) -> Result<usize, BenchError> {
     match driver.cycle() {
         Ok(CycleStatus::Worked(work)) => Ok(work),
         Ok(CycleStatus::Ended) | Err(_) => Err(BenchError::GivenUp),
@@ -109,7 +109,7 @@ fn until<T>(
     mut condition: impl FnMut() -> Option<T>,
 ) -> Result<T, BenchError> {
     loop {
-        turn(driver)?;
+        run_duty_cycle(driver)?;
         if let Some(value) = condition() {
             return Ok(value);
         }
@@ -118,7 +118,7 @@ fn until<T>(
 
 fn added<T>(driver: &mut Invoked, mut pending: Pending<T>) -> Result<T, BenchError> {
     loop {
-        turn(driver)?;
+        run_duty_cycle(driver)?;
         if let Some(value) = pending.poll()? {
             return Ok(value);
         }
@@ -128,20 +128,20 @@ fn added<T>(driver: &mut Invoked, mut pending: Pending<T>) -> Result<T, BenchErr
 impl Wire for Side {
     fn send(&mut self, message: &[u8]) -> Result<bool, BenchError> {
         let is_taken = self.wire.send(message)?;
-        turn(&mut self.driver)?;
+        run_duty_cycle(&mut self.driver)?;
         Ok(is_taken)
     }
 
     fn receive(&mut self, take: impl FnMut(&[u8])) -> Result<usize, BenchError> {
-        turn(&mut self.driver)?;
+        run_duty_cycle(&mut self.driver)?;
         self.wire.receive(take)
     }
 
     fn echo(&mut self) -> Result<usize, BenchError> {
-        turn(&mut self.driver)?;
+        run_duty_cycle(&mut self.driver)?;
         let echoed = self.wire.echo()?;
         if echoed > 0 {
-            turn(&mut self.driver)?;
+            run_duty_cycle(&mut self.driver)?;
         }
         Ok(echoed)
     }

@@ -49,7 +49,7 @@ pub fn take(part: &str, arguments: &[String]) -> Result<(), BenchError> {
         ("archive", [aeron_dir, dir, channel]) => {
             archive::archive(Path::new(aeron_dir), Path::new(dir), channel)
         }
-        ("keeper", [aeron_dir, channel]) => archive::keeper(Path::new(aeron_dir), channel),
+        ("keeper", [aeron_dir, channel]) => archive::archive_client(Path::new(aeron_dir), channel),
         ("node", [aeron_dir, dir, member, members, sync_level]) => {
             let numbers = member.parse().ok().zip(sync_level.parse().ok());
             let (member, sync_level) = numbers.ok_or_else(|| unknown(part, &arguments))?;
@@ -73,6 +73,6 @@ fn unknown(part: &str, arguments: &[&str]) -> BenchError {
 }
 
 /// Writes a line to standard output for the parent process.
-fn say(line: &str) -> Result<(), BenchError> {
+fn print_line(line: &str) -> Result<(), BenchError> {
     Ok(tell(&mut io::stdout(), &format!("{line}\n"))?)
 }

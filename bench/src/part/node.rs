@@ -8,7 +8,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::config::{Bytes, Nanos};
 
-use super::say;
+use super::print_line;
 use crate::error::BenchError;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,7 +56,7 @@ pub(super) fn node(
     parts.add_archive(&settings)?;
     parts.add_member(&settings, Some(Box::new(Echo)))?;
     let running = parts.run(&settings.process)?;
-    say(&format!("READY {}", running.backend()))?;
+    print_line(&format!("READY {}", running.backend()))?;
     io::copy(&mut io::stdin(), &mut io::sink()).map_err(BenchError::system("standard input"))?;
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use taranis_runtime::mem::Region;
 
-use super::{command::Timed, say};
+use super::{command::TimedPlan, print_line};
 use crate::{
     error::BenchError,
     measured::Trips,
@@ -18,13 +18,13 @@ const BURST: u64 = 64;
 
 /// The number of messages and bytes transferred so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct MessageCount {
     /// The sequence number of the next message.
     pub(super) next: u64,
     pub(super) bytes: u64,
 }
 
-impl Taken {
+impl MessageCount {
     /// Counts a received message and returns whether it had the expected sequence number.
     #[inline]
     pub(super) fn take(&mut self, message: &[u8]) -> bool {
@@ -39,9 +39,9 @@ impl Taken {
 /// returns whether it was accepted. `take` receives messages and returns the work count.
 pub(super) fn throughput(
     pair: &Pair<'_>,
-    plan: Timed,
+    plan: TimedPlan,
     mut put: impl FnMut(u64) -> Result<bool, BenchError> + Send,
-    mut take: impl FnMut(&mut Taken) -> Result<usize, BenchError> + Send,
+    mut take: impl FnMut(&mut MessageCount) -> Result<usize, BenchError> + Send,
 ) -> Result<String, BenchError> {
     let clock = pair.clock;
     let warm_ns = clock.ns() + plan.warmup_ns;
@@ -60,13 +60,13 @@ pub(super) fn throughput(
             Ok(())
         },
         |waiter| {
-            let (mut taken, mut steady) = (Taken::default(), None);
+            let (mut taken, mut steady) = (MessageCount::default(), None);
             loop {
                 let work = take(&mut taken)?;
                 let now_ns = clock.ns();
                 match steady {
                     None if now_ns >= warm_ns => {
-                        say("STEADY")?;
+                        print_line("STEADY")?;
                         steady = Some((taken, clock.ns()));
                     }
                     Some((before, since_ns)) if now_ns >= end_ns => {
@@ -91,7 +91,7 @@ pub(super) fn throughput(
 /// Messages are timed from their scheduled send time, even if they are sent later.
 pub(super) fn round_trips<N: Wire, F: Wire>(
     pair: &Pair<'_>,
-    plan: Timed,
+    plan: TimedPlan,
     near: impl FnOnce() -> Result<N, BenchError> + Send,
     far: impl FnOnce() -> Result<F, BenchError> + Send,
 ) -> Result<String, BenchError> {
@@ -118,17 +118,17 @@ pub(super) fn round_trips<N: Wire, F: Wire>(
 }
 
 /// Sends and times messages. This is the near thread's loop in a round-trip measurement.
-fn ping(plan: Timed, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
+fn ping(plan: TimedPlan, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String, BenchError> {
     let clock = waiter.clock;
     let start_ns = clock.ns();
     let warm_ns = start_ns + plan.warmup_ns;
     let end_ns = warm_ns + plan.steady_ns;
     let (mut message, mut trips) = (Message::of(plan.longest()), Trips::new());
-    let (mut sent, mut taken, mut is_steady) = (0, Taken::default(), false);
+    let (mut sent, mut taken, mut is_steady) = (0, MessageCount::default(), false);
     loop {
         let now_ns = clock.ns();
         if !is_steady && now_ns >= warm_ns {
-            say("STEADY")?;
+            print_line("STEADY")?;
             is_steady = true;
         }
         if now_ns >= end_ns && sent == taken.next {
@@ -159,11 +159,11 @@ fn ping(plan: Timed, near: &mut impl Wire, waiter: &mut Waiter) -> Result<String
         }
         waiter.idle(work)?;
     }
-    Ok(shown(&trips, sent, clock.ns() - warm_ns))
+    Ok(format_latencies(&trips, sent, clock.ns() - warm_ns))
 }
 
 /// Formats a latency result as the fields of a `DONE` line.
-pub(super) fn shown(trips: &Trips, total: u64, elapsed_ns: u64) -> String {
+pub(super) fn format_latencies(trips: &Trips, total: u64, elapsed_ns: u64) -> String {
     let count = trips.histogram().len();
     let mut result = format!("messages={count} elapsed_ns={elapsed_ns} total={total} trips=");
     for (at, step) in trips.histogram().iter_recorded().enumerate() {

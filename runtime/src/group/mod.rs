@@ -10,13 +10,13 @@ use std::{
     thread,
 };
 
-pub(crate) use self::waiting::Looked;
+pub(crate) use self::waiting::ParkCheck;
 use crate::{
     agent::{Agent, Fault, FaultClass, WorkStatus},
     clock::Now,
-    cycle::{PeerTurns, Rng, Stopping},
+    cycle::{PeerRunner, Rng, Stopping},
     halt::Halt,
-    heartbeat::{Heartbeats, TurnClock},
+    heartbeat::{CycleClock, Heartbeats},
     idle::WaitPolicy,
     invoker::{CycleStatus, FaultHandler},
     io::{AgentId, Backend, IoQueues, IoWork},
@@ -50,16 +50,16 @@ pub(crate) struct AgentGroup {
     listens: Listener,
     wait_policy: WaitPolicy,
     /// The clock with which other threads detect that this thread is stalled.
-    clock: TurnClock,
+    clock: CycleClock,
     /// The highest level of activity in this cycle.
-    stir: Stir,
+    activity: Activity,
     /// Whether this cycle is the last one before a park, unless it finds work.
     is_about_to_wait: bool,
 }
 
 /// The level of activity in a cycle. Any activity may create more work, on this or another thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Stir {
+enum Activity {
     Nothing,
     /// An agent did work or queued an operation.
     Work,
@@ -69,7 +69,7 @@ enum Stir {
 
 /// The result of one agent's duty cycle.
 #[derive(Default)]
-struct Turned {
+struct StepResult {
     work: usize,
     /// Whether an operation that the agent queued has already completed. It is set only on a thread
     /// that runs a whole node.
@@ -82,13 +82,13 @@ struct Slot {
     agent: Option<Box<dyn Agent>>,
     /// The agent's I/O queues, which are taken out while it runs and retired when it finishes.
     queues: Option<Box<IoQueues>>,
-    life: Life,
+    life: Lifecycle,
     may_idle: bool,
     only_serves: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Life {
+enum Lifecycle {
     New,
     Working,
     Closing,
@@ -102,7 +102,7 @@ impl AgentGroup {
         agents: Vec<Box<dyn Agent>>,
         mut backend: Box<dyn Backend>,
         mut rng: Rng,
-        clock: TurnClock,
+        clock: CycleClock,
     ) -> Self {
         let is_whole_node = agents.iter().any(|agent| agent.sends_for_others())
             && agents.iter().any(|agent| agent.may_idle());
@@ -130,7 +130,7 @@ impl AgentGroup {
             listens: Listener::Worker,
             wait_policy: WaitPolicy::default(),
             clock,
-            stir: Stir::Nothing,
+            activity: Activity::Nothing,
             is_about_to_wait: false,
         }
     }
@@ -171,10 +171,10 @@ impl AgentGroup {
         if halt.is_requested() {
             self.close_next();
         }
-        self.stir = Stir::Nothing;
+        self.activity = Activity::Nothing;
         self.backend.order_turns(&mut self.order);
         let work = self.round(turns, halt, on_fault);
-        if self.slots.iter().all(|slot| slot.life == Life::Gone) {
+        if self.slots.iter().all(|slot| slot.life == Lifecycle::Gone) {
             return CycleStatus::Ended;
         }
         CycleStatus::Worked(work)
@@ -208,7 +208,7 @@ impl AgentGroup {
     fn close_next(&mut self) {
         if self.slots[self.closing_from..]
             .iter()
-            .any(|slot| slot.life != Life::Gone)
+            .any(|slot| slot.life != Lifecycle::Gone)
             || self.closing_from == 0
         {
             return;
@@ -216,28 +216,28 @@ impl AgentGroup {
         self.closing_from -= 1;
         let slot = &mut self.slots[self.closing_from];
         match slot.life {
-            Life::New => slot.life = Life::Unstarted,
-            Life::Working => slot.life = Life::Closing,
-            Life::Closing | Life::Unstarted | Life::Gone => {}
+            Lifecycle::New => slot.life = Lifecycle::Unstarted,
+            Lifecycle::Working => slot.life = Lifecycle::Closing,
+            Lifecycle::Closing | Lifecycle::Unstarted | Lifecycle::Gone => {}
         }
     }
 
     /// Delivers completions to the agent in slot `at`, runs its duty cycle, and submits its I/O.
-    fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> Turned {
+    fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> StepResult {
         let slot = &mut self.slots[at];
         let (life, may_idle) = (slot.life, slot.may_idle);
-        if life == Life::Gone || self.backend.is_lost() {
-            return Turned::default();
+        if life == Lifecycle::Gone || self.backend.is_lost() {
+            return StepResult::default();
         }
         let Some(mut agent) = slot.agent.take() else {
-            return Turned::default();
+            return StepResult::default();
         };
         let mut queues = slot
             .queues
             .take()
             .expect("an agent in its slot has its queues there");
         self.backend.deliver(&mut queues);
-        let had_mail = !queues.mail.is_empty();
+        let had_completions = !queues.mail.is_empty();
         queues.wake.reset();
         self.now = self.backend.now();
         let may_be_held_up = agent.may_be_held_up();
@@ -252,12 +252,13 @@ impl AgentGroup {
                 halt,
                 on_fault,
             };
-            let mut cycle = queues.cycle(now, may_idle.then_some(&mut peers as &mut dyn PeerTurns));
+            let mut cycle =
+                queues.cycle(now, may_idle.then_some(&mut peers as &mut dyn PeerRunner));
             match life {
-                Life::New => agent.on_start(&mut cycle).map(|()| WorkStatus::Worked(1)),
-                Life::Working => agent.do_work(&mut cycle),
-                Life::Closing => agent.close_work(&mut cycle),
-                Life::Unstarted | Life::Gone => Ok(WorkStatus::Finished),
+                Lifecycle::New => agent.on_start(&mut cycle).map(|()| WorkStatus::Worked(1)),
+                Lifecycle::Working => agent.do_work(&mut cycle),
+                Lifecycle::Closing => agent.close_work(&mut cycle),
+                Lifecycle::Unstarted | Lifecycle::Gone => Ok(WorkStatus::Finished),
             }
         };
         if may_be_held_up {
@@ -265,10 +266,10 @@ impl AgentGroup {
         }
         if self.backend.is_lost() {
             // After a simulated kill, the queued I/O is discarded and the agent is dropped.
-            return Turned::default();
+            return StepResult::default();
         }
-        let (next, work) = self.judge(agent.name(), life, result, halt, on_fault);
-        if next == Life::Gone {
+        let (next, work) = self.handle_result(agent.name(), life, result, halt, on_fault);
+        if next == Lifecycle::Gone {
             self.close(&mut *agent, &mut queues);
         }
         let has_staged = !queues.is_empty();
@@ -276,39 +277,39 @@ impl AgentGroup {
             self.backend.submit(&mut queues);
         }
         let has_ended = has_staged && self.is_whole_node && self.backend.has_ended(&queues);
-        let stir = match had_mail {
-            true => Stir::Completion,
-            false if work > 0 || has_staged => Stir::Work,
-            false => Stir::Nothing,
+        let activity = match had_completions {
+            true => Activity::Completion,
+            false if work > 0 || has_staged => Activity::Work,
+            false => Activity::Nothing,
         };
-        if stir > Stir::Nothing {
-            self.stir = self.stir.max(stir);
+        if activity > Activity::Nothing {
+            self.activity = self.activity.max(activity);
             self.wake_others();
         }
         let slot = &mut self.slots[at];
         slot.life = next;
         slot.agent = Some(agent);
-        if next == Life::Gone {
+        if next == Lifecycle::Gone {
             self.backend.retire(*queues);
         } else {
             slot.queues = Some(queues);
         }
-        Turned { work, has_ended }
+        StepResult { work, has_ended }
     }
 
-    fn judge(
+    fn handle_result(
         &mut self,
         name: &str,
-        life: Life,
+        life: Lifecycle,
         result: Result<WorkStatus, Fault>,
         halt: &Halt,
         on_fault: &mut FaultHandler,
-    ) -> (Life, usize) {
+    ) -> (Lifecycle, usize) {
         match result {
-            Ok(WorkStatus::Finished) => (Life::Gone, 1),
+            Ok(WorkStatus::Finished) => (Lifecycle::Gone, 1),
             Ok(WorkStatus::Worked(work)) => (
-                if life == Life::New {
-                    Life::Working
+                if life == Lifecycle::New {
+                    Lifecycle::Working
                 } else {
                     life
                 },
@@ -320,8 +321,8 @@ impl AgentGroup {
                     halt.request(name, &fault.to_string());
                 }
                 // An agent that failed to start or to close is not retried.
-                let ends = life != Life::Working || fault.class() == FaultClass::Stop;
-                (if ends { Life::Gone } else { life }, 0)
+                let ends = life != Lifecycle::Working || fault.class() == FaultClass::Stop;
+                (if ends { Lifecycle::Gone } else { life }, 0)
             }
         }
     }
@@ -364,7 +365,7 @@ impl Slot {
             only_serves: agent.only_serves(),
             agent: Some(agent),
             queues: Some(Box::new(queues)),
-            life: Life::New,
+            life: Lifecycle::New,
         }
     }
 }
@@ -378,7 +379,7 @@ struct Peers<'a> {
     on_fault: &'a mut FaultHandler,
 }
 
-impl PeerTurns for Peers<'_> {
+impl PeerRunner for Peers<'_> {
     fn turn(&mut self) -> Result<(usize, Now), Stopping> {
         self.check()?;
         let group = &mut *self.group;

@@ -2,10 +2,10 @@
 
 use std::{rc::Rc, thread};
 
-use super::{AgentGroup, Slot, Stir, Turns};
+use super::{Activity, AgentGroup, Slot, Turns};
 use crate::{
     halt::Halt,
-    idle::Woken,
+    idle::WakeReason,
     invoker::{CycleStatus, FaultHandler},
     wakers::{Listener, Wakers},
 };
@@ -15,17 +15,17 @@ use crate::{
 /// if some client sends no wake-ups, and matches Aeron's longest park. The fourth is for threads
 /// that only serve requests.
 const LONGEST_NS: u64 = 100_000_000;
-const LONGEST_IN_DOUBT_NS: u64 = 10_000_000;
-const LONGEST_FOR_STRANGERS_NS: u64 = 1_000_000;
+const LONGEST_WITHOUT_DEADLINE_NS: u64 = 10_000_000;
+const LONGEST_POLLING_NS: u64 = 1_000_000;
 const LONGEST_OF_HELPERS_NS: u64 = 100_000_000;
 
 /// The duration of the first park if an agent may have unreported work, because it set no deadline,
 /// or received or queued I/O with a work count of 0.
-const FIRST_IN_DOUBT_NS: u64 = 1_000_000;
+const FIRST_POLL_NS: u64 = 1_000_000;
 
 /// The result of the final duty cycle before a park.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Looked {
+pub(crate) struct ParkCheck {
     pub(crate) cycled: CycleStatus,
     /// Whether the thread may park, because no agent had work and no wake-up arrived.
     pub(crate) may_wait: bool,
@@ -63,8 +63,12 @@ impl AgentGroup {
     }
 
     /// Runs one duty cycle of a thread with a waker, and parks if the recent cycles were idle.
-    pub(crate) fn go_on(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> CycleStatus {
-        if self.is_whole_node && self.has_stirred() {
+    pub(crate) fn cycle_or_park(
+        &mut self,
+        halt: &Halt,
+        on_fault: &mut FaultHandler,
+    ) -> CycleStatus {
+        if self.is_whole_node && self.had_activity() {
             self.wait_policy.expect_no_more();
         }
         if !self.wait_policy.may_wait() {
@@ -75,30 +79,30 @@ impl AgentGroup {
             self.wait_policy.note(cycled);
             return cycled;
         }
-        let Looked { cycled, may_wait } = self.look(halt, on_fault);
+        let ParkCheck { cycled, may_wait } = self.look(halt, on_fault);
         let has_strangers = halt.wakers().has_strangers();
-        if self.wait_policy.note(cycled) && self.stir != Stir::Completion && has_strangers {
-            self.wait_policy.lose();
+        if self.wait_policy.note(cycled) && self.activity != Activity::Completion && has_strangers {
+            self.wait_policy.start_polling();
         }
         if may_wait {
-            let all_ask = self.all_ask();
+            let all_have_deadlines = self.all_have_deadlines();
             let longest_ns = match self.listens {
                 Listener::Helper => LONGEST_OF_HELPERS_NS,
-                _ if has_strangers => LONGEST_FOR_STRANGERS_NS,
-                _ if all_ask => LONGEST_NS,
-                _ => LONGEST_IN_DOUBT_NS,
+                _ if has_strangers => LONGEST_POLLING_NS,
+                _ if all_have_deadlines => LONGEST_NS,
+                _ => LONGEST_WITHOUT_DEADLINE_NS,
             };
-            let first_ns = if self.has_stirred() || !all_ask {
-                FIRST_IN_DOUBT_NS
+            let first_ns = if self.had_activity() || !all_have_deadlines {
+                FIRST_POLL_NS
             } else {
                 longest_ns
             };
             let ns = self.wait_policy.next_wait(first_ns, longest_ns);
             let since_ns = self.now.mono_ns;
             let woken = match (self.sleep(ns), self.is_woken()) {
-                (_, true) => Woken::Rung,
-                (true, false) => Woken::Due,
-                (false, false) => Woken::Late,
+                (_, true) => WakeReason::Signal,
+                (true, false) => WakeReason::Due,
+                (false, false) => WakeReason::Timeout,
             };
             let took_ns = self.backend.now().mono_ns - since_ns;
             self.wait_policy.waited(ns, woken, took_ns);
@@ -114,11 +118,11 @@ impl AgentGroup {
         halt: &Halt,
         on_fault: &mut FaultHandler,
     ) -> CycleStatus {
-        let Looked { cycled, may_wait } = self.look(halt, on_fault);
+        let ParkCheck { cycled, may_wait } = self.look(halt, on_fault);
         if may_wait {
-            let is_in_doubt = self.waker.is_some() && self.has_stirred();
+            let is_in_doubt = self.waker.is_some() && self.had_activity();
             self.sleep(match is_in_doubt {
-                true => max_ns.min(FIRST_IN_DOUBT_NS),
+                true => max_ns.min(FIRST_POLL_NS),
                 false => max_ns,
             });
         }
@@ -128,10 +132,10 @@ impl AgentGroup {
 
     /// Announces a park, so that other threads wake this one from now on, and runs a final duty
     /// cycle. Without a waker, it runs no cycle.
-    pub(crate) fn look(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> Looked {
+    pub(crate) fn look(&mut self, halt: &Halt, on_fault: &mut FaultHandler) -> ParkCheck {
         let Some(waker) = &self.waker else {
             let cycled = CycleStatus::Worked(0);
-            return Looked {
+            return ParkCheck {
                 cycled,
                 may_wait: true,
             };
@@ -139,9 +143,9 @@ impl AgentGroup {
         waker.announce();
         // A whole-node thread does this after every cycle, and may not reach a park while I/O keeps
         // arriving. In that case it must still poll its sockets.
-        self.is_about_to_wait = !self.is_whole_node || self.stir != Stir::Completion;
+        self.is_about_to_wait = !self.is_whole_node || self.activity != Activity::Completion;
         let cycled = self.cycle(Turns::All, halt, on_fault);
-        Looked {
+        ParkCheck {
             cycled,
             may_wait: cycled == CycleStatus::Worked(0) && !self.is_woken(),
         }
@@ -160,13 +164,13 @@ impl AgentGroup {
     }
 
     /// Returns whether the last cycle had any activity, even if its work count was 0.
-    pub(crate) fn has_stirred(&self) -> bool {
-        self.stir != Stir::Nothing
+    pub(crate) fn had_activity(&self) -> bool {
+        self.activity != Activity::Nothing
     }
 
     /// Returns whether every agent, except those that only serve requests, has set a deadline for
     /// its next duty cycle.
-    fn all_ask(&self) -> bool {
+    fn all_have_deadlines(&self) -> bool {
         let mut slots = self.slots.iter().filter(|slot| !slot.only_serves);
         slots.all(|slot| {
             let queues = slot.queues.as_ref();

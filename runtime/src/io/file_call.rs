@@ -26,11 +26,11 @@ pub(crate) struct OpenFile {
 #[derive(Debug)]
 pub(crate) struct FileCall {
     pub(crate) file: Arc<OpenFile>,
-    pub(crate) act: Act,
+    pub(crate) act: FileAction,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Act {
+pub(crate) enum FileAction {
     Read {
         span: Span,
         at: u64,
@@ -81,16 +81,16 @@ impl FileCall {
     pub(crate) fn waits_for_disk(&self) -> bool {
         match &self.act {
             // An invalid read fails without waiting.
-            Act::Read { span, at } => {
+            FileAction::Read { span, at } => {
                 self.file.access == FileAccess::Direct && self.file.check(span, *at).is_ok()
             }
-            Act::Close => false,
-            Act::Write { durability, .. } => {
+            FileAction::Close => false,
+            FileAction::Write { durability, .. } => {
                 *durability == Durability::OnDisk
                     || self.file.access == FileAccess::Direct
                     || self.file.is_patient
             }
-            Act::Sync { .. } => true,
+            FileAction::Sync { .. } => true,
         }
     }
 
@@ -99,7 +99,7 @@ impl FileCall {
         if self.waits_for_disk() {
             return None;
         }
-        let Act::Read { span, at } = &self.act else {
+        let FileAction::Read { span, at } = &self.act else {
             return Some(self.perform());
         };
         match read_cached(self.file.fd.as_raw_fd(), span, *at) {
@@ -115,11 +115,11 @@ impl FileCall {
     pub(crate) fn perform(&self) -> Outcome {
         let fd = self.file.fd.as_raw_fd();
         let result = match &self.act {
-            Act::Read { span, at } => self
+            FileAction::Read { span, at } => self
                 .file
                 .check(span, *at)
                 .and_then(|()| read(fd, span, *at)),
-            Act::Write {
+            FileAction::Write {
                 span,
                 at,
                 durability,
@@ -127,12 +127,12 @@ impl FileCall {
                 .file
                 .check(span, *at)
                 .and_then(|()| write(fd, span, *at, *durability)),
-            Act::Sync { keep } => sync(fd).inspect(|_| {
+            FileAction::Sync { keep } => sync(fd).inspect(|_| {
                 if let Some(keep) = keep {
                     trim(fd, keep);
                 }
             }),
-            Act::Close => Ok(Outcome::Done),
+            FileAction::Close => Ok(Outcome::Done),
         };
         result.unwrap_or_else(|error| Outcome::Failed(IoFailure::from(error)))
     }
@@ -232,7 +232,7 @@ mod tests {
         testing::{dir::FreshDir, refuse::refusing, skip::left_out},
     };
 
-    fn call(path: &Path, act: Act) -> FileCall {
+    fn call(path: &Path, act: FileAction) -> FileCall {
         let opened = fs::OpenOptions::new().read(true).write(true).open(path);
         let file = Arc::new(OpenFile {
             fd: opened.unwrap().into(),
@@ -252,7 +252,7 @@ mod tests {
         refusing(libc::SYS_preadv2, 0, || {
             let read = |at| {
                 let span = Region::heap(64).span(0, 64).unwrap();
-                call(&path, Act::Read { span, at })
+                call(&path, FileAction::Read { span, at })
             };
             assert!(read(99).perform_at_once().is_none());
             assert!(matches!(read(99).perform(), Outcome::Moved(1)));
@@ -269,7 +269,7 @@ mod tests {
         let path = directory.join("file");
         OsDisk.create(&path, &vec![7; LENGTH], 0).unwrap();
         let keep = Some(5_000..9_000);
-        let trim = || call(&path, Act::Sync { keep: keep.clone() }).perform();
+        let trim = || call(&path, FileAction::Sync { keep: keep.clone() }).perform();
         refusing(libc::SYS_fallocate, libc::EOPNOTSUPP, || {
             assert!(matches!(trim(), Outcome::Done));
         });

@@ -30,7 +30,7 @@ use crate::{
 pub struct FsyncWorker {
     requests: Receiver<Request>,
     wake_target: WakeTarget,
-    said: bool,
+    logged: bool,
 }
 
 /// A pending file call. It is performed on drop if necessary, so no call is lost when the worker or
@@ -57,12 +57,12 @@ impl FsyncWorker {
         // The agents' outstanding operations bound the queue. A bounded channel would keep its
         // requests alive after the receiver is dropped.
         let (sender, requests) = unbounded();
-        let queues = Self {
+        let worker = Self {
             requests,
             wake_target: WakeTarget::default(),
-            said: false,
+            logged: false,
         };
-        (queues, sender)
+        (worker, sender)
     }
 
     fn turn(&mut self) -> WorkStatus {
@@ -70,7 +70,7 @@ impl FsyncWorker {
             return WorkStatus::Worked(0);
         };
         if request.from == thread::current().id() {
-            say_inline(&mut self.said);
+            log_inline_once(&mut self.logged);
         }
         request.perform();
         WorkStatus::Worked(1)
@@ -82,9 +82,9 @@ impl BlockingOpCounter {
     /// reads.
     #[must_use]
     pub fn with_flushes(mut self) -> (FsyncWorker, Self) {
-        let (queues, requests) = FsyncWorker::new();
-        self.flushes = Some((requests, queues.wake_target.clone()));
-        (queues, self)
+        let (worker, requests) = FsyncWorker::new();
+        self.flushes = Some((requests, worker.wake_target.clone()));
+        (worker, self)
     }
 }
 
@@ -146,7 +146,7 @@ impl Drop for Request {
 #[derive(Debug)]
 pub(super) struct FlushLink {
     /// The worker's request queue and wake target, or `None` if calls are made inline.
-    queues: Option<(Sender<Request>, WakeTarget)>,
+    worker: Option<(Sender<Request>, WakeTarget)>,
     /// The requests that have not been sent to the worker yet.
     waiting: VecDeque<Request>,
     /// The number of sent requests that have no reply yet.
@@ -155,7 +155,7 @@ pub(super) struct FlushLink {
     busy: Vec<RawFd>,
     reply: Sender<Reply>,
     replies: Receiver<Reply>,
-    said: bool,
+    logged: bool,
     /// This thread's waker, used to wake the worker after sending a request.
     waker: Option<Rc<Waker>>,
 }
@@ -165,19 +165,19 @@ impl FlushLink {
     pub(super) fn new(counter: Option<&BlockingOpCounter>) -> Self {
         let (reply, replies) = unbounded();
         Self {
-            queues: counter.and_then(|counter| counter.flushes.clone()),
+            worker: counter.and_then(|counter| counter.flushes.clone()),
             waiting: VecDeque::new(),
             under_way: 0,
             busy: Vec::new(),
             reply,
             replies,
-            said: false,
+            logged: false,
             waker: None,
         }
     }
 
     /// Sets the waker with which the worker is woken.
-    pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
+    pub(super) fn set_waker(&mut self, waker: &Rc<Waker>) {
         self.waker = Some(Rc::clone(waker));
     }
 
@@ -209,13 +209,13 @@ impl FlushLink {
 
     /// Makes a call now, unless it would wait for the disk and there is an fsync worker.
     pub(super) fn perform_here(&mut self, call: &FileCall, work: &mut IoWork) -> Option<Outcome> {
-        if self.queues.is_some() {
+        if self.worker.is_some() {
             let outcome = call.perform_at_once();
             work.system_calls += u64::from(outcome.is_some());
             return outcome;
         }
         if call.waits_for_disk() {
-            say_inline(&mut self.said);
+            log_inline_once(&mut self.logged);
         }
         work.system_calls += 1;
         Some(call.perform())
@@ -248,8 +248,8 @@ impl FlushLink {
 
     fn hand_over(&mut self) {
         while let Some(request) = self.waiting.pop_front() {
-            if let Some((queues, _)) = &self.queues
-                && let Err(refused) = queues.send(request)
+            if let Some((worker, _)) = &self.worker
+                && let Err(refused) = worker.send(request)
             {
                 // The worker has stopped. Its pending calls must finish first. The remaining ones
                 // are then performed here, as their requests are dropped.
@@ -258,19 +258,19 @@ impl FlushLink {
                     self.waiting.push_front(request);
                     return;
                 }
-                self.queues = None;
+                self.worker = None;
             }
             self.under_way += 1;
-            if let (Some((_, wake_target)), Some(waker)) = (&self.queues, &self.waker) {
-                wake_target.ring(waker);
+            if let (Some((_, wake_target)), Some(waker)) = (&self.worker, &self.waker) {
+                wake_target.notify(waker);
             }
         }
     }
 }
 
 /// Logs, once, that a slow disk can stall the agents on this thread.
-fn say_inline(said: &mut bool) {
-    if !std::mem::replace(said, true) {
+fn log_inline_once(logged: &mut bool) {
+    if !std::mem::replace(logged, true) {
         tracing::info!(
             "fsyncs and synchronous writes run on their agents' own thread, so a slow disk will stall that thread"
         );

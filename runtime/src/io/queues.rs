@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     clock::Now,
-    cycle::{Cycle, PeerTurns, Rng},
+    cycle::{Cycle, PeerRunner, Rng},
     heartbeat::Heartbeats,
     mem::RegionMapper,
     wakers::WakerRegistry,
@@ -51,7 +51,7 @@ impl IoQueues {
     pub(crate) fn cycle<'a>(
         &'a mut self,
         now: Now,
-        peers: Option<&'a mut dyn PeerTurns>,
+        peers: Option<&'a mut dyn PeerRunner>,
     ) -> Cycle<'a> {
         #[expect(
             deprecated,

@@ -444,7 +444,7 @@ mod tests {
     use crate::testing::{dir::FreshDir, refuse::refusing, skip::left_out};
 
     /// Runs the conformance scenario that every `Disk` must pass.
-    fn tells_the_same_story(disk: &mut dyn Disk, root: &Path) {
+    fn check_conformance(disk: &mut dyn Disk, root: &Path) {
         let (folder, path) = (root.join("a/b"), root.join("a/b/file"));
         assert!(disk.list(&folder).is_err());
         disk.create_directory(&folder).unwrap();
@@ -505,19 +505,19 @@ mod tests {
 
     #[test]
     fn memory_behaves_as_the_file_system_does() {
-        tells_the_same_story(&mut MemoryDisk::default(), Path::new("/files"));
+        check_conformance(&mut MemoryDisk::default(), Path::new("/files"));
     }
 
     #[test]
     #[cfg_attr(miri, ignore = "creates directories")]
     fn the_file_system_behaves_as_described() {
         let directory = FreshDir::on_disk("setup");
-        tells_the_same_story(&mut OsDisk, directory.path());
+        check_conformance(&mut OsDisk, directory.path());
         assert_eq!(OsDisk.boot_id(), OsDisk.boot_id());
 
         let plain = directory.join("plain");
         refusing(libc::SYS_fallocate, libc::EOPNOTSUPP, || {
-            tells_the_same_story(&mut OsDisk, &plain);
+            check_conformance(&mut OsDisk, &plain);
         });
     }
 

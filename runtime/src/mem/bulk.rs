@@ -11,7 +11,7 @@ const WORD: usize = size_of::<u32>();
 
 /// The prefetch distance in bytes: about as much as is written while one cache line is fetched from
 /// memory. The hardware prefetcher stops at the end of each page.
-const ONWARD: usize = 2048;
+const PREFETCH_DISTANCE: usize = 2048;
 
 /// Whether this module is faster than one atomic access per word. If not, a caller that knows which
 /// words are accessed concurrently can do better with its own copy.
@@ -50,7 +50,7 @@ pub fn store(words: &[AtomicI32], from: &[u8]) {
 /// If `from` and `words` differ in length in bytes.
 #[inline]
 pub fn store_onward(words: &[AtomicI32], from: &[u8]) {
-    store_fetching::<ONWARD>(words, from);
+    store_fetching::<PREFETCH_DISTANCE>(words, from);
 }
 
 #[inline]
@@ -73,7 +73,7 @@ pub fn clear(words: &[AtomicI32]) {
 /// Like [`clear`], but prefetches as [`store_onward`] does.
 #[inline]
 pub fn clear_onward(words: &[AtomicI32]) {
-    clear_fetching::<ONWARD>(words);
+    clear_fetching::<PREFETCH_DISTANCE>(words);
 }
 
 #[inline]

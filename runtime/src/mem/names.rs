@@ -112,7 +112,7 @@ impl RegionMapper {
     /// Creates a read-only mapper for the real file system, which can also open other users' files.
     /// Writing to one of its regions raises a fatal signal.
     pub fn of_files_to_read() -> Self {
-        Self::new(Arc::new(FilesToRead))
+        Self::new(Arc::new(ReadOnlyFileRegions))
     }
 
     /// Maps the whole existing object `path`, for reading and writing.
@@ -187,9 +187,9 @@ impl RegionSource for FileRegions {
 
 /// A read-only `RegionSource` for the real file system.
 #[derive(Clone, Copy, Debug)]
-struct FilesToRead;
+struct ReadOnlyFileRegions;
 
-impl RegionSource for FilesToRead {
+impl RegionSource for ReadOnlyFileRegions {
     fn open(&self, path: &Path) -> io::Result<Region> {
         let file = OpenOptions::new().read(true).open(path)?;
         refuse_empty(&file.metadata()?)?;

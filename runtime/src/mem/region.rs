@@ -30,7 +30,7 @@ pub const REGION_ALIGNMENT: usize = 4096;
 ///
 /// # Soundness
 /// The base is aligned to 4,096 bytes (8 for a subregion) and is valid for `len` bytes while
-/// `keeper` is alive. This type never creates a plain reference to the bytes. They are accessed
+/// `backing` is alive. This type never creates a plain reference to the bytes. They are accessed
 /// only through atomics, because another process may change them at any time. Code that needs plain
 /// slices, such as for a term's frames or a claim, creates them in `unsafe` code and documents the
 /// protocol that excludes writers.
@@ -38,7 +38,7 @@ pub const REGION_ALIGNMENT: usize = 4096;
 pub struct Region {
     base: NonNull<u8>,
     len: usize,
-    keeper: Arc<Keeper>,
+    backing: Arc<Backing>,
 }
 
 impl Region {
@@ -62,7 +62,7 @@ impl Region {
         Self {
             base,
             len,
-            keeper: Arc::new(Keeper::Heap { base, layout }),
+            backing: Arc::new(Backing::Heap { base, layout }),
         }
     }
 
@@ -72,7 +72,7 @@ impl Region {
         Self {
             base,
             len: map.len(),
-            keeper: Arc::new(Keeper::Mapped { map }),
+            backing: Arc::new(Backing::Mapped { map }),
         }
     }
 
@@ -88,7 +88,7 @@ impl Region {
         Ok(Self {
             base,
             len,
-            keeper: Arc::new(Keeper::Copy { memory, file }),
+            backing: Arc::new(Backing::Copy { memory, file }),
         })
     }
 
@@ -111,7 +111,7 @@ impl Region {
         Ok(Self {
             base: self.at(offset),
             len,
-            keeper: Arc::clone(&self.keeper),
+            backing: Arc::clone(&self.backing),
         })
     }
 
@@ -145,7 +145,7 @@ impl Region {
     /// Faults in the pages of a range, given relative to the whole mapping. Unlike `touch`, this
     /// reports a full tmpfs as an error instead of raising SIGBUS.
     pub(crate) fn populate(&self, offset: usize, len: usize) -> io::Result<()> {
-        let Keeper::Mapped { map } = &*self.keeper else {
+        let Backing::Mapped { map } = &*self.backing else {
             return Ok(());
         };
         match map.advise_range(memmap2::Advice::PopulateWrite, offset, len) {
@@ -166,10 +166,10 @@ impl Region {
     /// # Errors
     /// Any I/O error from the operating system.
     pub fn flush(&self) -> io::Result<()> {
-        match &*self.keeper {
-            Keeper::Mapped { map } => map.flush(),
-            Keeper::Heap { .. } => Ok(()),
-            Keeper::Copy { file, .. } => {
+        match &*self.backing {
+            Backing::Mapped { map } => map.flush(),
+            Backing::Heap { .. } => Ok(()),
+            Backing::Copy { file, .. } => {
                 self.write_out()?;
                 file.sync_data()
             }
@@ -185,7 +185,7 @@ impl Region {
     /// # Errors
     /// Any I/O error from the operating system. The call may be retried.
     pub fn write_out(&self) -> io::Result<()> {
-        let Keeper::Copy { memory, file } = &*self.keeper else {
+        let Backing::Copy { memory, file } = &*self.backing else {
             return Ok(());
         };
         let at = self.as_ptr().addr() - memory.as_ptr().addr();
@@ -327,7 +327,7 @@ unsafe impl<A: Sync> Sync for Pinned<A> {}
     clippy::disallowed_types,
     reason = "a copied region keeps its file open"
 )]
-enum Keeper {
+enum Backing {
     Mapped {
         map: MmapRaw,
     },
@@ -342,7 +342,7 @@ enum Keeper {
     },
 }
 
-impl Drop for Keeper {
+impl Drop for Backing {
     fn drop(&mut self) {
         if let Self::Heap { base, layout } = self {
             // SAFETY: allocated with this very layout in `Region::heap`, and freed once, here.
@@ -352,9 +352,9 @@ impl Drop for Keeper {
 }
 
 // SAFETY: dropping is the only operation, and any thread may unmap or deallocate the memory.
-unsafe impl Send for Keeper {}
+unsafe impl Send for Backing {}
 // SAFETY: as above; it has no methods.
-unsafe impl Sync for Keeper {}
+unsafe impl Sync for Backing {}
 
 #[cfg(test)]
 mod tests {

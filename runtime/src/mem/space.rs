@@ -91,7 +91,7 @@ pub(crate) fn keep_in_place(file: &impl AsRawFd) {
     reason = "blocking operations and start-up code open real files"
 )]
 pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
-    static SAID: Once = Once::new();
+    static WARNED: Once = Once::new();
     if len == 0 {
         return Ok(());
     }
@@ -105,7 +105,7 @@ pub(crate) fn allocate(file: &fs::File, len: u64) -> io::Result<()> {
     if !matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::ENOSYS)) {
         return Err(error);
     }
-    SAID.call_once(|| {
+    WARNED.call_once(|| {
         tracing::warn!("fallocate: {error}; files are not preallocated, so a full disk is detected only when they are written");
     });
     file.set_len(len)

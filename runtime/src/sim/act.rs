@@ -1,7 +1,7 @@
 //! The external actions (`Act`) that a test can apply to a running simulation, immediately or at a
 //! scheduled time.
 
-use super::{HostId, ProcessId, world::Inner};
+use super::{HostId, ProcessId, world::WorldState};
 
 /// An external action on the simulation, applied now ([`super::Simulation::act`]) or later
 /// ([`super::Simulation::plan`]).
@@ -30,7 +30,7 @@ pub enum Act {
     StepEpoch(HostId, i64),
 }
 
-impl Inner {
+impl WorldState {
     pub(super) fn act(&mut self, act: Act) {
         match act {
             Act::Kill(process) => self.kill(process),

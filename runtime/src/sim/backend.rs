@@ -81,7 +81,7 @@ impl Backend for SimBackend {
 
     fn deliver(&mut self, queues: &mut IoQueues) {
         self.world.with(|world| {
-            world.on_turn(self.host);
+            world.before_duty_cycle(self.host);
             if let Some(thread) = world.threads.get_mut(&self.thread) {
                 thread.deliver(queues);
             }
@@ -116,7 +116,7 @@ impl Backend for SimBackend {
     }
 
     fn has_mail(&self) -> bool {
-        self.world.with(|world| world.has_mail_on(self.thread))
+        self.world.with(|world| world.has_input_on(self.thread))
     }
 
     fn order_turns(&mut self, slots: &mut [u16]) {

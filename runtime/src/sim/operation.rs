@@ -8,7 +8,7 @@ use super::{
     disk::{Inode, PAGE_BYTES, SimFile},
     errno,
     random::happens,
-    world::Inner,
+    world::WorldState,
 };
 use crate::{
     io::{
@@ -32,7 +32,7 @@ pub(super) struct Operation {
 #[derive(Debug)]
 pub(super) enum Work {
     /// The outcome was known at submission and only remains to be delivered.
-    Told(Outcome),
+    Ready(Outcome),
     Read {
         file: SimFile,
         span: Span,
@@ -73,7 +73,7 @@ impl Work {
 /// The size of a sector, which a device writes atomically.
 const SECTOR_BYTES: usize = 512;
 
-impl Inner {
+impl WorldState {
     /// Returns whether `operation` is a bind to an address in use that should be retried, as the
     /// real backends do until a timeout.
     pub(super) fn waits_for_address(&mut self, operation: &Operation) -> bool {
@@ -89,7 +89,7 @@ impl Inner {
     pub(super) fn perform(&mut self, process: ProcessId, work: Work) -> (Outcome, Vec<u8>) {
         let host = self.process(process).host;
         let outcome = match work {
-            Work::Told(outcome) => Ok(outcome),
+            Work::Ready(outcome) => Ok(outcome),
             Work::Read { file, span, at } => {
                 let mut bytes = vec![0; span.len()];
                 let count = file.with(|inode| inode.read(at, &mut bytes));
@@ -110,7 +110,7 @@ impl Inner {
                 file.with(|inode| inode.forget(&pages));
                 Err(errno(libc::EIO))
             }
-            Work::Sync { .. } if self.host(host).device.lies => Ok(Outcome::Done),
+            Work::Sync { .. } if self.host(host).device.skips_syncs => Ok(Outcome::Done),
             Work::Sync {
                 file,
                 pages,
@@ -134,7 +134,7 @@ impl Inner {
     /// Applies an in-flight operation of a killed process, without a completion. The seed decides
     /// whether a write is applied fully, partly or not at all, and whether an fsync or blocking
     /// operation takes effect.
-    pub(super) fn leave_behind(&mut self, operation: Operation) {
+    pub(super) fn abandon(&mut self, operation: Operation) {
         let host = self.process(operation.process).host;
         match operation.work {
             Work::Write(mut write) => {
@@ -168,7 +168,7 @@ impl Inner {
                     file.with(|inode| inode.synced(&pages, len));
                 }
             }
-            Work::Told(_) | Work::Read { .. } | Work::BlockingOp(_) => {}
+            Work::Ready(_) | Work::Read { .. } | Work::BlockingOp(_) => {}
         }
     }
 
@@ -224,7 +224,7 @@ impl Inner {
         let mut bytes = vec![0; len];
         write.span.read(&mut bytes);
         let moment = self.host(host).tree.moment(self.now_ns);
-        let is_synced = write.through && !write.fails && !self.host(host).device.lies;
+        let is_synced = write.through && !write.fails && !self.host(host).device.skips_syncs;
         write.file.with(|inode| {
             if is_synced {
                 inode.write_through(write.at, &bytes);

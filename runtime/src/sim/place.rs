@@ -34,7 +34,7 @@ impl Place {
     ) -> Self {
         let (host, rng) = world.with(|world| {
             let name = world.process(process).name.clone();
-            let life = world.lives_of(&name);
+            let life = world.start_count(&name);
             let rng = world.random.named(&format!("{name}#{life}"));
             (world.process(process).host, rng)
         });

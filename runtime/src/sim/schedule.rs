@@ -28,11 +28,11 @@ struct Thread {
     /// each runs in every round.
     waits_until_ns: Option<u64>,
     /// The number of consecutive duty cycles that did no work but requested an immediate wake-up.
-    idle_turns: u32,
+    idle_cycles: u32,
 }
 
-/// The limit on `idle_turns`. A real thread that behaved like this would spin on a core.
-const IDLE_TURNS_MAX: u32 = 1_000;
+/// The limit on `idle_cycles`. A real thread that behaved like this would spin on a core.
+const IDLE_CYCLES_MAX: u32 = 1_000;
 
 impl Thread {
     /// Returns whether the thread is parked but has been woken.
@@ -50,7 +50,7 @@ impl Schedule {
                 invoker: Some(invoker),
                 wake_ns: None,
                 waits_until_ns: None,
-                idle_turns: 0,
+                idle_cycles: 0,
             };
             self.threads.insert(self.started, thread);
             self.started += 1;
@@ -75,7 +75,7 @@ impl Schedule {
     }
 
     /// Returns whether any parked thread has been woken and is not stalled.
-    fn is_anybody_awake(&self, world: &World) -> bool {
+    fn is_any_thread_woken(&self, world: &World) -> bool {
         let is_stalled = |thread: &Thread| {
             world.with(|world| world.process(thread.process).stalled_until_ns > world.now_ns)
         };
@@ -102,11 +102,11 @@ pub(super) fn step(world: &World, schedule: &Arc<OneThread<Schedule>>, until_ns:
     sweep(world, schedule);
     let (wake_ns, limit_ns, is_nested, is_woken) = schedule.with(|schedule| {
         let wake_ns = schedule.next_wake_ns(world);
-        let is_woken = schedule.is_anybody_awake(world);
+        let is_woken = schedule.is_any_thread_woken(world);
         (wake_ns, schedule.limit_ns, schedule.running > 0, is_woken)
     });
     world.with(|world| {
-        world.look_at_last_words();
+        world.trace_pending_stores();
         let now_ns = world.now_ns;
         assert!(
             limit_ns.is_none_or(|limit| now_ns < limit),
@@ -156,9 +156,9 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
             let is_idle = !is_nested
                 && cycled == CycleStatus::Worked(0)
                 && wake_ns.is_some_and(|ns| ns <= now_ns);
-            thread.idle_turns = if is_idle { thread.idle_turns + 1 } else { 0 };
+            thread.idle_cycles = if is_idle { thread.idle_cycles + 1 } else { 0 };
             assert!(
-                thread.idle_turns < IDLE_TURNS_MAX,
+                thread.idle_cycles < IDLE_CYCLES_MAX,
                 "a thread of {} keeps requesting duty cycles without doing work",
                 world.with(|world| world.process(process).name.clone())
             );
@@ -180,7 +180,7 @@ fn turn(world: &World, schedule: &Arc<OneThread<Schedule>>, key: u64) -> usize {
 /// nothing happened.
 fn look(invoker: &mut Invoker) -> Result<(CycleStatus, bool), WrongThread> {
     if invoker.listens().is_none() {
-        return Ok((invoker.go_round()?, false));
+        return Ok((invoker.cycle_in_loop()?, false));
     }
     let looked = invoker.look()?;
     if !looked.may_wait {

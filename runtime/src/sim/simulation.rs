@@ -199,7 +199,7 @@ impl Simulation {
     /// performing them.
     pub fn let_disk_lie(&mut self, host: HostId) {
         self.world
-            .with(|world| world.host_mut(host).device.lies = true);
+            .with(|world| world.host_mut(host).device.skips_syncs = true);
     }
 
     /// Injects a bug for a checker to find: cutting or restoring a link has no effect.

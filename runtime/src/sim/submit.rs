@@ -7,12 +7,12 @@ use super::{
     ProcessId,
     agenda::Event,
     errno,
-    network::{Packet, Sending},
+    network::{Packet, SendRequest},
     operation::{Operation, Work, Write},
     random::{Delay, happens},
     thread_io::{AgentIo, OpenFile, OpenSocket, ThreadIo},
     trace::Line,
-    world::Inner,
+    world::WorldState,
 };
 use crate::io::{
     AgentId, BlockingOp, Durability, File, FileAccess, FileToken, Interest, IoQueues, Outcome,
@@ -32,7 +32,7 @@ const RECEIVES_PER_AGENT: usize = 64;
 const DIRECT_ALIGNMENT: usize = 4096;
 
 /// The methods that a thread's backend calls.
-impl Inner {
+impl WorldState {
     /// Submits an agent's queued operations one at a time. Its process may be killed between any
     /// two.
     pub(super) fn submit(&mut self, thread: u32, queues: &mut IoQueues) {
@@ -41,19 +41,19 @@ impl Inner {
         let mut net = std::mem::take(&mut queues.net.staged);
         let mut full = BTreeSet::new();
         for op in net.drain(..) {
-            if self.goes_on(thread) {
+            if self.survives_step(thread) {
                 self.net_op(thread, agent, op, &small, &mut full);
             }
         }
         let mut files = std::mem::take(&mut queues.files.staged);
         for op in files.drain(..) {
-            if self.goes_on(thread) {
+            if self.survives_step(thread) {
                 self.file_op(thread, agent, op);
             }
         }
         for (ticket, blocking_op) in queues.chores.staged.drain(..) {
-            if self.goes_on(thread) {
-                self.blocking_op_op(thread, ticket, blocking_op);
+            if self.survives_step(thread) {
+                self.submit_blocking_op(thread, ticket, blocking_op);
             }
         }
         queues.net.small = small;
@@ -83,17 +83,17 @@ impl Inner {
     pub(super) fn has_mail(&self) -> bool {
         self.threads.values().any(|io| {
             let is_stalled = self.process(io.process).stalled_until_ns > self.now_ns;
-            !is_stalled && io.agents.iter().any(|agent| self.has_mail_for(agent))
+            !is_stalled && io.agents.iter().any(|agent| self.has_input_for(agent))
         })
     }
 
     /// Returns whether a thread has completions or datagrams waiting, including in socket buffers.
-    pub(super) fn has_mail_on(&self, thread: u32) -> bool {
+    pub(super) fn has_input_on(&self, thread: u32) -> bool {
         let io = self.threads.get(&thread);
-        io.is_some_and(|io| io.agents.iter().any(|agent| self.has_mail_for(agent)))
+        io.is_some_and(|io| io.agents.iter().any(|agent| self.has_input_for(agent)))
     }
 
-    fn has_mail_for(&self, agent: &AgentIo) -> bool {
+    fn has_input_for(&self, agent: &AgentIo) -> bool {
         let sockets = agent.sockets.iter().flatten();
         let mut receiving = sockets.filter(|open| open.interest == Interest::Receive);
         !agent.inbox.is_empty() || receiving.any(|open| self.network.has_mail(open.id))
@@ -118,7 +118,7 @@ impl Inner {
         }
     }
 
-    fn goes_on(&mut self, thread: u32) -> bool {
+    fn survives_step(&mut self, thread: u32) -> bool {
         let process = self.threads.get(&thread).map(|io| io.process);
         process.is_some_and(|process| self.step(process))
     }
@@ -235,7 +235,7 @@ impl Inner {
             }
         };
         let len = bytes.len();
-        let sending = Sending {
+        let sending = SendRequest {
             socket: io.agent(send.ticket.agent()).socket(send.socket).id,
             bytes,
             segment: send.segment,
@@ -268,7 +268,7 @@ impl Inner {
         let io = self.thread(thread).agent(ticket.agent());
         io.sends_until_ns = io.sends_until_ns.max(at);
         let at = io.sends_until_ns;
-        self.plan(thread, at, ticket, Work::Told(outcome));
+        self.plan(thread, at, ticket, Work::Ready(outcome));
     }
 
     fn file_op(&mut self, thread: u32, agent: AgentId, op: FileOp) {
@@ -338,7 +338,7 @@ impl Inner {
                 let quiet_at = io.file(file).busy_until_ns;
                 io.files[usize::from(file.slot)] = None;
                 let at = quiet_at.max(self.now_ns);
-                self.plan(thread, at, ticket, Work::Told(Outcome::Done));
+                self.plan(thread, at, ticket, Work::Ready(Outcome::Done));
             }
         }
     }
@@ -357,7 +357,7 @@ impl Inner {
 
     /// Schedules a file operation after a random delay, unordered with the file's other operations.
     fn disk_op(&mut self, thread: u32, file: File, ticket: Ticket, work: Work, takes: Delay) {
-        let from_ns = self.disk_goes_on_ns(thread);
+        let from_ns = self.disk_ready_ns(thread);
         let (disk, rng) = (&self.settings.disk, &mut self.random.disk);
         let mut at = from_ns + takes.draw(rng);
         if happens(rng, disk.slow_ppm) {
@@ -371,12 +371,12 @@ impl Inner {
     }
 
     /// Returns the earliest time at which the disk of a thread's host can start an operation.
-    fn disk_goes_on_ns(&self, thread: u32) -> u64 {
+    fn disk_ready_ns(&self, thread: u32) -> u64 {
         let host = self.process(self.threads[&thread].process).host;
         self.now_ns.max(self.host(host).device.stalled_until_ns)
     }
 
-    fn blocking_op_op(&mut self, thread: u32, ticket: Ticket, blocking_op: BlockingOp) {
+    fn submit_blocking_op(&mut self, thread: u32, ticket: Ticket, blocking_op: BlockingOp) {
         let is_lookup = matches!(blocking_op, BlockingOp::Resolve { .. });
         let is_unknown =
             matches!(&blocking_op, BlockingOp::Resolve { host } if self.resolve(host).is_err());
@@ -389,7 +389,7 @@ impl Inner {
         let from_ns = match blocking_op {
             BlockingOp::OpenFile { .. }
             | BlockingOp::Rename { .. }
-            | BlockingOp::ZeroFrom { .. } => self.disk_goes_on_ns(thread),
+            | BlockingOp::ZeroFrom { .. } => self.disk_ready_ns(thread),
             _ => self.now_ns,
         };
         let io = self.thread(thread);
@@ -442,7 +442,7 @@ fn put<T>(table: &mut Vec<Option<T>>, slot: u16, open: T) {
 }
 
 fn refused(number: i32) -> Work {
-    Work::Told(Outcome::Failed(errno(number)))
+    Work::Ready(Outcome::Failed(errno(number)))
 }
 
 /// Returns the failure for an operation that the kernel rejects because of its offset or alignment.

@@ -34,19 +34,19 @@ pub struct InMemory<'a> {
 }
 
 /// The watched words of one region, each with its last observed value.
-pub(super) struct Watched {
+pub(super) struct WatchedWords {
     region: Region,
     words: Vec<(Word64, i64)>,
 }
 
 /// A watched word whose value has changed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored {
+pub(super) struct WordChange {
     pub(super) index: u64,
     pub(super) value: i64,
 }
 
-impl Watched {
+impl WatchedWords {
     pub(super) fn new(region: &Region, words: Words) -> Result<Self, OutOfRegion> {
         let mut watched = Vec::with_capacity(words.count);
         for index in 0..words.count {
@@ -60,8 +60,12 @@ impl Watched {
         })
     }
 
-    /// Calls `told` for every word that has changed since the last call.
-    pub(super) fn look(&mut self, memory: &mut Option<Memory>, mut told: impl FnMut(Stored)) {
+    /// Calls `on_change` for every word that has changed since the last call.
+    pub(super) fn look(
+        &mut self,
+        memory: &mut Option<Memory>,
+        mut on_change: impl FnMut(WordChange),
+    ) {
         for (index, (word, before)) in self.words.iter_mut().enumerate() {
             // Relaxed: the whole world runs on this thread.
             let mut value = word.load_relaxed();
@@ -75,7 +79,7 @@ impl Watched {
                     word.store_release(value);
                 }
                 *before = value;
-                told(Stored {
+                on_change(WordChange {
                     index: index as u64,
                     value,
                 });

@@ -20,7 +20,7 @@ use super::{
     settings::Settings,
     thread_io::ThreadIo,
     trace::{Line, Trace},
-    words::{Memory, Watched, Words},
+    words::{Memory, WatchedWords, Words},
 };
 use crate::{
     clock::Now,
@@ -33,20 +33,20 @@ use crate::{
 /// A shared handle to the simulation's state, which is dropped with the last handle.
 #[derive(Clone)]
 pub(super) struct World {
-    inner: Arc<OneThread<Inner>>,
+    inner: Arc<OneThread<WorldState>>,
 }
 
 impl World {
     pub(super) fn new(settings: Settings) -> Self {
         Self {
-            inner: Arc::new(OneThread::new(Inner::new(settings))),
+            inner: Arc::new(OneThread::new(WorldState::new(settings))),
         }
     }
 
     /// Calls `use_it` with the simulation's state. Calls must not nest, so hooks (sink, wire, watch
     /// and memory), which run in here, cannot use the simulation.
     #[track_caller]
-    pub(super) fn with<R>(&self, use_it: impl FnOnce(&mut Inner) -> R) -> R {
+    pub(super) fn with<R>(&self, use_it: impl FnOnce(&mut WorldState) -> R) -> R {
         self.inner.with(use_it)
     }
 }
@@ -54,7 +54,7 @@ impl World {
 /// A hook that is called for each new shared-memory file and returns the words to watch in it.
 pub type Watch = Box<dyn FnMut(HostId, &Path, &Region) -> Option<Words>>;
 
-pub(super) struct Inner {
+pub(super) struct WorldState {
     pub(super) settings: Settings,
     pub(super) random: Streams,
     pub(super) network: Network,
@@ -72,7 +72,7 @@ pub(super) struct Inner {
     next_thread: u32,
     hosts: Vec<Host>,
     processes: Vec<Process>,
-    watched: BTreeMap<(HostId, String), Watched>,
+    watched: BTreeMap<(HostId, String), WatchedWords>,
     /// The host that last ran a duty cycle, if its watched words have not been checked since.
     last_host: Option<HostId>,
 }
@@ -109,7 +109,7 @@ pub(super) struct Process {
 /// The range of a host's initial uptime: from 1 second to 30 days.
 const UPTIME_NS: std::ops::Range<i64> = 1_000_000_000..30 * 86_400 * 1_000_000_000;
 
-impl Inner {
+impl WorldState {
     fn new(settings: Settings) -> Self {
         let localhost = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
         Self {
@@ -188,7 +188,7 @@ impl Inner {
     }
 
     /// Returns how many times a process with this name has been started.
-    pub(super) fn lives_of(&self, name: &str) -> usize {
+    pub(super) fn start_count(&self, name: &str) -> usize {
         let all = self.processes.iter();
         all.filter(|process| process.name == name).count()
     }
@@ -278,7 +278,7 @@ impl Inner {
         }
         self.note(id, "kill", 0);
         for operation in self.agenda.take_operations_of(id) {
-            self.leave_behind(operation);
+            self.abandon(operation);
         }
         self.network.close_all_of(id);
         self.threads.retain(|_, thread| thread.process != id);
@@ -328,24 +328,24 @@ impl Inner {
 
     /// Watches words under a label, replacing any earlier watch with that label on the host.
     pub(super) fn watch_words(&mut self, host: HostId, label: &str, region: &Region, words: Words) {
-        let watched = Watched::new(region, words);
+        let watched = WatchedWords::new(region, words);
         let watched = watched.unwrap_or_else(|error| panic!("watching {label}: {error}"));
         self.watched.insert((host, label.to_owned()), watched);
     }
 
     /// Called before each duty cycle on `host`. If the host has changed, this traces the previous
     /// host's stores.
-    pub(super) fn on_turn(&mut self, host: HostId) {
+    pub(super) fn before_duty_cycle(&mut self, host: HostId) {
         if self.last_host != Some(host) {
-            self.look_at_last_words();
+            self.trace_pending_stores();
             self.last_host = Some(host);
         }
     }
 
     /// Traces the stores to watched words on the host that ran last.
-    pub(super) fn look_at_last_words(&mut self) {
+    pub(super) fn trace_pending_stores(&mut self) {
         if let Some(host) = self.last_host.take() {
-            self.look_at(host);
+            self.trace_stores_of(host);
         }
     }
 
@@ -381,7 +381,7 @@ impl Inner {
         }
     }
 
-    fn look_at(&mut self, host: HostId) {
+    fn trace_stores_of(&mut self, host: HostId) {
         let (hosts, trace, at_ns) = (&self.hosts, &mut self.trace, self.now_ns);
         let from = (host, String::new());
         for ((_, label), watched) in self

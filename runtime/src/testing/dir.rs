@@ -10,7 +10,7 @@ use std::{
 use crate::mem::space::free_bytes;
 
 /// The free space required in `/dev/shm`: enough for three nodes' drivers and log buffers.
-const ROOM: u64 = 512 << 20;
+const MIN_FREE_BYTES: u64 = 512 << 20;
 
 /// A new, empty directory, which is removed with its content when dropped.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl FreshDir {
     /// If the directory cannot be created.
     pub fn in_shm(test: &str) -> Self {
         let shm = Path::new("/dev/shm");
-        if free_bytes(shm).is_ok_and(|free| free >= ROOM) {
+        if free_bytes(shm).is_ok_and(|free| free >= MIN_FREE_BYTES) {
             Self::make(shm, test)
         } else {
             Self::make(&env::temp_dir(), test)

@@ -23,12 +23,12 @@ fn steps(work: impl FnOnce()) -> Option<u64> {
     // SAFETY: the child has only this thread. It runs `work` and exits without returning.
     match unsafe { libc::fork() } {
         -1 => None,
-        0 => be_watched(work),
+        0 => run_traced(work),
         child => watch(child),
     }
 }
 
-fn be_watched(work: impl FnOnce()) -> ! {
+fn run_traced(work: impl FnOnce()) -> ! {
     // SAFETY: these system calls access no memory.
     unsafe {
         let nothing = ptr::null_mut::<libc::c_void>();
@@ -55,7 +55,7 @@ fn watch(child: libc::pid_t) -> Option<u64> {
             return (libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0).then_some(steps);
         }
         steps += 1;
-        if steps > STEPS_MAX || !goes_on(child, libc::WSTOPSIG(status)) {
+        if steps > STEPS_MAX || !single_step(child, libc::WSTOPSIG(status)) {
             // SAFETY: the child has not been reaped, so the pid still refers to it.
             unsafe {
                 libc::kill(child, libc::SIGKILL);
@@ -68,7 +68,7 @@ fn watch(child: libc::pid_t) -> Option<u64> {
 
 /// Runs one more instruction, if the child stopped after a step or at its initial SIGSTOP. Returns
 /// whether it did.
-fn goes_on(child: libc::pid_t, signal: i32) -> bool {
+fn single_step(child: libc::pid_t, signal: i32) -> bool {
     let nothing = ptr::null_mut::<libc::c_void>();
     [libc::SIGTRAP, libc::SIGSTOP].contains(&signal)
         // SAFETY: the child is this thread's stopped tracee. No signal is delivered, which ends the

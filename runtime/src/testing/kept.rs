@@ -22,14 +22,14 @@ const REPEATED: u8 = 1;
 const COPIED: u8 = 2;
 
 /// The content of the last file with each file name. Cluster members have very similar files.
-type Before = BTreeMap<OsString, Vec<u8>>;
+type PreviousFiles = BTreeMap<OsString, Vec<u8>>;
 
 /// Packs all files below a directory.
 ///
 /// # Errors
 /// Any I/O error from the operating system.
 pub fn pack(directory: &Path) -> io::Result<Vec<u8>> {
-    let (mut packed, mut before) = (Vec::new(), Before::new());
+    let (mut packed, mut before) = (Vec::new(), PreviousFiles::new());
     for path in files_below(directory)? {
         let name = path.strip_prefix(directory).map_err(io::Error::other)?;
         let name = name.to_string_lossy();
@@ -88,7 +88,7 @@ fn pack_runs(bytes: &[u8], before: &[u8], packed: &mut Vec<u8>) {
 /// Any I/O error from the operating system, or [`io::ErrorKind::UnexpectedEof`] if `packed` is
 /// malformed.
 pub fn unpack(packed: &[u8], directory: &Path) -> io::Result<()> {
-    let (mut rest, mut before) = (packed, Before::new());
+    let (mut rest, mut before) = (packed, PreviousFiles::new());
     while !rest.is_empty() {
         let length = u16::from_le_bytes(take(&mut rest)?);
         let name = String::from_utf8_lossy(part(&mut rest, length.into())?).into_owned();

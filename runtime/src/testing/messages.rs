@@ -15,7 +15,7 @@ use super::peer::{Peer, PeerError};
 use crate::sbe::{MessageHeader, Row};
 
 /// The timeout for a response from Aeron's codecs.
-const ANSWER: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A message as Aeron encodes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -235,7 +235,7 @@ pub fn samples(aeron: &mut Peer, variant: u32) -> Result<Vec<Vector>, PeerError>
     aeron.send(&format!("samples {variant}"))?;
     let mut samples = Vec::new();
     loop {
-        let line = aeron.line(ANSWER)?;
+        let line = aeron.line(RESPONSE_TIMEOUT)?;
         if line == "END" {
             return Ok(samples);
         }
@@ -282,7 +282,7 @@ pub fn check_against(aeron: &mut Peer, table: &[Row], vectors: &[Vector]) -> Res
             let ours = text(row, &changed);
             let sent = recode(row, &changed).unwrap_or(changed);
             aeron.send(&format!("decode {}", hex(&sent)))?;
-            let answer = aeron.line(ANSWER)?;
+            let answer = aeron.line(RESPONSE_TIMEOUT)?;
             let Some(text) = ours else {
                 let name = &vector.name;
                 assert!(answer.starts_with("ERROR"), "{name} at {at}: {answer}");

@@ -33,22 +33,24 @@ const LOCKED: &str = "/dev/zero";
 /// # Panics
 /// If there are not enough free ports.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    static GIVEN: Mutex<Option<Given>> = Mutex::new(None);
-    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    static RESERVATIONS: Mutex<Option<PortReservations>> = Mutex::new(None);
+    let mut given = RESERVATIONS.lock().unwrap_or_else(PoisonError::into_inner);
     let mut ports: Vec<u16> = RANGE.collect();
     Rng::new().shuffle(&mut ports);
-    let found = given.get_or_insert_with(Given::new).take(ports, count);
+    let found = given
+        .get_or_insert_with(PortReservations::new)
+        .take(ports, count);
     assert_eq!(found.len(), count, "free ports in {RANGE:?}");
     found
 }
 
 /// The ports reserved by this process. Each is a lock on the byte of `LOCKED` at that offset.
-struct Given {
+struct PortReservations {
     ports: BTreeSet<u16>,
     locks: Option<File>,
 }
 
-impl Given {
+impl PortReservations {
     fn new() -> Self {
         Self {
             ports: BTreeSet::new(),
@@ -100,13 +102,13 @@ fn local_port(socket: &str) -> Option<u16> {
 mod tests {
     use std::{collections::BTreeSet, net::UdpSocket};
 
-    use super::{Given, free_ports, used_ports};
+    use super::{PortReservations, free_ports, used_ports};
 
     #[test]
     fn a_port_that_is_not_bound_yet_is_given_to_nobody_else() {
         let ports = [free_ports(400), free_ports(400)].concat();
         assert_eq!(BTreeSet::from_iter(&ports).len(), ports.len());
-        let mut of_another_process = Given::new();
+        let mut of_another_process = PortReservations::new();
         assert_eq!(of_another_process.take(ports, 1), []);
     }
 

@@ -16,7 +16,7 @@ use std::{
 
 /// The timeout for a test's waits, long enough for a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-const LOOK_AGAIN: Duration = Duration::from_micros(200);
+const POLL_INTERVAL: Duration = Duration::from_micros(200);
 
 /// Polls `condition` until it returns `Some`, and returns that value.
 ///
@@ -29,7 +29,7 @@ pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
             return value;
         }
         assert!(Instant::now() < deadline, "timed out waiting: {what}");
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -46,16 +46,16 @@ const PIPE: &str = "taranis-bell";
 const PAGE: usize = 4_096;
 const READERS_AT: usize = 8;
 const PIPE_AT: [usize; 4] = [16, 24, 32, 40];
-const GUESTS_AT: usize = 64;
+const CLIENT_SLOTS_AT: usize = 64;
 /// The number of clients that can register as sending wake-ups. The driver polls for any others.
-const GUESTS_MAX: usize = 128;
+const CLIENT_SLOTS_MAX: usize = 128;
 
 /// The driver's side of cross-process wake-ups: the shared page and the pipe.
 #[derive(Debug)]
 pub(super) struct Gate {
     waiting: Word64,
     readers: Word64,
-    guests: Vec<Word64>,
+    client_slots: Vec<Word64>,
     pipe: Pipe,
 }
 
@@ -69,7 +69,7 @@ pub struct RemoteWaker {
     page: Region,
     client_id: i64,
     /// Whether the client runs on the driver's own threads, which already wake each other.
-    is_at_home: AtomicBool,
+    is_in_process: AtomicBool,
 }
 
 impl Gate {
@@ -86,11 +86,11 @@ impl Gate {
         if !is_named {
             std::fs::remove_file(directory.join(PIPE))?;
         }
-        let guests = (0..GUESTS_MAX).map(|at| word(GUESTS_AT + 8 * at));
+        let client_slots = (0..CLIENT_SLOTS_MAX).map(|at| word(CLIENT_SLOTS_AT + 8 * at));
         Ok(Self {
             waiting: word(0)?,
             readers: word(READERS_AT)?,
-            guests: guests.collect::<io::Result<_>>()?,
+            client_slots: client_slots.collect::<io::Result<_>>()?,
             pipe,
         })
     }
@@ -120,22 +120,22 @@ impl Gate {
 
     /// Returns whether a client has registered as sending wake-ups.
     pub(super) fn knows(&self, client_id: i64) -> bool {
-        let mut guests = self.guests.iter();
-        guests.any(|guest| guest.load_relaxed() == client_id)
+        let mut client_slots = self.client_slots.iter();
+        client_slots.any(|slot| slot.load_relaxed() == client_id)
     }
 
     /// Frees the slot of each client for which `keeps` returns false.
     pub(super) fn retain(&self, mut keeps: impl FnMut(i64) -> bool) {
-        for guest in &self.guests {
-            let client_id = guest.load_relaxed();
+        for slot in &self.client_slots {
+            let client_id = slot.load_relaxed();
             if client_id != 0 && !keeps(client_id) {
-                guest.compare_and_set(client_id, 0);
+                slot.compare_and_set(client_id, 0);
             }
         }
     }
 
     /// Returns whether `remote_waker` writes to this gate's pipe.
-    pub(super) fn is_where(&self, remote_waker: &RemoteWaker) -> bool {
+    pub(super) fn is_target_of(&self, remote_waker: &RemoteWaker) -> bool {
         self.pipe.id == remote_waker.pipe.id
     }
 }
@@ -153,7 +153,7 @@ impl RemoteWaker {
             pipe,
             page,
             client_id,
-            is_at_home: AtomicBool::new(false),
+            is_in_process: AtomicBool::new(false),
         };
         remote_waker.claim_slot();
         Some(remote_waker)
@@ -175,7 +175,7 @@ impl RemoteWaker {
     }
 
     fn slots(&self) -> impl Iterator<Item = Word64> {
-        (0..GUESTS_MAX).filter_map(|at| self.page.word64(GUESTS_AT + 8 * at).ok())
+        (0..CLIENT_SLOTS_MAX).filter_map(|at| self.page.word64(CLIENT_SLOTS_AT + 8 * at).ok())
     }
 
     /// Wakes the driver's parked threads. Call this after producing work for the driver.
@@ -216,7 +216,7 @@ impl RemoteWaker {
     #[cold]
     fn wake_sleepers(&self) {
         // Relaxed: the flag publishes no other data.
-        if self.is_at_home.load(Ordering::Relaxed) {
+        if self.is_in_process.load(Ordering::Relaxed) {
             return;
         }
         self.readers.fetch_set(0);
@@ -226,8 +226,8 @@ impl RemoteWaker {
     }
 
     /// Disables this waker, because the client runs on the driver's threads, which wake each other.
-    pub(super) fn stay_at_home(&self) {
-        self.is_at_home.store(true, Ordering::Relaxed);
+    pub(super) fn mark_in_process(&self) {
+        self.is_in_process.store(true, Ordering::Relaxed);
     }
 }
 
@@ -387,7 +387,7 @@ mod tests {
         wakers.open_gate(directory.path()).unwrap();
         let waker_registry = wakers.waker_registry();
         let connect = |id| remote_waker(directory.path(), id).unwrap();
-        let first: Vec<_> = (1..=GUESTS_MAX as i64).map(connect).collect();
+        let first: Vec<_> = (1..=CLIENT_SLOTS_MAX as i64).map(connect).collect();
         let late = connect(1_000);
         assert!(!waker_registry.knows(1_000));
         waker_registry.retain_remote_wakers(|id| id != 5);
@@ -459,7 +459,7 @@ mod tests {
             let page = FileRegions.open(&directory.join(WAITING)).unwrap();
             let descriptor = page.word64(PIPE_AT[1]).unwrap();
             descriptor.fetch_set(other.file.as_raw_fd().into());
-            let found = remote_waker(directory.path(), 7).map(|it| gate.is_where(&it));
+            let found = remote_waker(directory.path(), 7).map(|it| gate.is_target_of(&it));
             assert_eq!(found, is_named.then_some(true));
         }
     }

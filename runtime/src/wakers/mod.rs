@@ -19,7 +19,7 @@
 //! An [`Invoker`](crate::invoker::Invoker) registers its thread's [`Waker`] and runs this protocol,
 //! whether the thread belongs to a runner or to the caller.
 
-mod door;
+mod eventfd;
 mod gate;
 mod registry;
 mod waiting;
@@ -37,7 +37,7 @@ use std::{
 };
 
 pub(crate) use self::wake_target::WakeTarget;
-use self::{door::Doors, gate::Gate, registry::Clients};
+use self::{eventfd::EventFds, gate::Gate, registry::Clients};
 pub use self::{
     gate::{GATE_FILES, RemoteWaker},
     registry::WakerRegistry,
@@ -62,7 +62,7 @@ pub use self::{
 #[derive(Clone, Debug, Default)]
 pub struct Wakers {
     /// The shared state, or `None` if wake-ups are disabled.
-    house: Option<Arc<House>>,
+    shared: Option<Arc<SharedState>>,
 }
 
 /// What a thread is woken for.
@@ -82,7 +82,7 @@ pub enum Listener {
 /// A waker belongs to one thread, like the [`Invoker`](crate::invoker::Invoker) that registered it.
 #[derive(Debug)]
 pub struct Waker {
-    house: Arc<House>,
+    shared: Arc<SharedState>,
     slot: usize,
     /// Whether clients in other processes can wake this thread.
     is_at_gate: bool,
@@ -94,14 +94,14 @@ const THREADS_MAX: usize = 64;
 
 /// The state that all wakers of a node share. A set of threads is a word with one bit per thread.
 #[derive(Debug, Default)]
-struct House {
+struct SharedState {
     waiting: Waiting,
     /// The threads that are woken for requests for blocking operations or fsyncs.
     helping: AtomicU64,
     /// The threads that are woken only for such requests.
     only_helping: AtomicU64,
     taken: AtomicU64,
-    doors: Doors<THREADS_MAX>,
+    eventfds: EventFds<THREADS_MAX>,
     clients: Clients,
     gate: OnceLock<Gate>,
 }
@@ -110,32 +110,32 @@ impl Wakers {
     /// Creates the set for a node whose threads wake each other.
     pub fn new() -> Self {
         Self {
-            house: Some(Arc::default()),
+            shared: Some(Arc::default()),
         }
     }
 
     /// Creates a disabled set, for threads that poll for work.
     pub const fn none() -> Self {
-        Self { house: None }
+        Self { shared: None }
     }
 
     /// Registers a waker for one more thread. Returns `None` if wake-ups are disabled or the node
     /// already has 64 wakers.
     pub fn register(&self, listener: Listener) -> Option<Waker> {
-        let house = self.house.as_ref()?;
+        let shared = self.shared.as_ref()?;
         let free = |taken: u64| (taken != u64::MAX).then(|| taken | (taken + 1));
         // SYNC bell-slot: sees the cleanup by the slot's previous owner; pairs with `Waker::drop`.
-        let taken = house
+        let taken = shared
             .taken
             .fetch_update(Ordering::Acquire, Ordering::Relaxed, free);
-        let mut waker = Waker::of(house, taken.ok()?.trailing_ones() as usize);
-        waker.is_at_gate = listener != Listener::Helper && house.gate.get().is_some();
+        let mut waker = Waker::of(shared, taken.ok()?.trailing_ones() as usize);
+        waker.is_at_gate = listener != Listener::Helper && shared.gate.get().is_some();
         // Relaxed: the bits publish no other data. A late update only causes a spurious wake-up.
         if listener != Listener::Worker {
-            house.helping.fetch_or(waker.bit(), Ordering::Relaxed);
+            shared.helping.fetch_or(waker.bit(), Ordering::Relaxed);
         }
         if listener == Listener::Helper {
-            house.only_helping.fetch_or(waker.bit(), Ordering::Relaxed);
+            shared.only_helping.fetch_or(waker.bit(), Ordering::Relaxed);
         }
         Some(waker)
     }
@@ -143,9 +143,9 @@ impl Wakers {
     /// Wakes the parked threads after a thread without a waker has produced work. A driver's
     /// clients do this themselves, with a `RemoteWaker`.
     pub fn wake(&self) {
-        if let Some(house) = &self.house {
+        if let Some(shared) = &self.shared {
             // Relaxed: a thread registers its `Listener` before it parks for the first time.
-            house.ring(!house.only_helping.load(Ordering::Relaxed));
+            shared.notify(!shared.only_helping.load(Ordering::Relaxed));
         }
     }
 
@@ -165,9 +165,9 @@ impl Wakers {
     /// # Errors
     /// As [`Self::open_gate`].
     pub fn open_gate_with(&self, directory: &Path, named_pipe: bool) -> io::Result<()> {
-        if let Some(house) = &self.house {
+        if let Some(shared) = &self.shared {
             // A node has only one driver, so a second gate is discarded.
-            let _ = house.gate.set(Gate::make(directory, named_pipe)?);
+            let _ = shared.gate.set(Gate::make(directory, named_pipe)?);
         }
         Ok(())
     }
@@ -175,7 +175,7 @@ impl Wakers {
     /// Returns the registry of the driver's clients that send wake-ups.
     pub fn waker_registry(&self) -> WakerRegistry {
         WakerRegistry {
-            house: self.house.clone(),
+            shared: self.shared.clone(),
             thread: 0,
         }
     }
@@ -189,14 +189,14 @@ impl Wakers {
     }
 
     pub(crate) fn has_strangers(&self) -> bool {
-        let house = self.house.as_ref();
-        house.is_none_or(|house| house.clients.may_have_strangers())
+        let shared = self.shared.as_ref();
+        shared.is_none_or(|shared| shared.clients.may_have_strangers())
     }
 
     /// Wakes all parked threads, for example because the node is stopping.
     pub fn wake_all(&self) {
-        if let Some(house) = &self.house {
-            house.ring(u64::MAX);
+        if let Some(shared) = &self.shared {
+            shared.notify(u64::MAX);
         }
     }
 }
@@ -205,14 +205,14 @@ impl Waker {
     /// Creates a waker that no other thread can wake, so that its waits always time out. It is for
     /// threads that do not wake each other.
     pub fn detached() -> Self {
-        let house = Arc::<House>::default();
-        house.taken.store(1, Ordering::Relaxed);
-        Self::of(&house, 0)
+        let shared = Arc::<SharedState>::default();
+        shared.taken.store(1, Ordering::Relaxed);
+        Self::of(&shared, 0)
     }
 
-    fn of(house: &Arc<House>, slot: usize) -> Self {
+    fn of(shared: &Arc<SharedState>, slot: usize) -> Self {
         Self {
-            house: Arc::clone(house),
+            shared: Arc::clone(shared),
             slot,
             is_at_gate: false,
             rung: Cell::new(0),
@@ -223,10 +223,10 @@ impl Waker {
     pub fn announce(&self) {
         if let Some(gate) = self.gate() {
             // Relaxed: the thread has set its own bit.
-            let readers = self.house.clients.threads.load(Ordering::Relaxed);
+            let readers = self.shared.clients.threads.load(Ordering::Relaxed);
             gate.announce(self.bit(), readers & self.bit() != 0);
         }
-        self.house.waiting.announce(self.bit());
+        self.shared.waiting.announce(self.bit());
     }
 
     /// Returns whether the thread has been woken since its announcement. If so, it must not park,
@@ -234,14 +234,14 @@ impl Waker {
     pub fn is_woken(&self) -> bool {
         let bit = self.bit();
         let gate = self.gate();
-        !self.house.waiting.is_announced(bit) || gate.is_some_and(|gate| !gate.is_announced(bit))
+        !self.shared.waiting.is_announced(bit) || gate.is_some_and(|gate| !gate.is_announced(bit))
     }
 
     /// Parks a thread that has no backend until it is woken, for at most `max_ns`. Call this after
     /// the final check found no work and [`Self::is_woken`] returned `false`, and call
     /// [`Self::withdraw`] afterwards.
     pub fn wait(&self, max_ns: u64) {
-        self.house.doors.wait(self.slot, max_ns);
+        self.shared.eventfds.wait(self.slot, max_ns);
     }
 
     /// Withdraws the announcement, because the thread has found work or has finished parking.
@@ -249,23 +249,23 @@ impl Waker {
         if let Some(gate) = self.gate() {
             gate.withdraw(self.bit());
         }
-        self.house.waiting.withdraw(self.bit());
+        self.shared.waiting.withdraw(self.bit());
     }
 
     /// Wakes the other parked threads after this thread has produced work. Threads that only serve
     /// requests are not woken.
     pub fn wake_others(&self) {
         // Relaxed: a thread registers its `Listener` before it parks for the first time.
-        let helpers = self.house.only_helping.load(Ordering::Relaxed);
-        self.ring(!helpers);
+        let helpers = self.shared.only_helping.load(Ordering::Relaxed);
+        self.notify(!helpers);
     }
 
     /// Wakes the threads that perform blocking operations and fsyncs, after this thread has
     /// requested one.
     pub fn wake_helpers(&self) {
         // Relaxed: a thread registers its `Listener` before it parks for the first time.
-        let helping = self.house.helping.load(Ordering::Relaxed);
-        self.ring(helping);
+        let helping = self.shared.helping.load(Ordering::Relaxed);
+        self.notify(helping);
     }
 
     /// Returns the number of wake-ups that this waker has sent. Each costs one system call.
@@ -276,7 +276,7 @@ impl Waker {
     /// Returns the eventfd that a wake-up signals, for `io_uring` or epoll to wait on. It is never
     /// read, so the wait must be edge-triggered. Returns `None` if it could not be created.
     pub(crate) fn descriptor(&self) -> Option<RawFd> {
-        self.house.doors.descriptor(self.slot)
+        self.shared.eventfds.descriptor(self.slot)
     }
 
     /// Returns the pipe that clients in other processes write to in order to wake this thread.
@@ -285,11 +285,11 @@ impl Waker {
     }
 
     fn gate(&self) -> Option<&Gate> {
-        self.house.gate.get().filter(|_| self.is_at_gate)
+        self.shared.gate.get().filter(|_| self.is_at_gate)
     }
 
-    fn ring(&self, whom: u64) {
-        let rung = self.house.ring(whom & !self.bit());
+    fn notify(&self, whom: u64) {
+        let rung = self.shared.notify(whom & !self.bit());
         self.rung.set(self.rung.get() + rung);
     }
 
@@ -302,21 +302,21 @@ impl Drop for Waker {
     fn drop(&mut self) {
         let bit = self.bit();
         self.withdraw();
-        self.house.helping.fetch_and(!bit, Ordering::Relaxed);
-        self.house.only_helping.fetch_and(!bit, Ordering::Relaxed);
-        let readers = &self.house.clients.threads;
+        self.shared.helping.fetch_and(!bit, Ordering::Relaxed);
+        self.shared.only_helping.fetch_and(!bit, Ordering::Relaxed);
+        let readers = &self.shared.clients.threads;
         readers.fetch_and(!bit, Ordering::Relaxed);
         // SYNC bell-slot: pairs with `Wakers::register`.
-        self.house.taken.fetch_and(!bit, Ordering::Release);
+        self.shared.taken.fetch_and(!bit, Ordering::Release);
     }
 }
 
-impl House {
-    fn ring(&self, whom: u64) -> u64 {
+impl SharedState {
+    fn notify(&self, whom: u64) -> u64 {
         let mut rung = self.waiting.take(whom);
         let count = rung.count_ones().into();
         while rung != 0 {
-            self.doors.wake(rung.trailing_zeros() as usize);
+            self.eventfds.wake(rung.trailing_zeros() as usize);
             rung &= rung - 1;
         }
         count

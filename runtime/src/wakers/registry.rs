@@ -9,7 +9,7 @@ use std::sync::{
     atomic::{AtomicI64, AtomicU64, Ordering},
 };
 
-use super::{House, RemoteWaker};
+use super::{RemoteWaker, SharedState};
 
 /// The registry of a driver's clients that send wake-ups, either because they run on the node's own
 /// threads or through a `RemoteWaker`.
@@ -19,7 +19,7 @@ use super::{House, RemoteWaker};
 /// Until it does, or if there is no driver, such clients are assumed to exist.
 #[derive(Clone, Debug, Default)]
 pub struct WakerRegistry {
-    pub(super) house: Option<Arc<House>>,
+    pub(super) shared: Option<Arc<SharedState>>,
     /// The bit of the thread that this handle belongs to, or 0.
     pub(super) thread: u64,
 }
@@ -61,25 +61,25 @@ impl WakerRegistry {
     /// Disables the `RemoteWaker` of a client that runs on one of the node's threads, if its driver
     /// belongs to this node too.
     pub fn take_in(&self, remote_waker: &RemoteWaker) {
-        let gate = self.house.as_ref().and_then(|house| house.gate.get());
-        if gate.is_some_and(|gate| gate.is_where(remote_waker)) {
-            remote_waker.stay_at_home();
+        let gate = self.shared.as_ref().and_then(|shared| shared.gate.get());
+        if gate.is_some_and(|gate| gate.is_target_of(remote_waker)) {
+            remote_waker.mark_in_process();
         }
     }
 
     /// Returns whether a client runs on the node's threads or has a registered `RemoteWaker`.
     pub fn knows(&self, client_id: i64) -> bool {
-        self.house.as_ref().is_some_and(|house| {
-            let mut known = house.clients.known.iter();
-            let is_at_home = known.any(|place| place.load(Ordering::Relaxed) == client_id);
-            is_at_home || house.gate.get().is_some_and(|gate| gate.knows(client_id))
+        self.shared.as_ref().is_some_and(|shared| {
+            let mut known = shared.clients.known.iter();
+            let is_in_process = known.any(|place| place.load(Ordering::Relaxed) == client_id);
+            is_in_process || shared.gate.get().is_some_and(|gate| gate.knows(client_id))
         })
     }
 
     /// Frees the wake-up slot of each client for which `keeps` returns false. A client that was
     /// killed cannot do that itself.
     pub fn retain_remote_wakers(&self, keeps: impl FnMut(i64) -> bool) {
-        if let Some(gate) = self.house.as_ref().and_then(|house| house.gate.get()) {
+        if let Some(gate) = self.shared.as_ref().and_then(|shared| shared.gate.get()) {
             gate.retain(keeps);
         }
     }
@@ -98,7 +98,7 @@ impl WakerRegistry {
     }
 
     fn clients(&self) -> Option<&Clients> {
-        self.house.as_ref().map(|house| &house.clients)
+        self.shared.as_ref().map(|shared| &shared.clients)
     }
 }
 

@@ -21,10 +21,10 @@ impl WakeTarget {
     }
 
     /// Wakes the worker's thread, or all worker threads if it is not known yet.
-    pub(crate) fn ring(&self, waker: &Waker) {
+    pub(crate) fn notify(&self, waker: &Waker) {
         match self.0.load(Ordering::Relaxed) {
             0 => waker.wake_helpers(),
-            thread => waker.ring(thread),
+            thread => waker.notify(thread),
         }
     }
 }
@@ -41,7 +41,7 @@ mod tests {
         let helpers = [Listener::Helper; 3].map(|listener| wakers.register(listener).unwrap());
         let woken = || {
             helpers.iter().for_each(Waker::announce);
-            wake_target.ring(&worker);
+            wake_target.notify(&worker);
             helpers.each_ref().map(Waker::is_woken)
         };
         assert_eq!(woken(), [true; 3]);

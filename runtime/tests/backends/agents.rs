@@ -18,7 +18,7 @@ use taranis_runtime::{
 
 /// An event that an agent reports to the test.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum AgentEvent {
     Bound(SocketAddr),
     Numbers(Vec<u32>),
     Written { bytes: usize, read_back: bool },
@@ -28,7 +28,7 @@ pub(crate) enum Seen {
 /// Sends numbered datagrams to itself over two sockets and reports what arrived.
 pub(crate) struct Datagrams {
     count: u32,
-    tell: Sender<Seen>,
+    report: Sender<AgentEvent>,
     asked: Vec<Ticket>,
     sockets: Vec<(Socket, SocketAddr)>,
     region: Region,
@@ -38,12 +38,12 @@ pub(crate) struct Datagrams {
 }
 
 impl Datagrams {
-    pub(crate) fn new(count: u32) -> (Self, Receiver<Seen>) {
-        let (tell, seen) = bounded(16);
+    pub(crate) fn new(count: u32) -> (Self, Receiver<AgentEvent>) {
+        let (report, seen) = bounded(16);
         let region = Region::heap(4096);
         let agent = Self {
             count,
-            tell,
+            report,
             asked: Vec::new(),
             sockets: Vec::new(),
             region,
@@ -68,14 +68,14 @@ impl Datagrams {
                     let address = token.local_address();
                     let socket = cycle.net.adopt(token, Interest::Receive).expect("room");
                     self.sockets.push((socket, address));
-                    self.tell
-                        .send(Seen::Bound(address))
+                    self.report
+                        .send(AgentEvent::Bound(address))
                         .expect("the test listens");
                 }
                 Outcome::Moved(4) => self.acknowledged += 1,
                 other => self
-                    .tell
-                    .send(Seen::Failed(format!("{other:?}")))
+                    .report
+                    .send(AgentEvent::Failed(format!("{other:?}")))
                     .expect("the test listens"),
             }
         }
@@ -126,8 +126,8 @@ impl Agent for Datagrams {
             work += 1;
         }
         if self.acknowledged == self.count && self.arrived.len() as u32 == self.count {
-            self.tell
-                .send(Seen::Numbers(std::mem::take(&mut self.arrived)))
+            self.report
+                .send(AgentEvent::Numbers(std::mem::take(&mut self.arrived)))
                 .expect("the test listens");
             return Ok(WorkStatus::Finished);
         }
@@ -140,7 +140,7 @@ pub(crate) struct Writer {
     path: PathBuf,
     access: FileAccess,
     pages: usize,
-    tell: Sender<Seen>,
+    report: Sender<AgentEvent>,
     state: Step,
     source: Region,
     target: Region,
@@ -164,8 +164,12 @@ enum Step {
 const PAGE: usize = 4096;
 
 impl Writer {
-    pub(crate) fn new(path: PathBuf, access: FileAccess, pages: usize) -> (Self, Receiver<Seen>) {
-        let (tell, seen) = bounded(16);
+    pub(crate) fn new(
+        path: PathBuf,
+        access: FileAccess,
+        pages: usize,
+    ) -> (Self, Receiver<AgentEvent>) {
+        let (report, seen) = bounded(16);
         let (source, target) = (Region::heap(pages * PAGE), Region::heap(pages * PAGE));
         for page in 0..pages {
             source
@@ -177,7 +181,7 @@ impl Writer {
                 path,
                 access,
                 pages,
-                tell,
+                report,
                 state: Step::Opening,
                 source,
                 target,
@@ -222,16 +226,16 @@ impl Writer {
                 let (mut wrote, mut read) = (vec![0; bytes], vec![0; bytes]);
                 self.source.read(0, &mut wrote).expect("inside");
                 self.target.read(0, &mut read).expect("inside");
-                let seen = Seen::Written {
+                let seen = AgentEvent::Written {
                     bytes,
                     read_back: wrote == read,
                 };
-                self.tell.send(seen).expect("the test listens");
+                self.report.send(seen).expect("the test listens");
                 return Ok(Some(WorkStatus::Finished));
             }
             (_, other) => {
-                self.tell
-                    .send(Seen::Failed(format!("{other:?}")))
+                self.report
+                    .send(AgentEvent::Failed(format!("{other:?}")))
                     .expect("the test listens");
                 return Ok(Some(WorkStatus::Finished));
             }

@@ -43,8 +43,8 @@ fn where_seccomp_refuses_the_ring_there_are_plain_calls_and_one_warning() {
         let text = refused.to_string();
         assert!(text.starts_with("io_uring_setup: EPERM; "), "{text}");
 
-        let (tell, told) = unbounded();
-        tracing::subscriber::with_default(Warnings { tell }, || {
+        let (report, told) = unbounded();
+        tracing::subscriber::with_default(Warnings { report }, || {
             let backends = Backends::choose(BackendChoice::Auto).unwrap();
             assert_eq!(backends.kind(), "plain");
             assert_eq!(backends.refusal(), Some(&refused));
@@ -71,8 +71,8 @@ fn a_later_ring_that_is_refused_falls_back_with_one_warning_unless_rings_are_req
             .maker(RegionMapper::of_files(), None)
             .err()
             .unwrap();
-        let (tell, told) = unbounded();
-        tracing::subscriber::with_default(Warnings { tell }, || {
+        let (report, told) = unbounded();
+        tracing::subscriber::with_default(Warnings { report }, || {
             for backends in [&auto.clone(), &auto] {
                 let maker = backends.maker(RegionMapper::of_files(), None).unwrap();
                 assert_eq!(maker().kind(), "plain");
@@ -104,7 +104,7 @@ fn a_filter_that_lets_only_the_setup_pass_is_noticed_at_once() {
 
 /// A tracing subscriber that forwards the text of each warning.
 struct Warnings {
-    tell: Sender<String>,
+    report: Sender<String>,
 }
 
 impl Subscriber for Warnings {
@@ -115,7 +115,7 @@ impl Subscriber for Warnings {
     fn event(&self, event: &Event<'_>) {
         let mut text = Text(String::new());
         event.record(&mut text);
-        self.tell.send(text.0).unwrap();
+        self.report.send(text.0).unwrap();
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

@@ -14,7 +14,7 @@ use taranis_runtime::{
 
 use crate::{
     conformance::{self, SYSTEM, conforms, directory},
-    seat::Seats,
+    seat::ScriptedAgents,
     threads, wakers,
 };
 
@@ -76,7 +76,7 @@ fn no_socket_starves_when_more_are_busy_than_a_turn_can_serve() {
     if !is_here() {
         return;
     }
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let addresses: Vec<_> = (0..SOCKETS)
         .map(|_| seats.bind(0, Interest::Receive).1)
@@ -102,7 +102,7 @@ fn sends_that_fail_cost_no_more_than_themselves() {
         return;
     }
     const SENDS: usize = 256;
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let nowhere = "127.0.0.1:0".parse().unwrap();
     let before = seats.work().ring_entries;
@@ -141,7 +141,7 @@ fn no_kernel_worker_starts_whatever_is_done() {
         return;
     }
     let directory = directory("workers");
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let (_, to) = seats.bind(0, Interest::Receive);
     let tmpfs = format!("/dev/shm/taranis-{}-workers", std::process::id());

@@ -19,21 +19,21 @@ use taranis_runtime::{
 const CYCLES: usize = 5_000;
 
 /// Scripted agents that share one backend on the test's thread.
-pub(crate) struct Seats {
+pub(crate) struct ScriptedAgents {
     invoker: Invoker,
-    seats: Vec<Seat>,
+    seats: Vec<AgentHandle>,
 }
 
-struct Seat {
+struct AgentHandle {
     jobs: Sender<Job>,
-    seen: Receiver<Seen>,
+    seen: Receiver<AgentEvent>,
     completions: Vec<(Ticket, Outcome)>,
-    datagrams: Vec<Arrived>,
+    datagrams: Vec<ReceivedDatagram>,
 }
 
 /// A received datagram, copied out of the completion queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedDatagram {
     pub(crate) socket: Socket,
     pub(crate) from: SocketAddr,
     pub(crate) bytes: Vec<u8>,
@@ -41,20 +41,20 @@ pub(crate) struct Arrived {
 
 type Job = Box<dyn FnOnce(&mut Cycle<'_>) -> WorkStatus + Send>;
 
-enum Seen {
+enum AgentEvent {
     Completion(Ticket, Outcome),
-    Datagram(Arrived),
+    Datagram(ReceivedDatagram),
 }
 
-impl Seats {
+impl ScriptedAgents {
     pub(crate) fn new(count: usize, backend: BackendMaker) -> Self {
         let mut agents: Vec<Box<dyn Agent>> = Vec::new();
         let mut seats = Vec::new();
         for _ in 0..count {
             let (jobs, work) = unbounded();
-            let (tell, seen) = unbounded();
-            agents.push(Box::new(Sitter { work, tell }));
-            seats.push(Seat {
+            let (report, seen) = unbounded();
+            agents.push(Box::new(ScriptedAgent { work, report }));
+            seats.push(AgentHandle {
                 jobs,
                 seen,
                 completions: Vec::new(),
@@ -74,9 +74,9 @@ impl Seats {
         seat: usize,
         job: impl FnOnce(&mut Cycle<'_>) -> T + Send + 'static,
     ) -> T {
-        let (tell, result) = unbounded();
+        let (report, result) = unbounded();
         let job = move |cycle: &mut Cycle<'_>| {
-            tell.send(job(cycle)).unwrap();
+            report.send(job(cycle)).unwrap();
             WorkStatus::Worked(1)
         };
         self.seats[seat].jobs.send(Box::new(job)).unwrap();
@@ -96,8 +96,10 @@ impl Seats {
         for seat in &mut self.seats {
             for seen in seat.seen.try_iter() {
                 match seen {
-                    Seen::Completion(ticket, outcome) => seat.completions.push((ticket, outcome)),
-                    Seen::Datagram(arrived) => seat.datagrams.push(arrived),
+                    AgentEvent::Completion(ticket, outcome) => {
+                        seat.completions.push((ticket, outcome))
+                    }
+                    AgentEvent::Datagram(arrived) => seat.datagrams.push(arrived),
                 }
             }
         }
@@ -149,7 +151,7 @@ impl Seats {
     }
 
     /// Runs cycles until at least `count` datagrams have arrived, and returns them.
-    pub(crate) fn datagrams(&mut self, seat: usize, count: usize) -> Vec<Arrived> {
+    pub(crate) fn datagrams(&mut self, seat: usize, count: usize) -> Vec<ReceivedDatagram> {
         for _ in 0..CYCLES {
             if self.seats[seat].datagrams.len() >= count {
                 return std::mem::take(&mut self.seats[seat].datagrams);
@@ -240,28 +242,28 @@ impl Seats {
     }
 }
 
-struct Sitter {
+struct ScriptedAgent {
     work: Receiver<Job>,
-    tell: Sender<Seen>,
+    report: Sender<AgentEvent>,
 }
 
-impl Agent for Sitter {
+impl Agent for ScriptedAgent {
     fn name(&self) -> &str {
         "sitter"
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         for datagram in cycle.mail.datagrams() {
-            let arrived = Arrived {
+            let arrived = ReceivedDatagram {
                 socket: datagram.socket,
                 from: datagram.from,
                 bytes: datagram.bytes.to_vec(),
             };
-            self.tell.send(Seen::Datagram(arrived)).unwrap();
+            self.report.send(AgentEvent::Datagram(arrived)).unwrap();
         }
         for done in cycle.mail.take_completions() {
-            let seen = Seen::Completion(done.ticket, done.outcome);
-            self.tell.send(seen).unwrap();
+            let seen = AgentEvent::Completion(done.ticket, done.outcome);
+            self.report.send(seen).unwrap();
         }
         Ok(self
             .work

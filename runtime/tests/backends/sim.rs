@@ -8,7 +8,7 @@ use taranis_runtime::{
     sim::{HostId, Settings, Simulation},
 };
 
-use crate::conformance::{self, Ground, conforms};
+use crate::conformance::{self, TestFileSystem, conforms};
 
 thread_local! {
     /// The simulation of the test that runs on this thread.
@@ -37,7 +37,7 @@ fn make(_blocking_ops: Option<BlockingOpCounter>) -> BackendMaker {
 }
 
 /// The simulated file system.
-const WORLDS: Ground = Ground {
+const WORLDS: TestFileSystem = TestFileSystem {
     prepare: |path| with_world(|world, host| world.create_directory(host, path)).unwrap(),
     write: |path, bytes| with_world(|world, host| world.write_file(host, path, bytes)).unwrap(),
     read: |path| with_world(|world, host| world.read_file(host, path)).unwrap(),

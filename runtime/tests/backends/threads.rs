@@ -26,9 +26,9 @@ use taranis_runtime::{
 };
 
 use crate::{
-    agents::{Datagrams, Seen, Writer},
+    agents::{AgentEvent, Datagrams, Writer},
     conformance::{Make, directory},
-    seat::Seats,
+    seat::ScriptedAgents,
 };
 
 fn invoker(agents: Vec<Box<dyn Agent>>, halt: &Halt) -> Invoker {
@@ -55,31 +55,31 @@ fn plan(name: &str) -> ThreadPlan {
 }
 
 /// An agent that reports which cores its thread may run on.
-struct Whereabouts {
-    tell: Sender<Vec<Core>>,
+struct AffinityReporter {
+    report: Sender<Vec<Core>>,
 }
 
-impl Agent for Whereabouts {
+impl Agent for AffinityReporter {
     fn name(&self) -> &str {
         "whereabouts"
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.tell.send(present_cores()).unwrap();
+        self.report.send(present_cores()).unwrap();
         Ok(WorkStatus::Finished)
     }
 }
 
 /// Returns the affinity of a thread that is started without a core.
 fn cores_of_a_thread_without_one() -> Vec<Core> {
-    let (tell, cores) = bounded(1);
+    let (report, cores) = bounded(1);
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
     let plan = ThreadPlan {
         core: None,
         ..plan("anywhere")
     };
-    let agent = Box::new(Whereabouts { tell });
+    let agent = Box::new(AffinityReporter { report });
     runners.start(plan, invoker(vec![agent], &halt)).unwrap();
     runners.join();
     cores.recv().unwrap()
@@ -109,11 +109,11 @@ pub(crate) fn datagrams_and_files_work_on_a_pinned_thread(make: Make) {
         let (datagrams, arrived) = Datagrams::new(200);
         let path = directory.path.join(core.0.to_string());
         let (writer, written) = Writer::new(path, FileAccess::Direct, 4);
-        let (tell, cores) = bounded(1);
+        let (report, cores) = bounded(1);
         let agents: Vec<Box<dyn Agent>> = vec![
             Box::new(datagrams),
             Box::new(writer),
-            Box::new(Whereabouts { tell }),
+            Box::new(AffinityReporter { report }),
         ];
         let halt = Halt::new();
         let mut runners = Runners::new(halt.clone());
@@ -128,9 +128,9 @@ pub(crate) fn datagrams_and_files_work_on_a_pinned_thread(make: Make) {
         assert_eq!(cores.recv().unwrap(), [*core]);
         assert_eq!(
             arrived.iter().last(),
-            Some(Seen::Numbers((0..200).collect()))
+            Some(AgentEvent::Numbers((0..200).collect()))
         );
-        let read_back = Seen::Written {
+        let read_back = AgentEvent::Written {
             bytes: 4 * 4096,
             read_back: true,
         };
@@ -154,9 +154,9 @@ fn an_invoker_is_bound_to_the_thread_of_its_first_cycle() {
 }
 
 /// An agent that requests an immediate duty cycle and then finishes.
-struct Hurried;
+struct ImmediateWakeAgent;
 
-impl Agent for Hurried {
+impl Agent for ImmediateWakeAgent {
     fn name(&self) -> &str {
         "hurried"
     }
@@ -170,7 +170,7 @@ impl Agent for Hurried {
 #[test]
 fn an_agent_that_is_gone_keeps_no_thread_awake() {
     let (log, _lines) = unbounded();
-    let agents = vec![probe("quiet", goes_on, &log), Box::new(Hurried)];
+    let agents = vec![probe("quiet", goes_on, &log), Box::new(ImmediateWakeAgent)];
     let mut invoker = invoker(agents, &Halt::new());
     for _ in 0..2 {
         invoker.cycle().unwrap();
@@ -293,18 +293,18 @@ fn a_counted_fault_stops_nothing() {
 }
 
 /// An agent that blocks in its duty cycle until the test answers.
-struct Asks {
-    tell: Sender<()>,
+struct BlockedAgent {
+    report: Sender<()>,
     answer: Receiver<()>,
 }
 
-impl Agent for Asks {
+impl Agent for BlockedAgent {
     fn name(&self) -> &str {
         "asks"
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.tell.send(()).unwrap();
+        self.report.send(()).unwrap();
         // The test drops the sender when it is over.
         let _ = self.answer.recv();
         Ok(WorkStatus::Worked(0))
@@ -318,11 +318,11 @@ impl Agent for Asks {
 /// This simulates a lookup that blocks on an unresponsive DNS server.
 #[test]
 fn a_node_ends_while_a_thread_that_may_be_left_is_in_a_call() {
-    let (tell, asked) = bounded(1);
+    let (report, asked) = bounded(1);
     let (_silent, answer) = bounded(0);
     let halt = Halt::new();
     let mut runners = Runners::new(halt.clone());
-    let agent = Box::new(Asks { tell, answer });
+    let agent = Box::new(BlockedAgent { report, answer });
     runners
         .start(plan("asks"), invoker(vec![agent], &halt))
         .unwrap();
@@ -367,7 +367,7 @@ fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
     let (queues, counter) = BlockingWorker::new();
     let backend =
         Box::new(|| Box::new(PlainBackend::new(RegionMapper::of_files(), Some(counter))) as _);
-    let mut seats = Seats::new(1, backend);
+    let mut seats = ScriptedAgents::new(1, backend);
     let (log, _lines) = unbounded();
     run_to_panic(vec![
         Box::new(queues),
@@ -379,13 +379,13 @@ fn a_panic_beside_the_blocking_op_agent_leaves_no_blocking_op_undone() {
 }
 
 /// An agent that opens a socket and a file, reports the socket's address, and then panics.
-struct Clumsy {
-    tell: Sender<SocketAddr>,
+struct PanickingAgent {
+    report: Sender<SocketAddr>,
     file: PathBuf,
     holds: usize,
 }
 
-impl Agent for Clumsy {
+impl Agent for PanickingAgent {
     fn name(&self) -> &str {
         "clumsy"
     }
@@ -410,7 +410,7 @@ impl Agent for Clumsy {
         for done in cycle.mail.take_completions() {
             match done.outcome {
                 Outcome::Socket(token) => {
-                    self.tell.send(token.local_address()).unwrap();
+                    self.report.send(token.local_address()).unwrap();
                     cycle.net.adopt(token, Interest::Receive).unwrap();
                 }
                 Outcome::File(token) => {
@@ -440,10 +440,10 @@ pub(crate) fn a_thread_without_sockets_parks_as_long_as_it_likes(make: Make) {
 pub(crate) fn a_panic_frees_ports_and_files(make: Make) {
     let directory = directory("panic");
     let clumsy = |name: &str| {
-        let (tell, address) = bounded(1);
+        let (report, address) = bounded(1);
         let file = directory.path.join(name);
-        let agent = Clumsy {
-            tell,
+        let agent = PanickingAgent {
+            report,
             file: file.clone(),
             holds: 0,
         };
@@ -462,7 +462,7 @@ pub(crate) fn a_panic_frees_ports_and_files(make: Make) {
     }));
     unwound.unwrap_err();
 
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     for (address, file) in [
         (on_a_thread.1, on_a_thread.2),
         (by_the_caller.1, by_the_caller.2),
@@ -480,9 +480,9 @@ fn is_open(file: &Path) -> bool {
 }
 
 /// An agent that reports its name in each duty cycle.
-struct Named(&'static str, Sender<&'static str>);
+struct NamedAgent(&'static str, Sender<&'static str>);
 
-impl Agent for Named {
+impl Agent for NamedAgent {
     fn name(&self) -> &str {
         self.0
     }
@@ -511,9 +511,9 @@ fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
         ("service", ["receiver", "service", "sender", "client"]),
         ("archive", ["client", "sender", "receiver", "archive"]),
     ] {
-        let (tell, turns) = unbounded();
+        let (report, turns) = unbounded();
         let agents = ["client", "sender", "receiver", third]
-            .map(|name| Box::new(Named(name, tell.clone())) as _);
+            .map(|name| Box::new(NamedAgent(name, report.clone())) as _);
         let mut invoker = invoker(agents.into(), &Halt::new());
         // The first cycle only starts the agents.
         for _ in 0..2 {
@@ -525,18 +525,18 @@ fn a_sender_and_then_conductors_have_the_last_turns_only_beside_a_service() {
 
 /// An agent that requests an immediately completing operation in each duty cycle, and reports how
 /// many completions it received.
-struct Eager {
+struct RequestingAgent {
     is_whole_node: bool,
-    tell: Sender<usize>,
+    report: Sender<usize>,
 }
 
-impl Agent for Eager {
+impl Agent for RequestingAgent {
     fn name(&self) -> &str {
         "eager"
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.tell
+        self.report
             .send(cycle.mail.take_completions().count())
             .unwrap();
         let path = PathBuf::from("/nowhere/to/be/found");
@@ -556,11 +556,11 @@ impl Agent for Eager {
 #[test]
 fn on_a_whole_nodes_thread_what_is_done_at_once_is_heard_of_in_one_more_turn_of_that_cycle() {
     for (is_whole_node, expected) in [(true, &[0, 1][..]), (false, &[0])] {
-        let (tell, told) = unbounded();
+        let (report, told) = unbounded();
         let mut invoker = invoker(
-            vec![Box::new(Eager {
+            vec![Box::new(RequestingAgent {
                 is_whole_node,
-                tell,
+                report,
             })],
             &Halt::new(),
         );

@@ -59,23 +59,23 @@ fn invoker(make: Make, agent: Box<dyn Agent>, halt: &Halt) -> Invoker {
 
 /// The I/O counters of a player's thread, and the number of its parks that timed out.
 #[derive(Debug)]
-struct Played {
+struct PlayerStats {
     work: IoWork,
-    in_vain: usize,
+    timeouts: usize,
 }
 
 /// Runs an invoker in a caller-owned loop until its agent has finished.
-fn play(mut invoker: Invoker) -> Played {
-    let mut played = Played {
+fn play(mut invoker: Invoker) -> PlayerStats {
+    let mut played = PlayerStats {
         work: IoWork::default(),
-        in_vain: 0,
+        timeouts: 0,
     };
     while let CycleStatus::Worked(work) = invoker.cycle().unwrap() {
         if work == 0 {
             let before_ns = Now::read().mono_ns;
             invoker.park(LONG_NS).unwrap();
             let waited_ns = Now::read().mono_ns - before_ns;
-            played.in_vain += usize::from(waited_ns.unsigned_abs() >= LONG_NS);
+            played.timeouts += usize::from(waited_ns.unsigned_abs() >= LONG_NS);
         }
         played.work = invoker.io_work().map_or(played.work, |(_, work)| work);
     }
@@ -97,7 +97,7 @@ pub(crate) fn whoever_worked_wakes_whoever_waits(make: Make) {
     });
     for played in players.map(|player| player.join().unwrap()) {
         // On an overloaded machine, a park that was woken can look as if it had timed out.
-        assert!(played.in_vain <= 20, "{played:?}");
+        assert!(played.timeouts <= 20, "{played:?}");
         // Each round trip costs a park, a wake-up, and the calls that detect the wake-up.
         let most = 4 * CROSSINGS.unsigned_abs() / 2;
         assert!(played.work.system_calls <= most.into(), "{played:?}");
@@ -129,7 +129,7 @@ pub(crate) fn whoever_knocks_wakes_whoever_waits(make: Make) {
         std::thread::yield_now();
     }
     let played = node.join().unwrap();
-    assert!(played.in_vain <= 20, "{played:?}");
+    assert!(played.timeouts <= 20, "{played:?}");
 }
 
 /// An agent that answers each datagram until it has received `DATAGRAMS` of them.
@@ -138,7 +138,7 @@ struct Echo {
     /// The destination of the first datagram, if this side starts the exchange.
     serves: Option<SocketAddr>,
     came: usize,
-    tell: Sender<SocketAddr>,
+    report: Sender<SocketAddr>,
 }
 
 /// The number of datagrams that each side receives.
@@ -161,7 +161,7 @@ impl Agent for Echo {
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         for done in cycle.mail.take_completions() {
             if let Outcome::Socket(token) = done.outcome {
-                self.tell.send(token.local_address()).unwrap();
+                self.report.send(token.local_address()).unwrap();
                 self.socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
             }
         }
@@ -183,7 +183,7 @@ impl Agent for Echo {
 
 /// A single datagram costs a park, a receive, a send and a check for more.
 pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
-    let (tell, bound) = unbounded();
+    let (report, bound) = unbounded();
     let player = |serves| {
         // Use two separate nodes, so that neither thread wakes the other.
         let halt = Halt::with_wakers(&Wakers::new());
@@ -191,7 +191,7 @@ pub(crate) fn a_lonely_datagram_costs_few_calls(make: Make) {
             socket: None,
             serves,
             came: 0,
-            tell: tell.clone(),
+            report: report.clone(),
         });
         let invoker = invoker(make, echo, &halt);
         let thread = std::thread::Builder::new();
@@ -212,7 +212,7 @@ struct Idler {
     for_ns: i64,
     until_ns: Option<i64>,
     turns: usize,
-    tell: Sender<usize>,
+    report: Sender<usize>,
 }
 
 impl Agent for Idler {
@@ -229,7 +229,7 @@ impl Agent for Idler {
         if now_ns < until_ns {
             return Ok(WorkStatus::Worked(0));
         }
-        self.tell.send(self.turns).unwrap();
+        self.report.send(self.turns).unwrap();
         Ok(WorkStatus::Finished)
     }
 }
@@ -237,7 +237,7 @@ impl Agent for Idler {
 fn start_idlers(make: Make, for_ns: i64) -> (Runners, Receiver<usize>) {
     let halt = Halt::with_wakers(&Wakers::new());
     let mut runners = Runners::new(halt.clone());
-    let (tell, turns) = unbounded();
+    let (report, turns) = unbounded();
     for name in ["one", "two"] {
         let plan = ThreadPlan {
             name: name.to_owned(),
@@ -248,7 +248,7 @@ fn start_idlers(make: Make, for_ns: i64) -> (Runners, Receiver<usize>) {
             for_ns,
             until_ns: None,
             turns: 0,
-            tell: tell.clone(),
+            report: report.clone(),
         });
         runners.start(plan, invoker(make, idler, &halt)).unwrap();
     }

@@ -24,17 +24,17 @@ fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
                 transmitter.transmit(number, &number.to_ne_bytes()).unwrap();
             }
         });
-        let (mut last, mut told) = (0, false);
+        let (mut last, mut was_lapped) = (0, false);
         let mut receive = || {
             let outcome = receiver.receive(|type_id, bytes| {
                 assert_eq!(bytes, type_id.to_ne_bytes(), "torn");
-                assert!(type_id == last + 1 || told && type_id > last);
+                assert!(type_id == last + 1 || was_lapped && type_id > last);
                 last = type_id;
             });
             match outcome {
                 Ok(more) => more,
                 Err(ReceiveError::Lapped) => {
-                    told = true;
+                    was_lapped = true;
                     true
                 }
                 Err(error) => panic!("{error}"),
@@ -45,7 +45,7 @@ fn messages_are_whole_and_in_order_or_the_receiver_is_told() {
         }
         sending.join().unwrap();
         while receive() {}
-        assert!(last == 3 || told);
+        assert!(last == 3 || was_lapped);
     });
 }
 

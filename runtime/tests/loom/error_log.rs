@@ -31,11 +31,11 @@ fn a_record_that_is_seen_is_complete() {
     });
 }
 
-trait Earlier {
+trait StaleLog {
     fn write_text_of_an_earlier_log(&self);
 }
 
-impl Earlier for Region {
+impl StaleLog for Region {
     /// Writes three stale records of 32 bytes each.
     fn write_text_of_an_earlier_log(&self) {
         for at in [0, 32, 64] {

@@ -21,7 +21,7 @@ fn message(number: u8) -> [u8; 8] {
     [0xFF, 0xFF, 0xFF, 0x7F, number, number, number, number]
 }
 
-fn write_patiently(mut write: impl FnMut() -> Result<(), Refused>) {
+fn write_with_retry(mut write: impl FnMut() -> Result<(), Refused>) {
     while let Err(refused) = write() {
         assert_eq!(refused, Refused::Full);
         thread::yield_now();
@@ -46,7 +46,7 @@ fn two_producers_lose_and_damage_nothing() {
         let producers = [1_u8, 2].map(|number| {
             let producer = mpsc::Producer::open(region.clone()).unwrap();
             thread::spawn(move || {
-                write_patiently(|| producer.write(i32::from(number), &message(number)));
+                write_with_retry(|| producer.write(i32::from(number), &message(number)));
             })
         });
         let mut seen = Vec::new();
@@ -79,7 +79,7 @@ fn space_is_zero_when_it_is_claimed_again() {
         let producer = mpsc::Producer::open(region).unwrap();
         let writing = thread::spawn(move || {
             for number in 1..=3_u8 {
-                write_patiently(|| producer.write(i32::from(number), &message(number)));
+                write_with_retry(|| producer.write(i32::from(number), &message(number)));
             }
         });
         let mut next = 1;

@@ -200,7 +200,7 @@ fn values_are_changed_as_their_handles_say() {
 }
 
 /// A reference model of the id allocator, which finds the next id by linear search.
-struct Twin {
+struct ReferenceAllocator {
     /// For each id, the sequence number of its free and its earliest reuse time, or `None` while it
     /// is allocated.
     ids: Vec<Option<(usize, i64)>>,
@@ -208,14 +208,14 @@ struct Twin {
     capacity: usize,
 }
 
-impl Twin {
+impl ReferenceAllocator {
     fn allocate(&mut self, now_ms: i64) -> Option<i32> {
-        let rested = self.ids.iter().enumerate().filter_map(|(id, freed)| {
+        let reusable = self.ids.iter().enumerate().filter_map(|(id, freed)| {
             freed
                 .filter(|(_, at_ms)| *at_ms <= now_ms)
                 .map(|(order, _)| (order, id))
         });
-        if let Some((_, id)) = rested.min() {
+        if let Some((_, id)) = reusable.min() {
             self.ids[id] = None;
             return Some(id as i32);
         }
@@ -244,16 +244,16 @@ proptest! {
         steps in prop::collection::vec((0..3_u8, 0..8_i32, 0..700_i64), 0..100),
     ) {
         let mut manager = manager(6);
-        let mut twin = Twin { ids: Vec::new(), frees: 0, capacity: 6 };
+        let mut reference = ReferenceAllocator { ids: Vec::new(), frees: 0, capacity: 6 };
         let mut now_ms = 0;
         for (kind, id, later_ms) in steps {
             now_ms += later_ms;
             if kind == 0 {
-                prop_assert_eq!(manager.free(now_ms, id).is_ok(), twin.free(now_ms, id));
+                prop_assert_eq!(manager.free(now_ms, id).is_ok(), reference.free(now_ms, id));
             } else {
-                prop_assert_eq!(manager.allocate(now_ms, 1, b"k", "l").ok(), twin.allocate(now_ms));
+                prop_assert_eq!(manager.allocate(now_ms, 1, b"k", "l").ok(), reference.allocate(now_ms));
             }
-            let given_out = (0..6).filter(|id| matches!(twin.ids.get(*id as usize), Some(None)));
+            let given_out = (0..6).filter(|id| matches!(reference.ids.get(*id as usize), Some(None)));
             let seen: Vec<i32> = manager.reader().iter().map(|counter| counter.id()).collect();
             prop_assert_eq!(seen, given_out.collect::<Vec<_>>());
         }

@@ -91,7 +91,7 @@ fn receivers_get_whole_messages_in_order_or_are_told() {
             let done = done.clone();
             scope.spawn(move || {
                 let mut next = 0;
-                let mut told = false;
+                let mut was_lapped = false;
                 loop {
                     // Read the flag before receiving, so that no message sent before the end is
                     // missed.
@@ -99,20 +99,23 @@ fn receivers_get_whole_messages_in_order_or_are_told() {
                     let outcome = receiver.receive(|_, bytes| {
                         let number = check(bytes, 512);
                         assert!(number >= next, "{number} after {next}");
-                        assert!(number == next || told, "{next} was lost without an error");
+                        assert!(
+                            number == next || was_lapped,
+                            "{next} was lost without an error"
+                        );
                         next = number + 1;
-                        told = false;
+                        was_lapped = false;
                     });
                     match outcome {
                         Ok(true) => {}
                         Ok(false) if ended => break,
                         Ok(false) => thread::yield_now(),
-                        Err(ReceiveError::Lapped) => told = true,
+                        Err(ReceiveError::Lapped) => was_lapped = true,
                         Err(error) => panic!("{error}"),
                     }
                 }
                 assert!(
-                    next == rounds || told,
+                    next == rounds || was_lapped,
                     "the last message seen is {next} of {rounds}"
                 );
             });

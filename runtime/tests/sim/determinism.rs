@@ -4,26 +4,26 @@ use std::process::Command;
 
 use taranis_runtime::{io::Durability, sim::Act};
 
-use crate::story::{Story, settings};
+use crate::scenario::{Scenario, settings};
 
 const SEEDS: u64 = 20;
 
 /// Returns the hash of a run in which record stores are killed at random steps and restarted.
 fn hash_of_run(seed: u64, flip: Option<u32>) -> u64 {
-    let mut story = Story::new(settings(seed), Durability::Taken, flip);
+    let mut scenario = Scenario::new(settings(seed), Durability::Taken, flip);
     let mut rng = fastrand::Rng::with_seed(seed);
     for _ in 0..2 {
-        let keeper = rng.usize(0..2);
-        let process = story.keepers[keeper];
-        story
+        let store = rng.usize(0..2);
+        let process = scenario.record_stores[store];
+        scenario
             .simulation
             .act(Act::KillAfter(process, rng.u64(100..2_000)));
-        story.simulation.run_for(rng.u64(1_000_000..6_000_000));
-        story.simulation.act(Act::Kill(process));
-        story.restart_keeper(keeper);
+        scenario.simulation.run_for(rng.u64(1_000_000..6_000_000));
+        scenario.simulation.act(Act::Kill(process));
+        scenario.restart_store(store);
     }
-    story.finish();
-    story.simulation.hash()
+    scenario.finish();
+    scenario.simulation.hash()
 }
 
 fn hashes() -> Vec<String> {
@@ -70,16 +70,16 @@ fn one_flipped_bit_of_a_payload_changes_the_hash() {
 
 #[test]
 fn a_store_to_a_watched_word_is_an_event() {
-    let mut story = Story::new(settings(5), Durability::Taken, None);
-    let (tell, told) = crossbeam_channel::unbounded();
-    story.simulation.trace_to(Box::new(move |line| {
+    let mut scenario = Scenario::new(settings(5), Durability::Taken, None);
+    let (tx, rx) = crossbeam_channel::unbounded();
+    scenario.simulation.trace_to(Box::new(move |line| {
         let text = line.to_string();
         if text.contains(" store ") {
-            tell.send(text).unwrap();
+            tx.send(text).unwrap();
         }
     }));
-    story.finish();
-    let stores: Vec<String> = told.try_iter().collect();
+    scenario.finish();
+    let stores: Vec<String> = rx.try_iter().collect();
     let last = stores
         .iter()
         .rfind(|line| line.contains("acknowledged1"))

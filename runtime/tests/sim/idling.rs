@@ -12,14 +12,14 @@ use taranis_runtime::{
 use crate::script::{SECOND_NS, Script, at, bind, ip, start, thread};
 
 /// How the idling agent's wait ended, and how many nanoseconds it took.
-type Ended = (Result<(), Stopping>, i64);
+type IdleResult = (Result<(), Stopping>, i64);
 
 /// Returns an agent that idles in its first duty cycle until `arrived` has delivered `enough`
 /// messages.
 fn idler(
     enough: usize,
     arrived: crossbeam_channel::Receiver<u8>,
-    tell: Sender<Ended>,
+    tx: Sender<IdleResult>,
 ) -> Box<dyn Agent> {
     Script::idler(move |cycle| {
         let begun = cycle.now.mono_ns;
@@ -33,13 +33,13 @@ fn idler(
                 break Err(stopping);
             }
         };
-        tell.send((ended, cycle.now.mono_ns - begun)).unwrap();
+        tx.send((ended, cycle.now.mono_ns - begun)).unwrap();
         Ok(WorkStatus::Finished)
     })
 }
 
 /// Returns an agent that receives datagrams on host 1. It shares the idling agent's thread.
-fn receiver(tell: Sender<u8>) -> Box<dyn Agent> {
+fn receiver(tx: Sender<u8>) -> Box<dyn Agent> {
     let mut asked = false;
     Script::agent(move |cycle| {
         if !std::mem::replace(&mut asked, true) {
@@ -51,7 +51,7 @@ fn receiver(tell: Sender<u8>) -> Box<dyn Agent> {
             }
         }
         for datagram in cycle.mail.datagrams() {
-            tell.send(datagram.bytes[0]).unwrap();
+            tx.send(datagram.bytes[0]).unwrap();
         }
         Ok(WorkStatus::Worked(0))
     })
@@ -81,7 +81,7 @@ fn ticker() -> Box<dyn Agent> {
 struct World {
     simulation: Simulation,
     idling: ProcessId,
-    ended: crossbeam_channel::Receiver<Ended>,
+    ended: crossbeam_channel::Receiver<IdleResult>,
 }
 
 fn world(seed: u64, enough: usize) -> World {
@@ -89,9 +89,9 @@ fn world(seed: u64, enough: usize) -> World {
     settings.patience_ns = 30_000_000;
     let mut simulation = Simulation::new(settings);
     let hosts = [1, 2].map(|host| simulation.add_host(&format!("{host}"), &[ip(host)]));
-    let (tell, ended) = unbounded();
+    let (tx, ended) = unbounded();
     let (arrived, arrivals) = unbounded();
-    let agents = vec![receiver(arrived), idler(enough, arrivals, tell)];
+    let agents = vec![receiver(arrived), idler(enough, arrivals, tx)];
     let idling = start(&mut simulation, "idling", hosts[0], agents);
     start(&mut simulation, "ticker", hosts[1], vec![ticker()]);
     World {
@@ -151,10 +151,10 @@ fn an_agent_that_may_idle_has_no_turn_beneath_another() {
     for seed in 0..20 {
         let mut simulation = Simulation::new(Settings::seeded(seed));
         let host = simulation.add_host("host", &[]);
-        let (tell, depths) = unbounded();
+        let (tx, depths) = unbounded();
         let running = Word32::alone(0);
         simulation.start("idlers", host, |place| {
-            let agents = (0..4).map(|_| counting_idler(running.clone(), tell.clone()));
+            let agents = (0..4).map(|_| counting_idler(running.clone(), tx.clone()));
             let agents: Vec<_> = agents.collect();
             agents
                 .into_iter()
@@ -171,9 +171,9 @@ fn an_agent_that_may_idle_has_no_turn_beneath_another() {
 }
 
 /// Returns an agent that reports how many such agents are running at once, and then idles briefly.
-fn counting_idler(running: Word32, tell: Sender<i32>) -> Box<dyn Agent> {
+fn counting_idler(running: Word32, tx: Sender<i32>) -> Box<dyn Agent> {
     Script::idler(move |cycle| {
-        tell.send(running.fetch_add(1) + 1).unwrap();
+        tx.send(running.fetch_add(1) + 1).unwrap();
         for _ in 0..3 {
             cycle.run_peers().unwrap();
         }

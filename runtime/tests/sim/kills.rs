@@ -12,51 +12,51 @@ use taranis_runtime::{
 };
 
 use crate::{
+    scenario::{COUNTER, Scenario, settings},
     script::{SECOND_NS, Script, at, bind, ip, start},
-    story::{COUNTER, Story, settings},
 };
 
 /// Kills a record store after `steps` steps and lets in-flight datagrams arrive. Returns the number
 /// of records that it acknowledged and the number in its file.
-fn kill_and_count(story: &mut Story, keeper: usize, steps: u64) -> (u32, u32) {
-    let process = story.keepers[keeper];
-    story.simulation.act(Act::KillAfter(process, steps));
-    story
+fn kill_and_count(scenario: &mut Scenario, store: usize, steps: u64) -> (u32, u32) {
+    let process = scenario.record_stores[store];
+    scenario.simulation.act(Act::KillAfter(process, steps));
+    scenario
         .simulation
         .run_until(SECOND_NS, |simulation| !simulation.is_alive(process))
         .unwrap();
-    story.simulation.run_for(1_000_000);
-    (story.acknowledged(keeper), story.kept(keeper))
+    scenario.simulation.run_for(1_000_000);
+    (scenario.acknowledged(store), scenario.kept(store))
 }
 
 #[test]
 fn a_keeper_killed_at_any_step_has_what_it_acknowledged() {
     for seed in 0..10 {
-        let mut story = Story::new(settings(seed), Durability::Taken, None);
+        let mut scenario = Scenario::new(settings(seed), Durability::Taken, None);
         let mut rng = fastrand::Rng::with_seed(seed);
         for _ in 0..3 {
-            let (acknowledged, kept) = kill_and_count(&mut story, 0, rng.u64(1..400));
+            let (acknowledged, kept) = kill_and_count(&mut scenario, 0, rng.u64(1..400));
             assert!(
                 kept >= acknowledged,
                 "seed {seed}: {kept} of {acknowledged}"
             );
-            story.restart_keeper(0);
+            scenario.restart_store(0);
         }
-        story.finish();
+        scenario.finish();
     }
 }
 
 /// Cuts a record store's power during the transfer. Returns whether all acknowledged records
 /// survive.
 fn survives_a_power_cut(seed: u64, durability: Durability) -> bool {
-    let mut story = Story::new(settings(seed), durability, None);
-    story.begin();
-    story.simulation.run_for(seed * 10_000);
-    let host = story.hosts[1];
-    story.simulation.act(Act::CutPower(host));
-    story.simulation.run_for(1_000_000);
-    assert!(!story.simulation.is_alive(story.keepers[0]));
-    story.acknowledged(0) <= story.kept(0)
+    let mut scenario = Scenario::new(settings(seed), durability, None);
+    scenario.begin();
+    scenario.simulation.run_for(seed * 10_000);
+    let host = scenario.hosts[1];
+    scenario.simulation.act(Act::CutPower(host));
+    scenario.simulation.run_for(1_000_000);
+    assert!(!scenario.simulation.is_alive(scenario.record_stores[0]));
+    scenario.acknowledged(0) <= scenario.kept(0)
 }
 
 #[test]
@@ -64,21 +64,21 @@ fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
     for seed in 0..20 {
         // Sync the directory first. Otherwise the power failure could remove the whole file, even
         // though its writes were durable.
-        let mut story = Story::new(settings(seed), Durability::OnDisk, None);
-        story.simulation.run_for(1_000_000);
-        let host = story.hosts[1];
-        sync_directory(&mut story.simulation, host);
-        story.begin();
-        story.simulation.run_for(seed * 10_000);
-        story.simulation.act(Act::CutPower(host));
-        story.simulation.run_for(1_000_000);
-        let (acknowledged, kept) = (story.acknowledged(0), story.kept(0));
+        let mut scenario = Scenario::new(settings(seed), Durability::OnDisk, None);
+        scenario.simulation.run_for(1_000_000);
+        let host = scenario.hosts[1];
+        sync_directory(&mut scenario.simulation, host);
+        scenario.begin();
+        scenario.simulation.run_for(seed * 10_000);
+        scenario.simulation.act(Act::CutPower(host));
+        scenario.simulation.run_for(1_000_000);
+        let (acknowledged, kept) = (scenario.acknowledged(0), scenario.kept(0));
         assert!(
             acknowledged > 0 && kept >= acknowledged,
             "{kept} of {acknowledged}"
         );
-        story.restart_keeper(0);
-        story.finish();
+        scenario.restart_store(0);
+        scenario.finish();
     }
     let lost = (0..20).filter(|seed| !survives_a_power_cut(*seed, Durability::Taken));
     assert!(lost.count() > 0, "no power cut lost an unsynced record");
@@ -86,12 +86,14 @@ fn a_power_cut_takes_what_was_not_on_the_disk_and_nothing_else() {
 
 #[test]
 fn nothing_is_acknowledged_while_a_disk_stands_still_and_everything_afterwards() {
-    let mut story = Story::new(settings(1), Durability::OnDisk, None);
-    story.simulation.stall_disk(story.hosts[1], SECOND_NS / 10);
-    story.simulation.run_for(SECOND_NS / 11);
-    assert_eq!(story.acknowledged(0), 0);
-    assert!(story.acknowledged(1) > 0);
-    story.finish();
+    let mut scenario = Scenario::new(settings(1), Durability::OnDisk, None);
+    scenario
+        .simulation
+        .stall_disk(scenario.hosts[1], SECOND_NS / 10);
+    scenario.simulation.run_for(SECOND_NS / 11);
+    assert_eq!(scenario.acknowledged(0), 0);
+    assert!(scenario.acknowledged(1) > 0);
+    scenario.finish();
 }
 
 #[test]
@@ -139,28 +141,30 @@ fn open(path: &str, len: u64) -> BlockingOp {
 
 #[test]
 fn a_kill_leaves_shared_memory_and_frees_ports_and_a_power_cut_takes_the_memory() {
-    let mut story = Story::new(settings(4), Durability::Taken, None);
-    story.begin();
-    let (host, counter) = (story.hosts[0], format!("{COUNTER}1"));
-    let before = story
+    let mut scenario = Scenario::new(settings(4), Durability::Taken, None);
+    scenario.begin();
+    let (host, counter) = (scenario.hosts[0], format!("{COUNTER}1"));
+    let before = scenario
         .simulation
         .names(host)
         .open(Path::new(&counter))
         .unwrap();
     // Binding the same ports again shows that they are free.
-    for keeper in [0, 1] {
-        story.simulation.act(Act::Kill(story.keepers[keeper]));
-        story.restart_keeper(keeper);
+    for store in [0, 1] {
+        scenario
+            .simulation
+            .act(Act::Kill(scenario.record_stores[store]));
+        scenario.restart_store(store);
     }
-    let after = story
+    let after = scenario
         .simulation
         .names(host)
         .open(Path::new(&counter))
         .unwrap();
     assert!(before.is_same(&after) && before.word64(0).unwrap().load_acquire() > 0);
-    story.finish();
-    story.simulation.act(Act::CutPower(host));
-    let gone = story.simulation.names(host).open(Path::new(&counter));
+    scenario.finish();
+    scenario.simulation.act(Act::CutPower(host));
+    let gone = scenario.simulation.names(host).open(Path::new(&counter));
     assert_eq!(gone.unwrap_err().kind(), std::io::ErrorKind::NotFound);
 }
 
@@ -175,10 +179,10 @@ fn a_write_in_flight_is_whole_a_prefix_or_absent_after_a_kill() {
         let host = simulation.add_host("host", &[]);
         let region = Region::heap(WRITE_LENGTH);
         region.write(0, &[7; WRITE_LENGTH]).unwrap();
-        let (tell, told) = unbounded();
-        let agent = Script::agent(write_once(region, tell));
+        let (tx, rx) = unbounded();
+        let agent = Script::agent(write_once(region, tx));
         let process = start(&mut simulation, "writer", host, vec![agent]);
-        let staged = |_: &mut Simulation| told.try_recv().is_ok();
+        let staged = |_: &mut Simulation| rx.try_recv().is_ok();
         simulation.run_until(SECOND_NS, staged).unwrap();
         simulation.act(Act::Kill(process));
         let bytes = simulation.read_file(host, Path::new("/file")).unwrap();
@@ -201,7 +205,7 @@ fn a_write_in_flight_is_whole_a_prefix_or_absent_after_a_kill() {
 
 fn write_once(
     region: Region,
-    tell: Sender<()>,
+    tx: Sender<()>,
 ) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
     let mut asked = false;
     move |cycle| {
@@ -217,7 +221,7 @@ fn write_once(
                 let span = region.span(0, WRITE_LENGTH).unwrap();
                 let write = cycle.files.write(file, span, 0, Durability::Taken);
                 write.map_err(Fault::stop)?;
-                tell.send(()).unwrap();
+                tx.send(()).unwrap();
                 // Report work, so that the test can act before virtual time jumps.
                 return Ok(WorkStatus::Worked(1));
             }
@@ -253,30 +257,30 @@ impl Drop for Witness {
 fn witness() -> (Simulation, ProcessId, Receiver<&'static str>) {
     let mut simulation = Simulation::new(Settings::seeded(1));
     let host = simulation.add_host("host", &[]);
-    let (tell, told) = unbounded();
+    let (tx, rx) = unbounded();
     let process = start(
         &mut simulation,
         "witness",
         host,
-        vec![Box::new(Witness(tell))],
+        vec![Box::new(Witness(tx))],
     );
     simulation.run_for(10_000);
-    assert!(told.try_iter().all(|call| call == "work"));
-    (simulation, process, told)
+    assert!(rx.try_iter().all(|call| call == "work"));
+    (simulation, process, rx)
 }
 
 #[test]
 fn a_killed_agent_is_dropped_without_another_call_and_a_stopped_one_is_closed() {
-    let (mut simulation, process, told) = witness();
+    let (mut simulation, process, rx) = witness();
     simulation.act(Act::Kill(process));
     simulation.run_for(1_000_000);
-    assert_eq!(told.try_iter().collect::<Vec<_>>(), ["drop"]);
+    assert_eq!(rx.try_iter().collect::<Vec<_>>(), ["drop"]);
 
-    let (mut simulation, process, told) = witness();
+    let (mut simulation, process, rx) = witness();
     simulation.act(Act::Stop(process));
     let ended = |simulation: &mut Simulation| !simulation.is_alive(process);
     simulation.run_until(SECOND_NS, ended).unwrap();
-    assert_eq!(told.try_iter().collect::<Vec<_>>(), ["close", "drop"]);
+    assert_eq!(rx.try_iter().collect::<Vec<_>>(), ["close", "drop"]);
 }
 
 #[test]
@@ -285,8 +289,8 @@ fn a_kill_may_come_between_two_operations_of_one_turn() {
     for steps in 0..40 {
         let mut simulation = Simulation::new(Settings::seeded(9));
         let hosts = [1, 2].map(|host| simulation.add_host(&format!("{host}"), &[ip(host)]));
-        let (tell, told) = unbounded();
-        let receiver = Script::agent(receive_all(tell));
+        let (tx, rx) = unbounded();
+        let receiver = Script::agent(receive_all(tx));
         start(&mut simulation, "receiver", hosts[1], vec![receiver]);
         let sender = Script::agent(send_four());
         let sender = start(&mut simulation, "sender", hosts[0], vec![sender]);
@@ -294,14 +298,14 @@ fn a_kill_may_come_between_two_operations_of_one_turn() {
         simulation.act(Act::Stall(sender, 2_000_000));
         simulation.act(Act::KillAfter(sender, steps));
         simulation.run_for(5_000_000);
-        let arrived: Vec<u8> = told.try_iter().collect();
+        let arrived: Vec<u8> = rx.try_iter().collect();
         assert_eq!(arrived, (0..arrived.len() as u8).collect::<Vec<_>>());
         seen.insert(arrived.len());
     }
     assert_eq!(seen, (0..=4).collect());
 }
 
-fn receive_all(tell: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
+fn receive_all(tx: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkStatus, Fault> + Send {
     let mut asked = false;
     move |cycle| {
         if !std::mem::replace(&mut asked, true) {
@@ -316,7 +320,7 @@ fn receive_all(tell: Sender<u8>) -> impl FnMut(&mut Cycle<'_>) -> Result<WorkSta
             }
         }
         for datagram in cycle.mail.datagrams() {
-            tell.send(datagram.bytes[0]).unwrap();
+            tx.send(datagram.bytes[0]).unwrap();
         }
         Ok(WorkStatus::Worked(0))
     }

@@ -14,20 +14,20 @@ use crate::script::{SECOND_NS, Script, at, bind, ip, start};
 /// Submits blocking operations in one duty cycle. Returns the outcomes that arrive within ten
 /// seconds, in order of completion.
 fn outcomes(simulation: &mut Simulation, host: HostId, chores: Vec<BlockingOp>) -> Vec<Outcome> {
-    let (tell, told) = unbounded();
+    let (tx, rx) = unbounded();
     let mut chores = Some(chores);
     let agent = Script::agent(move |cycle| {
         for blocking_op in chores.take().into_iter().flatten() {
             cycle.chores.ask(blocking_op).unwrap();
         }
         for completion in cycle.mail.take_completions() {
-            tell.send(completion.outcome).unwrap();
+            tx.send(completion.outcome).unwrap();
         }
         Ok(WorkStatus::Worked(0))
     });
     start(simulation, "asks", host, vec![agent]);
     simulation.run_for(10 * SECOND_NS);
-    told.try_iter().collect()
+    rx.try_iter().collect()
 }
 
 #[test]

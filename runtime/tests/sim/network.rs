@@ -14,7 +14,7 @@ use taranis_runtime::{
 use crate::script::{SECOND_NS, Script, at, ip, start};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Seen {
+enum SocketEvent {
     Bound(SocketAddr),
     Got(SocketAddr, Vec<u8>),
     Moved(usize),
@@ -25,7 +25,7 @@ enum Seen {
 fn endpoint(
     local: SocketAddr,
     options: SocketOptions,
-    tell: Sender<Seen>,
+    tx: Sender<SocketEvent>,
     then: impl FnOnce(&mut Cycle<'_>, Socket) + Send + 'static,
 ) -> Box<dyn Agent> {
     let mut then = Some(then);
@@ -35,21 +35,21 @@ fn endpoint(
             cycle.chores.ask(bind).unwrap();
         }
         for datagram in cycle.mail.datagrams() {
-            let got = Seen::Got(datagram.from, datagram.bytes.to_vec());
-            tell.send(got).unwrap();
+            let got = SocketEvent::Got(datagram.from, datagram.bytes.to_vec());
+            tx.send(got).unwrap();
         }
         let completions: Vec<_> = cycle.mail.take_completions().collect();
         for completion in completions {
             match completion.outcome {
                 Outcome::Socket(token) => {
-                    tell.send(Seen::Bound(token.local_address())).unwrap();
+                    tx.send(SocketEvent::Bound(token.local_address())).unwrap();
                     let socket = cycle.net.adopt(token, Interest::Receive).unwrap();
                     if let Some(then) = then.take() {
                         then(cycle, socket);
                     }
                 }
-                Outcome::Moved(bytes) => tell.send(Seen::Moved(bytes)).unwrap(),
-                Outcome::Failed(failure) => tell.send(Seen::Failed(failure.errno)).unwrap(),
+                Outcome::Moved(bytes) => tx.send(SocketEvent::Moved(bytes)).unwrap(),
+                Outcome::Failed(failure) => tx.send(SocketEvent::Failed(failure.errno)).unwrap(),
                 Outcome::Done => {}
                 other => panic!("{other:?}"),
             }
@@ -84,9 +84,9 @@ impl Net {
         local: SocketAddr,
         options: &SocketOptions,
         then: impl FnOnce(&mut Cycle<'_>, Socket) + Send + 'static,
-    ) -> Receiver<Seen> {
-        let (tell, seen) = unbounded();
-        let agent = endpoint(local, options.clone(), tell, then);
+    ) -> Receiver<SocketEvent> {
+        let (tx, seen) = unbounded();
+        let agent = endpoint(local, options.clone(), tx, then);
         let name = format!("endpoint{}", self.processes);
         self.processes += 1;
         let host = self.hosts[usize::from(host) - 1];
@@ -95,19 +95,19 @@ impl Net {
         seen
     }
 
-    fn listen(&mut self, host: u8, port: u16) -> Receiver<Seen> {
+    fn listen(&mut self, host: u8, port: u16) -> Receiver<SocketEvent> {
         self.endpoint(host, at(host, port), &SocketOptions::UNICAST, |_, _| {})
     }
 }
 
-fn all(seen: &Receiver<Seen>) -> Vec<Seen> {
+fn all(seen: &Receiver<SocketEvent>) -> Vec<SocketEvent> {
     seen.try_iter().collect()
 }
 
-fn payloads(seen: &Receiver<Seen>) -> Vec<Vec<u8>> {
+fn payloads(seen: &Receiver<SocketEvent>) -> Vec<Vec<u8>> {
     let got = seen.try_iter().filter_map(|seen| match seen {
-        Seen::Got(_, bytes) => Some(bytes),
-        Seen::Bound(_) | Seen::Moved(_) | Seen::Failed(_) => None,
+        SocketEvent::Got(_, bytes) => Some(bytes),
+        SocketEvent::Bound(_) | SocketEvent::Moved(_) | SocketEvent::Failed(_) => None,
     });
     got.collect()
 }
@@ -116,28 +116,28 @@ fn payloads(seen: &Receiver<Seen>) -> Vec<Vec<u8>> {
 fn addresses_and_ports_belong_to_one_socket_of_one_host() {
     let mut net = Net::new(|_| {});
     let plain = SocketOptions::UNICAST;
-    assert_eq!(all(&net.listen(1, 7)), [Seen::Bound(at(1, 7))]);
+    assert_eq!(all(&net.listen(1, 7)), [SocketEvent::Bound(at(1, 7))]);
     let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 7));
     let taken = [net.listen(1, 7), net.endpoint(1, any, &plain, |_, _| {})];
     net.simulation.run_for(SECOND_NS);
     for seen in taken {
-        assert_eq!(all(&seen), [Seen::Failed(libc::EADDRINUSE)]);
+        assert_eq!(all(&seen), [SocketEvent::Failed(libc::EADDRINUSE)]);
     }
-    assert_eq!(all(&net.listen(2, 7)), [Seen::Bound(at(2, 7))]);
+    assert_eq!(all(&net.listen(2, 7)), [SocketEvent::Bound(at(2, 7))]);
     let foreign = net.endpoint(1, at(2, 8), &plain, |_, _| {});
-    assert_eq!(all(&foreign), [Seen::Failed(libc::EADDRNOTAVAIL)]);
+    assert_eq!(all(&foreign), [SocketEvent::Failed(libc::EADDRNOTAVAIL)]);
     let ports = [net.listen(3, 0), net.listen(3, 0)].map(|seen| all(&seen));
     assert_ne!(ports[0], ports[1]);
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 7));
     let own = net.endpoint(1, loopback, &plain, |_, _| {});
-    assert_eq!(all(&own), [Seen::Bound(loopback)]);
+    assert_eq!(all(&own), [SocketEvent::Bound(loopback)]);
 }
 
 #[test]
 fn a_bind_waits_a_moment_for_an_address_in_use() {
     let mut net = Net::new(|_| {});
-    let (tell, first) = unbounded();
-    let first_there = endpoint(at(1, 7), SocketOptions::UNICAST, tell, |_, _| {});
+    let (tx, first) = unbounded();
+    let first_there = endpoint(at(1, 7), SocketOptions::UNICAST, tx, |_, _| {});
     let process = start(
         &mut net.simulation,
         "first",
@@ -145,12 +145,12 @@ fn a_bind_waits_a_moment_for_an_address_in_use() {
         vec![first_there],
     );
     net.simulation.run_for(2_000_000);
-    assert_eq!(all(&first), [Seen::Bound(at(1, 7))]);
+    assert_eq!(all(&first), [SocketEvent::Bound(at(1, 7))]);
     let second = net.listen(1, 7);
     assert_eq!(all(&second), []);
     net.simulation.act(Act::Kill(process));
     net.simulation.run_for(10_000_000);
-    assert_eq!(all(&second), [Seen::Bound(at(1, 7))]);
+    assert_eq!(all(&second), [SocketEvent::Bound(at(1, 7))]);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
     net.endpoint(1, at(1, 7), &SocketOptions::UNICAST, |cycle, socket| {
         cycle.net.release(socket);
     });
-    assert_eq!(all(&net.listen(1, 7)), [Seen::Bound(at(1, 7))]);
+    assert_eq!(all(&net.listen(1, 7)), [SocketEvent::Bound(at(1, 7))]);
     let dropping = Script::agent({
         let mut asked = false;
         move |cycle| {
@@ -178,7 +178,7 @@ fn a_socket_that_was_dropped_or_released_frees_its_port() {
         vec![dropping],
     );
     net.simulation.run_for(2_000_000);
-    assert_eq!(all(&net.listen(1, 8)), [Seen::Bound(at(1, 8))]);
+    assert_eq!(all(&net.listen(1, 8)), [SocketEvent::Bound(at(1, 8))]);
 }
 
 #[test]
@@ -197,11 +197,13 @@ fn a_full_send_buffer_says_again_to_all_that_is_behind() {
     });
     let seen = all(&here);
     let ends = &seen[1..];
-    let moved = ends.iter().take_while(|seen| **seen == Seen::Moved(1024));
+    let moved = ends
+        .iter()
+        .take_while(|seen| **seen == SocketEvent::Moved(1024));
     let moved = moved.count();
     let refused = &ends[moved..];
     assert!((4..8).contains(&moved), "{seen:?}");
-    assert_eq!(refused, vec![Seen::Failed(libc::EAGAIN); 8 - moved]);
+    assert_eq!(refused, vec![SocketEvent::Failed(libc::EAGAIN); 8 - moved]);
     assert_eq!(payloads(&there).len(), moved);
 }
 
@@ -234,7 +236,10 @@ fn a_connected_socket_hears_that_nobody_is_there_and_only_its_peer() {
     let here = net.endpoint(1, at(1, 7), &connected, |cycle, socket| {
         cycle.net.send_copy(socket, &[1], None).unwrap();
     });
-    assert_eq!(all(&here), [Seen::Bound(at(1, 7)), Seen::Moved(1)]);
+    assert_eq!(
+        all(&here),
+        [SocketEvent::Bound(at(1, 7)), SocketEvent::Moved(1)]
+    );
     net.endpoint(3, at(3, 7), &SocketOptions::UNICAST, |cycle, socket| {
         cycle.net.send_copy(socket, &[2], Some(at(1, 7))).unwrap();
     });
@@ -242,7 +247,7 @@ fn a_connected_socket_hears_that_nobody_is_there_and_only_its_peer() {
     net.endpoint(2, at(2, 7), &SocketOptions::UNICAST, |cycle, socket| {
         cycle.net.send_copy(socket, &[3], Some(at(1, 7))).unwrap();
     });
-    assert_eq!(all(&here), [Seen::Got(at(2, 7), vec![3])]);
+    assert_eq!(all(&here), [SocketEvent::Got(at(2, 7), vec![3])]);
 }
 
 #[test]
@@ -252,7 +257,7 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
         connect: Some(at(2, 7)),
         ..SocketOptions::UNICAST
     };
-    let (tell, told) = unbounded();
+    let (tx, rx) = unbounded();
     let (mut socket, mut next_ns) = (None, 0);
     let mut bind = Some(BlockingOp::Bind {
         local: at(1, 7),
@@ -267,8 +272,8 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
                 Outcome::Socket(token) => {
                     socket = Some(cycle.net.adopt(token, Interest::Receive).unwrap());
                 }
-                Outcome::Failed(failure) => tell.send(failure.errno).unwrap(),
-                _ => tell.send(0).unwrap(),
+                Outcome::Failed(failure) => tx.send(failure.errno).unwrap(),
+                _ => tx.send(0).unwrap(),
             }
         }
         if let (Some(socket), true) = (socket, cycle.now.mono_ns >= next_ns) {
@@ -279,7 +284,7 @@ fn a_connected_sockets_next_send_hears_that_nobody_was_there() {
     });
     start(&mut net.simulation, "connected", net.hosts[0], vec![agent]);
     net.simulation.run_for(3_500_000);
-    let errors: Vec<i32> = told.try_iter().collect();
+    let errors: Vec<i32> = rx.try_iter().collect();
     assert_eq!(errors[..3], [0, libc::ECONNREFUSED, 0]);
 }
 
@@ -312,7 +317,10 @@ fn a_group_is_heard_by_its_members_on_all_hosts() {
         },
     );
     for member in &members {
-        let expected = [Seen::Bound(to), Seen::Got(at(1, 9), b"all".to_vec())];
+        let expected = [
+            SocketEvent::Bound(to),
+            SocketEvent::Got(at(1, 9), b"all".to_vec()),
+        ];
         assert_eq!(all(member), expected);
     }
     assert_eq!(payloads(&stranger), Vec::<Vec<u8>>::new());
@@ -365,7 +373,7 @@ fn segments_arrive_as_datagrams_with_and_without_the_systems_help() {
                 sent.unwrap();
             },
         );
-        assert!(all(&here).contains(&Seen::Moved(250)));
+        assert!(all(&here).contains(&SocketEvent::Moved(250)));
         let expected: Vec<_> = bytes.chunks(100).map(<[u8]>::to_vec).collect();
         assert_eq!(payloads(&there), expected);
     }
@@ -425,7 +433,7 @@ fn a_wire_changes_and_loses_what_it_is_told_to() {
 fn host_names_resolve_from_a_table_that_may_change() {
     let mut net = Net::new(|_| {});
     let ask = |net: &mut Net, name: &str| {
-        let (tell, told) = unbounded();
+        let (tx, rx) = unbounded();
         let mut host = Some(name.to_owned());
         let agent = Script::agent(move |cycle| {
             if let Some(host) = host.take() {
@@ -438,13 +446,13 @@ fn host_names_resolve_from_a_table_that_may_change() {
                 Outcome::Addresses(ips) => Some(ips),
                 _ => None,
             };
-            tell.send(answer).unwrap();
+            tx.send(answer).unwrap();
             Ok(WorkStatus::Finished)
         });
         start(&mut net.simulation, "asking", net.hosts[0], vec![agent]);
-        let answered = |_: &mut Simulation| !told.is_empty();
+        let answered = |_: &mut Simulation| !rx.is_empty();
         net.simulation.run_until(SECOND_NS, answered).unwrap();
-        told.recv().unwrap()
+        rx.recv().unwrap()
     };
     assert_eq!(ask(&mut net, "2"), Some(vec![ip(2)]));
     assert_eq!(

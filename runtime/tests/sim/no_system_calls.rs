@@ -14,20 +14,20 @@ use taranis_runtime::{
     testing::sealed::{leave, seal},
 };
 
-use crate::story::{Story, settings};
+use crate::scenario::{Scenario, settings};
 
 /// Runs a whole scenario with kills and restarts, under the filter from before the first duty
 /// cycle.
 fn run_sealed() {
-    let mut story = Story::new(settings(8), Durability::OnDisk, None);
+    let mut scenario = Scenario::new(settings(8), Durability::OnDisk, None);
     seal();
-    for keeper in [0, 1, 0] {
-        story.simulation.run_for(3_000_000);
-        let process = story.keepers[keeper];
-        story.simulation.act(Act::Kill(process));
-        story.restart_keeper(keeper);
+    for store in [0, 1, 0] {
+        scenario.simulation.run_for(3_000_000);
+        let process = scenario.record_stores[store];
+        scenario.simulation.act(Act::Kill(process));
+        scenario.restart_store(store);
     }
-    story.finish();
+    scenario.finish();
 }
 
 #[test]

@@ -12,23 +12,23 @@ use crate::script::{SECOND_NS, Script, thread};
 const CROSSINGS: i32 = 100;
 
 /// Returns the work status that a player reports after its move.
-type Says = fn() -> WorkStatus;
+type StatusFn = fn() -> WorkStatus;
 
 /// Returns an agent that increments `ball` whenever its parity equals `side`.
-fn player(side: i32, ball: Word32, says: Says) -> Box<dyn Agent> {
+fn player(side: i32, ball: Word32, status: StatusFn) -> Box<dyn Agent> {
     Script::agent(move |_| {
         let crossed = ball.load_acquire();
         if crossed % 2 != side {
             return Ok(WorkStatus::Worked(0));
         }
         ball.store_release(crossed + 1);
-        Ok(says())
+        Ok(status())
     })
 }
 
 /// Plays ping-pong between two threads that poll only once a second unless woken. The game must
 /// finish within 10 ms.
-fn game(seed: u64, says: Says) -> Result<(), NotReached> {
+fn game(seed: u64, status: StatusFn) -> Result<(), NotReached> {
     let mut settings = Settings::seeded(seed);
     settings.bells = true;
     settings.longest_idle_ns = SECOND_NS;
@@ -36,7 +36,7 @@ fn game(seed: u64, says: Says) -> Result<(), NotReached> {
     let host = simulation.add_host("host", &[]);
     let ball = Word32::alone(0);
     simulation.start("game", host, |place| {
-        let players = [0, 1].map(|side| player(side, ball.clone(), says));
+        let players = [0, 1].map(|side| player(side, ball.clone(), status));
         players.map(|player| thread(place, vec![player])).into()
     });
     simulation.run_until(10_000_000, |_| ball.load_acquire() >= CROSSINGS)

@@ -15,7 +15,7 @@ use super::{
     error::ClientError,
     exclusive::ExclusivePublication,
     image::ImageHandlers,
-    link::{Ask, CounterSpec, Link, Stream, checked_channel},
+    link::{CounterSpec, Link, Operation, Stream, checked_channel},
     pending::Pending,
     publication::Publication,
     subscription::Subscription,
@@ -116,7 +116,7 @@ impl Aeron {
     ) -> Result<Pending<Publication>, ClientError> {
         let stream = stream(channel, stream_id)?;
         self.link()
-            .ask(|reply| Ask::AddPublication { stream, reply })
+            .ask(|reply| Operation::AddPublication { stream, reply })
     }
 
     /// Requests an exclusive publication, which has its own session and a single writer.
@@ -130,7 +130,7 @@ impl Aeron {
     ) -> Result<Pending<ExclusivePublication>, ClientError> {
         let stream = stream(channel, stream_id)?;
         self.link()
-            .ask(|reply| Ask::AddExclusivePublication { stream, reply })
+            .ask(|reply| Operation::AddExclusivePublication { stream, reply })
     }
 
     /// Requests a subscription. The `handlers` are called when its images become available or
@@ -145,7 +145,7 @@ impl Aeron {
         handlers: ImageHandlers,
     ) -> Result<Pending<Subscription>, ClientError> {
         let stream = stream(channel, stream_id)?;
-        self.link().ask(|reply| Ask::AddSubscription {
+        self.link().ask(|reply| Operation::AddSubscription {
             stream,
             handlers,
             reply,
@@ -165,7 +165,8 @@ impl Aeron {
         label: &str,
     ) -> Result<Pending<Counter>, ClientError> {
         let spec = counter_spec(type_id, key, label)?;
-        self.link().ask(|reply| Ask::AddCounter { spec, reply })
+        self.link()
+            .ask(|reply| Operation::AddCounter { spec, reply })
     }
 
     /// Requests a static counter, which outlives this client. If a counter with this type id and
@@ -181,7 +182,7 @@ impl Aeron {
         registration_id: i64,
     ) -> Result<Pending<Counter>, ClientError> {
         let spec = counter_spec(type_id, key, label)?;
-        self.link().ask(|reply| Ask::AddStaticCounter {
+        self.link().ask(|reply| Operation::AddStaticCounter {
             registration_id,
             spec,
             reply,
@@ -204,7 +205,7 @@ impl Aeron {
             });
         }
         self.link()
-            .ask(|reply| Ask::NextSessionId { stream_id, reply })
+            .ask(|reply| Operation::NextSessionId { stream_id, reply })
     }
 
     /// Registers a listener that is called when any of the driver's counters becomes available or
@@ -214,7 +215,8 @@ impl Aeron {
     /// Fails if the client is closed or the conductor's queue is full.
     pub fn add_counter_listener(&self, listener: CounterListener) -> Result<i64, ClientError> {
         let id = self.next_correlation_id();
-        self.link().tell(Ask::AddCounterListener { id, listener })?;
+        self.link()
+            .notify(Operation::AddCounterListener { id, listener })?;
         Ok(id)
     }
 
@@ -223,7 +225,7 @@ impl Aeron {
     /// # Errors
     /// As [`Aeron::add_counter_listener`].
     pub fn remove_counter_listener(&self, id: i64) -> Result<(), ClientError> {
-        self.link().tell(Ask::RemoveCounterListener { id })
+        self.link().notify(Operation::RemoveCounterListener { id })
     }
 
     /// Returns a reader for all of the driver's counters.
@@ -287,7 +289,7 @@ impl Aeron {
     #[inline]
     pub fn wake_for_events(&self) {
         if let Some(alarm) = self.link().alarm.get() {
-            alarm.ring_for_events();
+            alarm.wake_if_new_events();
         }
     }
 

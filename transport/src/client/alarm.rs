@@ -1,4 +1,4 @@
-//! The waker (`Alarm`) for a client conductor that sleeps on its own thread.
+//! The waker (`ConductorWaker`) for a client conductor that sleeps on its own thread.
 //!
 //! The driver does not wake the conductor, so the application's threads do. They wake it when they
 //! submit a request, and when they are waiting and see that the driver has broadcast new events.
@@ -7,21 +7,21 @@
 use taranis_runtime::{mem::Word64, wakers::Wakers};
 
 #[derive(Debug)]
-pub(super) struct Alarm {
+pub(super) struct ConductorWaker {
     wakers: Wakers,
-    /// The tail position of the driver's broadcast. `rung_at` is its value when new events last
+    /// The tail position of the driver's broadcast. `woken_at` is its value when new events last
     /// caused a wake-up.
     tail: Word64,
-    rung_at: Word64,
+    woken_at: Word64,
 }
 
-impl Alarm {
+impl ConductorWaker {
     pub(super) fn new(wakers: Wakers, tail: Word64) -> Self {
-        let rung_at = Word64::alone(tail.load_acquire());
+        let woken_at = Word64::alone(tail.load_acquire());
         Self {
             wakers,
             tail,
-            rung_at,
+            woken_at,
         }
     }
 
@@ -31,11 +31,11 @@ impl Alarm {
 
     /// Wakes the conductor if the driver has broadcast new events. Otherwise it costs two loads.
     #[inline]
-    pub(super) fn ring_for_events(&self) {
+    pub(super) fn wake_if_new_events(&self) {
         let tail = self.tail.load_acquire();
         // Relaxed ordering suffices: a race between two threads only causes a redundant wake-up.
-        if tail != self.rung_at.load_relaxed() {
-            self.rung_at.store_relaxed(tail);
+        if tail != self.woken_at.load_relaxed() {
+            self.woken_at.store_relaxed(tail);
             self.wake();
         }
     }
@@ -54,7 +54,7 @@ mod tests {
     fn who_polls_for_an_answer_wakes_the_conductor_once_when_the_driver_has_spoken() {
         let (wakers, tail) = (Wakers::new(), Word64::alone(64));
         let conductor = wakers.register(Listener::Worker).unwrap();
-        let alarm = Arc::new(Alarm::new(wakers, tail.clone()));
+        let alarm = Arc::new(ConductorWaker::new(wakers, tail.clone()));
         let (_reply, mut pending) = Pending::<()>::new(7, Some(&alarm));
         let woken = [64, 128, 128].map(|position| {
             conductor.announce();

@@ -49,18 +49,18 @@ const AWAIT_SLEEP: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct Client {
     aeron: Aeron,
-    turns: Turns,
+    mode: ConductorMode,
 }
 
 /// How the client conductor is run: on its own thread, or invoked by the client's owner.
 #[derive(Debug)]
-enum Turns {
-    Thread { _kept: SharedClient },
-    Owner(Box<Owned>),
+enum ConductorMode {
+    Thread { _shared: SharedClient },
+    Owner(Box<InvokedConductor>),
 }
 
 #[derive(Debug)]
-struct Owned {
+struct InvokedConductor {
     conductor: ClientConductor,
     names: RegionMapper,
 }
@@ -99,7 +99,7 @@ impl Client {
         let (aeron, conductor) = connect(context, handlers, &names)?;
         Ok(Self {
             aeron,
-            turns: Turns::Owner(Box::new(Owned { conductor, names })),
+            mode: ConductorMode::Owner(Box::new(InvokedConductor { conductor, names })),
         })
     }
 
@@ -112,9 +112,9 @@ impl Client {
     /// conductor has its own thread. Otherwise it must be called at least once per client liveness
     /// timeout of the driver.
     pub fn invoke(&mut self) -> usize {
-        match &mut self.turns {
-            Turns::Thread { .. } => 0,
-            Turns::Owner(owned) => owned.turn().work(),
+        match &mut self.mode {
+            ConductorMode::Thread { .. } => 0,
+            ConductorMode::Owner(owned) => owned.turn().work(),
         }
     }
 
@@ -127,7 +127,7 @@ impl Client {
     pub fn wait<T>(&mut self, pending: Pending<T>) -> Result<T, ClientError> {
         pending.wait(|| {
             if self.invoke() == 0 {
-                doze();
+                sleep_briefly();
             }
             Ok(())
         })
@@ -214,7 +214,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        if let Turns::Owner(owned) = &mut self.turns {
+        if let ConductorMode::Owner(owned) = &mut self.mode {
             self.aeron.close();
             while owned.turn() != WorkStatus::Finished {}
         }
@@ -225,7 +225,7 @@ impl From<SharedClient> for Client {
     fn from(shared: SharedClient) -> Self {
         Self {
             aeron: shared.aeron().clone(),
-            turns: Turns::Thread { _kept: shared },
+            mode: ConductorMode::Thread { _shared: shared },
         }
     }
 }
@@ -236,7 +236,7 @@ impl From<&SharedClient> for Client {
     }
 }
 
-impl Owned {
+impl InvokedConductor {
     fn turn(&mut self) -> WorkStatus {
         self.conductor.turn(Now::read(), &self.names)
     }
@@ -252,7 +252,7 @@ pub(super) fn connect(
         if let Some(connected) = connect.poll(Now::read(), names)? {
             return Ok(connected);
         }
-        doze();
+        sleep_briefly();
     }
 }
 
@@ -260,6 +260,6 @@ pub(super) fn connect(
     clippy::disallowed_methods,
     reason = "this runs on the application's thread, in a call that is documented to block"
 )]
-fn doze() {
+fn sleep_briefly() {
     thread::sleep(AWAIT_SLEEP);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use taranis_runtime::mem::counters::AtomicCounter;
 
-use super::{lifeline::Lifeline, link::Link};
+use super::{lifeline::HandleState, link::Link};
 
 /// A counter that this client owns. Dropping it frees it in the driver, unless it is static.
 ///
@@ -15,7 +15,7 @@ use super::{lifeline::Lifeline, link::Link};
 pub struct Counter {
     pub(super) link: Arc<Link>,
     pub(super) registration_id: i64,
-    pub(super) lifeline: Lifeline,
+    pub(super) lifeline: HandleState,
     pub(super) value: AtomicCounter,
     pub(super) is_static: bool,
 }
@@ -78,7 +78,7 @@ impl Counter {
         if self.is_static {
             self.lifeline.latch().close();
         } else {
-            self.link.give_back(&self.lifeline, false);
+            self.link.release(&self.lifeline, false);
         }
     }
 }

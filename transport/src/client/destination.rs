@@ -7,7 +7,7 @@
 use super::{
     error::ClientError,
     exclusive::ExclusivePublication,
-    link::{Ask, DestinationChange, Link, checked_channel},
+    link::{DestinationChange, Link, Operation, checked_channel},
     pending::Pending,
     publication::Publication,
     subscription::Subscription,
@@ -108,7 +108,7 @@ fn change(
     registration_id: i64,
     change: DestinationChange,
 ) -> Result<Pending<()>, ClientError> {
-    link.ask(|reply| Ask::ChangeDestination {
+    link.ask(|reply| Operation::ChangeDestination {
         change,
         registration_id,
         reply,

@@ -33,7 +33,7 @@ impl ExclusivePublication {
     pub fn offer(&mut self, message: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer(message, limit);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -50,7 +50,7 @@ impl ExclusivePublication {
     ) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_with(message, limit, supplier);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -62,7 +62,7 @@ impl ExclusivePublication {
     pub fn offer_parts(&mut self, parts: &[&[u8]]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_parts(parts, limit, None);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -75,7 +75,7 @@ impl ExclusivePublication {
     pub fn try_claim(&mut self, length: usize) -> Result<Claim<'_>, Refused> {
         let limit = self.facts.open_limit()?;
         let claim = self.appender.try_claim(length, limit)?;
-        Ok(claim.telling(self.facts.news()))
+        Ok(claim.with_append_waker(self.facts.append_waker()))
     }
 
     /// Appends a padding frame with `length` bytes after its header. Subscribers skip padding.
@@ -85,7 +85,7 @@ impl ExclusivePublication {
     pub fn append_padding(&mut self, length: usize) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let appended = self.appender.append_padding(length, limit);
-        self.facts.tell();
+        self.facts.wake_consumers();
         appended
     }
 
@@ -97,7 +97,7 @@ impl ExclusivePublication {
     pub fn offer_block(&mut self, block: &[u8]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_block(block, limit);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -116,7 +116,7 @@ impl ExclusivePublication {
         wanted: i64,
     ) -> Result<Loaded, NoFrame> {
         let loaded = self.appender.publish_loaded(first, filled, wanted);
-        self.facts.tell();
+        self.facts.wake_consumers();
         loaded
     }
 
@@ -168,12 +168,12 @@ impl ExclusivePublication {
 
     /// Closes the publication, as dropping it does.
     pub fn close(&mut self) {
-        self.facts.give_back(false);
+        self.facts.release(false);
     }
 
     /// Closes the publication and discards unsent data. Subscribers lose their images immediately.
     pub fn revoke(self) {
-        self.facts.give_back(true);
+        self.facts.release(true);
     }
 }
 

@@ -13,7 +13,7 @@ use taranis_runtime::mem::{Region, Word32, Word64};
 
 use super::{
     error::ClientError,
-    link::{Ask, Link},
+    link::{Link, Operation},
     pending::Pending,
 };
 use crate::log::{
@@ -216,15 +216,15 @@ impl Image {
 
 /// The identity and status of an image. It can be used from any thread, even after the image has
 /// closed. A clone does not keep the image's log buffer mapped.
-pub struct ImageInfo(Arc<Shared>, Sight);
+pub struct ImageInfo(Arc<Shared>, StatusRef);
 
 /// A reference to the status fields in the log buffer's metadata.
-enum Sight {
+enum StatusRef {
     /// A strong reference. The conductor holds one until the image closes, and so does the `Image`,
     /// which keeps the log buffer mapped anyway.
-    Holding(Arc<Status>),
+    StrongRef(Arc<Status>),
     /// A weak reference, which all other clones hold.
-    Passing(Weak<Status>),
+    WeakRef(Weak<Status>),
 }
 
 struct Shared {
@@ -277,17 +277,17 @@ impl ImageInfo {
             link,
         };
         let status = Arc::new(log.status().clone());
-        Self(Arc::new(shared), Sight::Holding(status))
+        Self(Arc::new(shared), StatusRef::StrongRef(status))
     }
 
     /// Returns a clone for the conductor. Unlike `clone`, it preserves a strong reference to the
     /// log buffer.
-    pub(super) fn clone_holding(&self) -> Self {
-        let sight = match &self.1 {
-            Sight::Holding(status) => Sight::Holding(Arc::clone(status)),
-            Sight::Passing(status) => Sight::Passing(Weak::clone(status)),
+    pub(super) fn clone_strong(&self) -> Self {
+        let status_ref = match &self.1 {
+            StatusRef::StrongRef(status) => StatusRef::StrongRef(Arc::clone(status)),
+            StatusRef::WeakRef(status) => StatusRef::WeakRef(Weak::clone(status)),
         };
-        Self(Arc::clone(&self.0), sight)
+        Self(Arc::clone(&self.0), status_ref)
     }
 
     /// Returns the driver's id for the image. For IPC and spy images this is the original
@@ -401,7 +401,7 @@ impl ImageInfo {
         }
         let (image_correlation_id, position) = (facts.correlation_id, self.position());
         let reason = reason.to_owned();
-        self.0.link.ask(|reply| Ask::RejectImage {
+        self.0.link.ask(|reply| Operation::RejectImage {
             image_correlation_id,
             position,
             reason,
@@ -432,20 +432,20 @@ impl ImageInfo {
 impl Clone for ImageInfo {
     fn clone(&self) -> Self {
         let status = match &self.1 {
-            Sight::Holding(status) => Arc::downgrade(status),
-            Sight::Passing(status) => Weak::clone(status),
+            StatusRef::StrongRef(status) => Arc::downgrade(status),
+            StatusRef::WeakRef(status) => Weak::clone(status),
         };
-        Self(Arc::clone(&self.0), Sight::Passing(status))
+        Self(Arc::clone(&self.0), StatusRef::WeakRef(status))
     }
 }
 
-impl Sight {
+impl StatusRef {
     /// Reads from the status. Returns `None` if the last strong reference is gone, which implies
     /// that the image is closed.
     fn look<T>(&self, look: impl FnOnce(&Status) -> T) -> Option<T> {
         match self {
-            Self::Holding(status) => Some(look(status)),
-            Self::Passing(status) => {
+            Self::StrongRef(status) => Some(look(status)),
+            Self::WeakRef(status) => {
                 let status = status.upgrade();
                 // A failed upgrade is only a relaxed load. The fence makes the final values
                 // visible, which the conductor stored before it dropped its reference.

@@ -5,7 +5,7 @@
 //! |---|---|---|---|
 //! | closed flag (`latch`) | the handle's owner, the conductor | release | owner on the data path, conductor: acquire |
 //! | ownership state (`held`), removal id | the handle's owner, once | release | conductor: acquire |
-//! | count of released handles (`given_back`) | all owners | get-and-add | conductor: acquire |
+//! | count of released handles (`released`) | all owners | get-and-add | conductor: acquire |
 //! | count of unanswered commands (`outstanding`) | handles, conductor | get-and-add | anyone: acquire |
 //! | client state (`phase`) | handles (to closing), conductor | get-and-set | handles: acquire |
 
@@ -14,9 +14,9 @@ use taranis_runtime::mem::{Word32, Word64};
 use crate::log::Latch;
 
 const HELD: i32 = 0;
-const LET_GO: i32 = 1;
-const GIVEN_BACK: i32 = 2;
-const GIVEN_BACK_REVOKED: i32 = 3;
+const RELEASING: i32 = 1;
+const RELEASED: i32 = 2;
+const RELEASED_REVOKED: i32 = 3;
 
 const OPEN: i32 = 0;
 const CLOSING: i32 = 1;
@@ -24,7 +24,7 @@ const CLOSED: i32 = 2;
 
 /// The state shared between one handle and the conductor.
 #[derive(Clone, Debug)]
-pub(super) struct Lifeline {
+pub(super) struct HandleState {
     latch: Latch,
     held: Word32,
     removal_id: Word64,
@@ -32,7 +32,7 @@ pub(super) struct Lifeline {
 
 /// The details of a handle's release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct GivenBack {
+pub(super) struct Removal {
     /// The correlation id of the removal command. It is allocated at release, which orders the
     /// removal among other requests.
     pub(super) removal_id: i64,
@@ -40,7 +40,7 @@ pub(super) struct GivenBack {
     pub(super) revoke: bool,
 }
 
-impl Lifeline {
+impl HandleState {
     pub(super) fn new() -> Self {
         Self {
             latch: Latch::new(),
@@ -61,29 +61,26 @@ impl Lifeline {
 
     /// Closes the handle and marks it for removal. Only the first call has an effect and allocates
     /// the removal's correlation id.
-    pub(super) fn give_back(&self, signals: &Signals, revoke: bool, next_id: impl FnOnce() -> i64) {
+    pub(super) fn release(&self, signals: &Signals, revoke: bool, next_id: impl FnOnce() -> i64) {
         self.latch.close();
-        if !self.held.compare_and_set(HELD, LET_GO) {
+        if !self.held.compare_and_set(HELD, RELEASING) {
             return;
         }
         self.removal_id.store_relaxed(next_id());
         signals.outstanding.fetch_add(1);
-        self.held.store_release(if revoke {
-            GIVEN_BACK_REVOKED
-        } else {
-            GIVEN_BACK
-        });
-        // SYNC given-back: pairs with `Signals::given_back`, and publishes the stores above.
-        signals.given_back.fetch_add(1);
+        self.held
+            .store_release(if revoke { RELEASED_REVOKED } else { RELEASED });
+        // SYNC given-back: pairs with `Signals::released`, and publishes the stores above.
+        signals.released.fetch_add(1);
     }
 
     /// Returns the details of the release, if the owner has released the handle.
-    pub(super) fn given_back(&self) -> Option<GivenBack> {
+    pub(super) fn released(&self) -> Option<Removal> {
         match self.held.load_acquire() {
-            HELD | LET_GO => None,
-            how => Some(GivenBack {
+            HELD | RELEASING => None,
+            how => Some(Removal {
                 removal_id: self.removal_id.load_relaxed(),
-                revoke: how == GIVEN_BACK_REVOKED,
+                revoke: how == RELEASED_REVOKED,
             }),
         }
     }
@@ -92,7 +89,7 @@ impl Lifeline {
 /// The state shared between all handles of a client and its conductor.
 #[derive(Clone, Debug)]
 pub(super) struct Signals {
-    given_back: Word64,
+    released: Word64,
     outstanding: Word64,
     phase: Word32,
 }
@@ -100,16 +97,16 @@ pub(super) struct Signals {
 impl Signals {
     pub(super) fn new() -> Self {
         Self {
-            given_back: Word64::alone(0),
+            released: Word64::alone(0),
             outstanding: Word64::alone(0),
             phase: Word32::alone(0),
         }
     }
 
     /// Returns the number of handles released so far.
-    pub(super) fn given_back(&self) -> i64 {
-        // SYNC given-back: pairs with `Lifeline::give_back`.
-        self.given_back.load_acquire()
+    pub(super) fn released(&self) -> i64 {
+        // SYNC given-back: pairs with `HandleState::release`.
+        self.released.load_acquire()
     }
 
     /// Returns the number of commands that await the driver's response.
@@ -156,9 +153,9 @@ impl Signals {
 
 /// A guard that counts one command as awaiting the driver's response until it is dropped.
 #[derive(Debug)]
-pub(super) struct Outstanding(Word64);
+pub(super) struct OutstandingGuard(Word64);
 
-impl Outstanding {
+impl OutstandingGuard {
     /// Increments the count of outstanding commands and returns the guard.
     pub(super) fn begin(signals: &Signals) -> Self {
         signals.outstanding.fetch_add(1);
@@ -171,7 +168,7 @@ impl Outstanding {
     }
 }
 
-impl Drop for Outstanding {
+impl Drop for OutstandingGuard {
     fn drop(&mut self) {
         self.0.fetch_add(-1);
     }
@@ -183,19 +180,19 @@ mod tests {
 
     #[test]
     fn a_handle_is_given_back_once() {
-        let (signals, lifeline) = (Signals::new(), Lifeline::new());
-        assert_eq!(lifeline.given_back(), None);
-        lifeline.give_back(&signals, true, || 5);
-        lifeline.give_back(&signals, false, || panic!("it has an id"));
+        let (signals, lifeline) = (Signals::new(), HandleState::new());
+        assert_eq!(lifeline.released(), None);
+        lifeline.release(&signals, true, || 5);
+        lifeline.release(&signals, false, || panic!("it has an id"));
         assert!(lifeline.is_closed());
-        let given_back = GivenBack {
+        let released = Removal {
             removal_id: 5,
             revoke: true,
         };
-        assert_eq!(lifeline.given_back(), Some(given_back));
-        assert_eq!(signals.given_back(), 1);
+        assert_eq!(lifeline.released(), Some(released));
+        assert_eq!(signals.released(), 1);
         assert_eq!(signals.outstanding(), 1);
-        drop(Outstanding::adopt(&signals));
+        drop(OutstandingGuard::adopt(&signals));
         assert_eq!(signals.outstanding(), 0);
     }
 }

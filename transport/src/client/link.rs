@@ -10,12 +10,12 @@ use crossbeam_channel::{Receiver, Sender, TrySendError, bounded};
 use taranis_runtime::{mem::counters::CountersReader, wakers::RemoteWaker};
 
 use super::{
-    alarm::Alarm,
+    alarm::ConductorWaker,
     counter::{Counter, CounterListener},
     error::ClientError,
     exclusive::ExclusivePublication,
     image::ImageHandlers,
-    lifeline::{Lifeline, Outstanding, Signals},
+    lifeline::{HandleState, OutstandingGuard, Signals},
     pending::{Pending, Reply},
     publication::Publication,
     subscription::Subscription,
@@ -37,7 +37,7 @@ pub(super) struct Link {
     /// Wakes a Taranis driver in another process.
     pub(super) remote_waker: Option<Arc<RemoteWaker>>,
     /// Wakes the conductor. It is set only if the conductor sleeps on a dedicated thread.
-    pub(super) alarm: OnceLock<Arc<Alarm>>,
+    pub(super) alarm: OnceLock<Arc<ConductorWaker>>,
     requests: Sender<Request>,
 }
 
@@ -64,7 +64,7 @@ impl Link {
     /// Submits a request that has a response, with a new correlation id from the driver's counter.
     pub(super) fn ask<T>(
         &self,
-        ask: impl FnOnce(Reply<T>) -> Ask,
+        ask: impl FnOnce(Reply<T>) -> Operation,
     ) -> Result<Pending<T>, ClientError> {
         let correlation_id = self.cnc.next_correlation_id();
         let (reply, pending) = Pending::new(correlation_id, self.alarm.get());
@@ -73,13 +73,13 @@ impl Link {
     }
 
     /// Submits a request that the conductor handles itself, without a response.
-    pub(super) fn tell(&self, ask: Ask) -> Result<(), ClientError> {
+    pub(super) fn notify(&self, ask: Operation) -> Result<(), ClientError> {
         self.send(NULL_ID, ask)
     }
 
     /// Releases a handle. The conductor removes its resource after all earlier requests.
-    pub(super) fn give_back(&self, lifeline: &Lifeline, revoke: bool) {
-        lifeline.give_back(&self.signals, revoke, || self.cnc.next_correlation_id());
+    pub(super) fn release(&self, lifeline: &HandleState, revoke: bool) {
+        lifeline.release(&self.signals, revoke, || self.cnc.next_correlation_id());
     }
 
     /// Wakes the conductor if it sleeps on a dedicated thread.
@@ -89,11 +89,11 @@ impl Link {
         }
     }
 
-    fn send(&self, correlation_id: i64, ask: Ask) -> Result<(), ClientError> {
+    fn send(&self, correlation_id: i64, ask: Operation) -> Result<(), ClientError> {
         if self.signals.is_closed() {
             return Err(ClientError::Closed);
         }
-        let outstanding = Outstanding::begin(&self.signals);
+        let outstanding = OutstandingGuard::begin(&self.signals);
         let request = Request {
             correlation_id,
             ask,
@@ -126,8 +126,8 @@ impl fmt::Debug for Link {
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) correlation_id: i64,
-    pub(super) ask: Ask,
-    pub(super) _outstanding: Outstanding,
+    pub(super) ask: Operation,
+    pub(super) _outstanding: OutstandingGuard,
 }
 
 /// A channel and a stream id.
@@ -138,7 +138,7 @@ pub(super) struct Stream {
 }
 
 /// The operation that a request asks for, with its arguments and its reply channel.
-pub(super) enum Ask {
+pub(super) enum Operation {
     AddPublication {
         stream: Stream,
         reply: Reply<Publication>,
@@ -213,7 +213,7 @@ pub(super) enum DestinationChange {
     RemoveFromSubscription(String),
 }
 
-impl Ask {
+impl Operation {
     /// Returns the driver command for this operation, or `None` if the conductor handles it
     /// locally.
     pub(super) fn command(&self) -> Option<CommandBody<'_>> {
@@ -303,7 +303,7 @@ impl Ask {
     }
 }
 
-impl fmt::Debug for Ask {
+impl fmt::Debug for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.command() {
             Some(command) => command.fmt(f),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 
-use super::{alarm::Alarm, conductor, error::ClientError};
+use super::{alarm::ConductorWaker, conductor, error::ClientError};
 
 /// A request that awaits the driver's response. Poll it once per duty cycle until it completes.
 ///
@@ -20,11 +20,14 @@ pub struct Pending<T> {
     registration_id: i64,
     answer: Receiver<Result<T, ClientError>>,
     /// A weak reference, so that an abandoned `Pending` does not keep the CnC file mapped.
-    alarm: Weak<Alarm>,
+    alarm: Weak<ConductorWaker>,
 }
 
 impl<T> Pending<T> {
-    pub(super) fn new(registration_id: i64, alarm: Option<&Arc<Alarm>>) -> (Reply<T>, Self) {
+    pub(super) fn new(
+        registration_id: i64,
+        alarm: Option<&Arc<ConductorWaker>>,
+    ) -> (Reply<T>, Self) {
         let (reply, answer) = bounded(1);
         (
             Reply(reply),
@@ -51,7 +54,7 @@ impl<T> Pending<T> {
             Ok(answer) => answer.map(Some),
             Err(TryRecvError::Empty) => {
                 if let Some(alarm) = self.alarm.upgrade() {
-                    alarm.ring_for_events();
+                    alarm.wake_if_new_events();
                 }
                 Ok(None)
             }
@@ -70,7 +73,7 @@ impl<T> Pending<T> {
         mut self,
         mut crank: impl FnMut() -> Result<(), ClientError>,
     ) -> Result<T, ClientError> {
-        if conductor::is_in_turn() {
+        if conductor::is_in_duty_cycle() {
             return Err(ClientError::Reentrant);
         }
         loop {

@@ -33,7 +33,7 @@ impl Publication {
     #[inline]
     pub fn offer(&self, message: &[u8]) -> Result<i64, Refused> {
         let offered = self.appender.offer(message, self.facts.open_limit()?);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -49,7 +49,7 @@ impl Publication {
     ) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_with(message, limit, supplier);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -61,7 +61,7 @@ impl Publication {
     pub fn offer_parts(&self, parts: &[&[u8]]) -> Result<i64, Refused> {
         let limit = self.facts.open_limit()?;
         let offered = self.appender.offer_parts(parts, limit, None);
-        self.facts.tell();
+        self.facts.wake_consumers();
         offered
     }
 
@@ -73,7 +73,7 @@ impl Publication {
     #[inline]
     pub fn try_claim(&self, length: usize) -> Result<Claim<'_>, Refused> {
         let claim = self.appender.try_claim(length, self.facts.open_limit()?)?;
-        Ok(claim.telling(self.facts.news()))
+        Ok(claim.with_append_waker(self.facts.append_waker()))
     }
 
     /// Returns the position after everything that any publisher has appended or claimed, or `None`
@@ -107,7 +107,7 @@ impl Publication {
 
     /// Closes the publication for all clones.
     pub fn close(&self) {
-        self.facts.give_back(false);
+        self.facts.release(false);
     }
 }
 

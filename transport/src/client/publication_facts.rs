@@ -10,11 +10,11 @@ use taranis_runtime::{mem::Word64, wakers::RemoteWaker};
 
 use super::{
     error::ClientError,
-    lifeline::Lifeline,
+    lifeline::HandleState,
     link::{Link, Stream},
     status::{self, ChannelStatus},
 };
-use crate::log::{LogBuffer, Refused, Shape, Status, news::News};
+use crate::log::{LogBuffer, Refused, Shape, Status, append_waker::AppendWaker};
 
 /// The prefix of IPC channels, which is also the source identity of IPC images.
 pub(super) const IPC: &str = "aeron:ipc";
@@ -27,7 +27,7 @@ pub struct PublicationFacts {
     shape: Shape,
     status: Status,
     limit: Word64,
-    lifeline: Lifeline,
+    lifeline: HandleState,
     link: Arc<Link>,
     /// Wakes the driver to send appended data or, for IPC, the readers that share the driver's
     /// threads.
@@ -53,7 +53,7 @@ impl PublicationFacts {
         log: &LogBuffer,
         limit: Word64,
         ids: PublicationIds,
-        lifeline: Lifeline,
+        lifeline: HandleState,
         link: Arc<Link>,
     ) -> Self {
         let is_ipc = ids.stream.channel.starts_with(IPC);
@@ -172,36 +172,38 @@ impl PublicationFacts {
 
     /// Returns the wake-up to send after an append, if the driver has a remote waker.
     #[inline]
-    pub(super) fn news(&self) -> Option<News<'_>> {
-        self.remote_waker.as_deref().map(|remote_waker| News {
-            remote_waker,
-            is_ipc: self.is_ipc,
-        })
+    pub(super) fn append_waker(&self) -> Option<AppendWaker<'_>> {
+        self.remote_waker
+            .as_deref()
+            .map(|remote_waker| AppendWaker {
+                remote_waker,
+                is_ipc: self.is_ipc,
+            })
     }
 
     /// Wakes any parked consumer after an offer. This also applies to a failed offer, because the
     /// publisher may be waiting for the parked thread.
     #[inline]
-    pub(super) fn tell(&self) {
+    pub(super) fn wake_consumers(&self) {
         // `RemoteWaker::wake` explains why a compiler fence is sufficient.
         compiler_fence(Ordering::SeqCst);
         if self.sleepers.load_relaxed() != 0 {
-            self.tell_somebody();
+            self.wake_parked();
         }
     }
 
     /// Sends the wake-up. It is kept out of line, so that offers stay short when no thread is
     /// parked.
     #[cold]
-    fn tell_somebody(&self) {
-        if let Some(news) = self.news() {
-            news.tell();
+    fn wake_parked(&self) {
+        if let Some(append_waker) = self.append_waker() {
+            append_waker.wake_consumers();
         }
     }
 
     /// Closes the publication. Only the first call has an effect.
-    pub(super) fn give_back(&self, revoke: bool) {
-        self.link.give_back(&self.lifeline, revoke);
+    pub(super) fn release(&self, revoke: bool) {
+        self.link.release(&self.lifeline, revoke);
     }
 
     pub(super) fn is_ipc(&self) -> bool {
@@ -223,6 +225,6 @@ impl PublicationFacts {
 
 impl Drop for PublicationFacts {
     fn drop(&mut self) {
-        self.give_back(false);
+        self.release(false);
     }
 }

@@ -22,10 +22,10 @@ use super::{
 /// Dropping the last clone closes the client and all its publications, subscriptions and counters.
 #[derive(Clone, Debug)]
 #[must_use = "the client closes when its last clone is dropped"]
-pub struct SharedClient(Arc<Conducted>);
+pub struct SharedClient(Arc<ClientThread>);
 
 #[derive(Debug)]
-struct Conducted {
+struct ClientThread {
     aeron: Aeron,
     runners: Runners,
 }
@@ -85,7 +85,7 @@ impl SharedClient {
         );
         let mut runners = Runners::new(halt);
         runners.start(plan, invoker).map_err(ClientError::Thread)?;
-        Ok(Self(Arc::new(Conducted { aeron, runners })))
+        Ok(Self(Arc::new(ClientThread { aeron, runners })))
     }
 
     /// Returns the non-blocking handle.
@@ -156,7 +156,7 @@ impl SharedClient {
     }
 }
 
-impl Drop for Conducted {
+impl Drop for ClientThread {
     fn drop(&mut self) {
         self.aeron.close();
         // The conductor finishes once the client is closed, which ends its thread.

@@ -8,7 +8,7 @@ use taranis_runtime::mem::Word64;
 use super::{
     error::ClientError,
     image::{Image, ImageInfo},
-    lifeline::Lifeline,
+    lifeline::HandleState,
     link::{Link, Stream},
     status::{self, ChannelStatus},
 };
@@ -36,7 +36,7 @@ pub struct Subscription {
     pub(super) link: Arc<Link>,
     pub(super) registration_id: i64,
     pub(super) stream: Stream,
-    pub(super) lifeline: Lifeline,
+    pub(super) lifeline: HandleState,
     channel_status_id: i32,
     arrivals: Receiver<Image>,
     changes: Word64,
@@ -59,7 +59,7 @@ pub enum ImageChange {
 #[derive(Debug, Default)]
 struct Tracker {
     known: Vec<ImageInfo>,
-    untold: VecDeque<ImageChange>,
+    unreported: VecDeque<ImageChange>,
 }
 
 /// The subscription's end of the queue through which the conductor delivers images.
@@ -78,7 +78,7 @@ impl Subscription {
         registration_id: i64,
         stream: Stream,
         channel_status_id: i32,
-        lifeline: Lifeline,
+        lifeline: HandleState,
         feed: ImageFeed,
     ) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Subscription {
     /// of fragments read.
     #[inline]
     pub fn poll(&mut self, fragment_limit: usize, mut handler: impl FnMut(Fragment<'_>)) -> usize {
-        self.in_turn(fragment_limit, |image, limit| {
+        self.poll_round_robin(fragment_limit, |image, limit| {
             image.poll(limit, &mut handler)
         })
     }
@@ -114,7 +114,7 @@ impl Subscription {
         fragment_limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        self.in_turn(fragment_limit, |image, limit| {
+        self.poll_round_robin(fragment_limit, |image, limit| {
             image.controlled_poll(limit, &mut handler)
         })
     }
@@ -127,7 +127,7 @@ impl Subscription {
         fragment_limit: usize,
         mut handler: impl FnMut(Fragment<'_>),
     ) -> usize {
-        self.in_turn(fragment_limit, |image, limit| {
+        self.poll_round_robin(fragment_limit, |image, limit| {
             image.poll_fragments(limit, &mut handler)
         })
     }
@@ -140,7 +140,7 @@ impl Subscription {
         fragment_limit: usize,
         mut handler: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        self.in_turn(fragment_limit, |image, limit| {
+        self.poll_round_robin(fragment_limit, |image, limit| {
             image.controlled_poll_fragments(limit, &mut handler)
         })
     }
@@ -207,7 +207,7 @@ impl Subscription {
     /// may be omitted.
     pub fn next_image_change(&mut self) -> Option<ImageChange> {
         self.refresh();
-        self.tracker.as_mut()?.untold.pop_front()
+        self.tracker.as_mut()?.unreported.pop_front()
     }
 
     /// Returns whether the subscription has an open image.
@@ -282,7 +282,7 @@ impl Subscription {
 
     /// Closes the subscription, as dropping it does. Later polls return nothing.
     pub fn close(&mut self) {
-        self.link.give_back(&self.lifeline, false);
+        self.link.release(&self.lifeline, false);
         self.images.clear();
     }
 
@@ -295,7 +295,11 @@ impl Subscription {
     }
 
     #[inline]
-    fn in_turn(&mut self, limit: usize, mut poll: impl FnMut(&mut Image, usize) -> usize) -> usize {
+    fn poll_round_robin(
+        &mut self,
+        limit: usize,
+        mut poll: impl FnMut(&mut Image, usize) -> usize,
+    ) -> usize {
         self.refresh();
         let first = if self.first < self.images.len() {
             self.first
@@ -348,16 +352,17 @@ impl Subscription {
 impl Tracker {
     fn add(&mut self, image: &ImageInfo) {
         self.known.push(image.clone());
-        self.untold.push_back(ImageChange::Available(image.clone()));
+        self.unreported
+            .push_back(ImageChange::Available(image.clone()));
     }
 
     fn remove_closed(&mut self, mut is_closed: impl FnMut(&ImageInfo) -> bool) {
-        let untold = &mut self.untold;
+        let unreported = &mut self.unreported;
         self.known.retain(|image| {
             // Read the flag only once, because the image may close between two reads.
             let is_closed = is_closed(image);
             if is_closed {
-                untold.push_back(ImageChange::Unavailable(image.clone()));
+                unreported.push_back(ImageChange::Unavailable(image.clone()));
             }
             !is_closed
         });
@@ -366,7 +371,7 @@ impl Tracker {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.link.give_back(&self.lifeline, false);
+        self.link.release(&self.lifeline, false);
     }
 }
 
@@ -429,7 +434,7 @@ mod tests {
         while !tracker.known.is_empty() {
             tracker.remove_closed(|_| answers.next().expect("two looks suffice"));
         }
-        let last = tracker.untold.pop_back();
+        let last = tracker.unreported.pop_back();
         assert!(
             matches!(last, Some(ImageChange::Unavailable(_))),
             "{last:?}"

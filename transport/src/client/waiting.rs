@@ -14,12 +14,12 @@ use super::{Client, ExclusivePublication, Publication, Refused};
 /// for awaiting responses.
 #[derive(Debug)]
 pub struct HeldClient<'c> {
-    client: Held<'c>,
+    client: ClientRef<'c>,
     idle: IdleStrategy,
 }
 
 #[derive(Debug)]
-enum Held<'c> {
+enum ClientRef<'c> {
     Borrowed(&'c mut Client),
     Owned(Client),
 }
@@ -28,7 +28,7 @@ impl<'c> HeldClient<'c> {
     /// Wraps a borrowed client.
     pub fn borrowed(client: &'c mut Client, idle: IdleStrategy) -> Self {
         Self {
-            client: Held::Borrowed(client),
+            client: ClientRef::Borrowed(client),
             idle,
         }
     }
@@ -36,7 +36,7 @@ impl<'c> HeldClient<'c> {
     /// Wraps an owned client, which is dropped with the wrapper.
     pub fn owned(client: Client, idle: IdleStrategy) -> Self {
         Self {
-            client: Held::Owned(client),
+            client: ClientRef::Owned(client),
             idle,
         }
     }
@@ -59,8 +59,8 @@ impl Deref for HeldClient<'_> {
 
     fn deref(&self) -> &Client {
         match &self.client {
-            Held::Borrowed(client) => client,
-            Held::Owned(client) => client,
+            ClientRef::Borrowed(client) => client,
+            ClientRef::Owned(client) => client,
         }
     }
 }
@@ -68,8 +68,8 @@ impl Deref for HeldClient<'_> {
 impl DerefMut for HeldClient<'_> {
     fn deref_mut(&mut self) -> &mut Client {
         match &mut self.client {
-            Held::Borrowed(client) => client,
-            Held::Owned(client) => client,
+            ClientRef::Borrowed(client) => client,
+            ClientRef::Owned(client) => client,
         }
     }
 }

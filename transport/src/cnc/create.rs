@@ -51,10 +51,14 @@ impl NewCnc {
     ) -> io::Result<Self> {
         lengths.check().map_err(invalid)?;
         let region = names.create(path, lengths.file_len(), Pages::Populated)?;
-        Self::lay_out(&region, lengths, identity)
+        Self::write_header(&region, lengths, identity)
     }
 
-    fn lay_out(region: &Region, lengths: Lengths, identity: DriverIdentity) -> io::Result<Self> {
+    fn write_header(
+        region: &Region,
+        lengths: Lengths,
+        identity: DriverIdentity,
+    ) -> io::Result<Self> {
         let (sections, correlation, heartbeat) = Cnc::cut(region, lengths).map_err(invalid)?;
         for (offset, value) in [
             (layout::TO_DRIVER_LENGTH_OFFSET, lengths.to_driver),

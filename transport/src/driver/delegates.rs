@@ -278,7 +278,7 @@ pub(crate) enum ToReceiver {
         endpoint: ReceiveEndpointId,
         stream_id: i32,
         session_id: i32,
-        what: Forgotten,
+        what: SessionStateKind,
     },
     /// Makes the receiver drop an image's packets and send ERR frames to its sources (03 §4.10).
     RejectImage {
@@ -289,7 +289,7 @@ pub(crate) enum ToReceiver {
 
 /// The session state that [`ToReceiver::Forget`] clears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Forgotten {
+pub(crate) enum SessionStateKind {
     InitInProgress,
     CoolDown,
 }

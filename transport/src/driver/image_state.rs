@@ -21,40 +21,40 @@ use taranis_runtime::mem::{
     seqlock::{SeqReader, SeqWriter, seqlock},
 };
 
-const PROMISE: usize = 0;
+const WINDOW_UPDATE: usize = 0;
 const GAP: usize = 32;
 const LAST_PACKET: usize = 64;
 const END_OF_STREAM: usize = 72;
 const HIGH_WATER_MARK: usize = 80;
 const COMPLETE: usize = 88;
 const ROUND_TRIP: usize = 96;
-const SAY_END: usize = 128;
+const SIGNAL_EOS: usize = 128;
 const BYTES: usize = 192;
 
 /// The conductor's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ConductorImageState {
-    promise: SeqWriter<2>,
+    window_update: SeqWriter<2>,
     gap: SeqWriter<2>,
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
     complete: Word64,
     round_trip: Word64,
-    say_end: Word64,
+    signal_eos: Word64,
 }
 
 /// The receiver's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ReceiverImageState {
-    promise: SeqReader<2>,
+    window_update: SeqReader<2>,
     gap: SeqReader<2>,
     last_packet: Word64,
     end_of_stream: Word64,
     high_water_mark: Word64,
     complete: Word64,
     round_trip: Word64,
-    say_end: Word64,
+    signal_eos: Word64,
 }
 
 /// A range of a term that has not been received.
@@ -68,7 +68,7 @@ pub(crate) struct Gap {
 /// The position and receiver window to advertise in status messages. The log buffer can accept data
 /// up to `position + window`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Promise {
+pub(crate) struct WindowUpdate {
     pub(crate) position: i64,
     pub(crate) window: i32,
 }
@@ -80,30 +80,30 @@ pub(crate) fn image_state(
     now_ns: i64,
 ) -> Result<(ConductorImageState, ReceiverImageState), OutOfRegion> {
     let region = Region::heap(BYTES);
-    let (promise_writer, promise) = seqlock(&region, PROMISE)?;
+    let (promise_writer, window_update) = seqlock(&region, WINDOW_UPDATE)?;
     let (gap_writer, gap) = seqlock(&region, GAP)?;
     let conductor = ConductorImageState {
-        promise: promise_writer,
+        window_update: promise_writer,
         gap: gap_writer,
         last_packet: region.word64(LAST_PACKET)?,
         end_of_stream: region.word64(END_OF_STREAM)?,
         high_water_mark: region.word64(HIGH_WATER_MARK)?,
         complete: region.word64(COMPLETE)?,
         round_trip: region.word64(ROUND_TRIP)?,
-        say_end: region.word64(SAY_END)?,
+        signal_eos: region.word64(SIGNAL_EOS)?,
     };
     conductor.last_packet.store_release(now_ns);
     conductor.high_water_mark.store_release(join);
     conductor.complete.store_release(join);
     let receiver = ReceiverImageState {
-        promise,
+        window_update,
         gap,
         last_packet: conductor.last_packet.clone(),
         end_of_stream: conductor.end_of_stream.clone(),
         high_water_mark: conductor.high_water_mark.clone(),
         complete: conductor.complete.clone(),
         round_trip: conductor.round_trip.clone(),
-        say_end: conductor.say_end.clone(),
+        signal_eos: conductor.signal_eos.clone(),
     };
     Ok((conductor, receiver))
 }
@@ -111,9 +111,9 @@ pub(crate) fn image_state(
 impl ConductorImageState {
     /// Publishes the position and window to advertise. Call this only after any cleaning of that
     /// space.
-    pub(crate) fn promise(&mut self, promise: Promise) {
-        self.promise
-            .publish([promise.position, promise.window.into()]);
+    pub(crate) fn window_update(&mut self, window_update: WindowUpdate) {
+        self.window_update
+            .publish([window_update.position, window_update.window.into()]);
     }
 
     /// Reports a gap, which the receiver NAKs or, on an unreliable stream, fills with padding.
@@ -150,21 +150,21 @@ impl ConductorImageState {
 
     /// Makes all further status messages carry the end-of-stream flag, which means that this
     /// receiver has all data or is leaving.
-    pub(crate) fn say_end(&self) {
-        self.say_end.store_release(1);
+    pub(crate) fn signal_eos(&self) {
+        self.signal_eos.store_release(1);
     }
 }
 
 impl ReceiverImageState {
     /// Returns the position and window to advertise, if they were published since the last call.
-    pub(crate) fn take_promise(&mut self) -> Option<Promise> {
-        self.promise.take().map(promise_of)
+    pub(crate) fn take_window_update(&mut self) -> Option<WindowUpdate> {
+        self.window_update.take().map(window_update_of)
     }
 
     /// Returns the latest position and window to advertise, or `None` during an update or before
     /// the first one.
-    pub(crate) fn promise(&self) -> Option<Promise> {
-        self.promise.get().map(promise_of)
+    pub(crate) fn window_update(&self) -> Option<WindowUpdate> {
+        self.window_update.get().map(window_update_of)
     }
 
     /// Returns the reported gap, if one was published since the last call.
@@ -210,14 +210,14 @@ impl ReceiverImageState {
     }
 
     /// Returns whether status messages must carry the end-of-stream flag.
-    pub(crate) fn says_end(&self) -> bool {
-        self.say_end.load_acquire() != 0
+    pub(crate) fn signals_eos(&self) -> bool {
+        self.signal_eos.load_acquire() != 0
     }
 }
 
-fn promise_of([position, window]: [i64; 2]) -> Promise {
+fn window_update_of([position, window]: [i64; 2]) -> WindowUpdate {
     // The window was a 32-bit value when it was packed.
-    Promise {
+    WindowUpdate {
         position,
         window: window as i32,
     }

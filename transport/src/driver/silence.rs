@@ -5,12 +5,12 @@ use crate::frame::limits::DESTINATION_TIMEOUT_NS;
 
 /// A timer for a periodic task, such as the check for silent peers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rounds {
+pub(crate) struct IntervalTimer {
     interval_ns: i64,
     next_ns: i64,
 }
 
-impl Rounds {
+impl IntervalTimer {
     /// Creates a timer that is due once per interval, or never if the interval is 0.
     pub(crate) fn every(interval_ns: i64) -> Self {
         Self {
@@ -34,9 +34,9 @@ impl Rounds {
     }
 }
 
-/// Returns whether a peer that was last active at `heard_ns` counts as silent.
-pub(crate) fn is_silent(heard_ns: i64, now_ns: i64) -> bool {
-    now_ns > heard_ns.saturating_add(DESTINATION_TIMEOUT_NS)
+/// Returns whether a peer that was last active at `last_activity_ns` counts as silent.
+pub(crate) fn is_silent(last_activity_ns: i64, now_ns: i64) -> bool {
+    now_ns > last_activity_ns.saturating_add(DESTINATION_TIMEOUT_NS)
 }
 
 #[cfg(test)]
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn rounds_are_an_interval_apart_and_an_interval_of_nothing_means_none() {
-        let (mut some, mut none) = (Rounds::every(10), Rounds::every(0));
+        let (mut some, mut none) = (IntervalTimer::every(10), IntervalTimer::every(0));
         let due = [0, 9, 10, 11, 25, 34, 35].map(|now_ns| some.is_due(now_ns));
         assert_eq!(due, [true, false, true, false, true, false, true]);
         assert!(!none.is_due(i64::MAX));

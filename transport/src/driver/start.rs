@@ -22,8 +22,8 @@ use taranis_runtime::{
 
 use super::{
     conductor::{
-        DriverConductor, Ends, TerminationValidator,
-        core::Core,
+        ConductorParts, DriverConductor, TerminationValidator,
+        core::ConductorTables,
         counters::DriverCounters,
         gossip::Gossip,
         look_ups::LookUps,
@@ -37,7 +37,7 @@ use super::{
     network_counters::{ReceiverSystem, SenderSystem, receiver_stall, sender_stall},
     receiver::Receiver,
     sender::Sender,
-    silence::Rounds,
+    silence::IntervalTimer,
     stall::StallTracker,
     tap::Tap,
 };
@@ -161,7 +161,7 @@ impl MediaDriver {
             settings.conductor_cycle_threshold.0.0,
         );
         cnc.ready(now.epoch_ms());
-        let core = Core {
+        let core = ConductorTables {
             sender_ports: Ports::new(settings.sender_wildcard_port_range),
             receiver_ports: Ports::new(settings.receiver_wildcard_port_range),
             loss_report,
@@ -174,7 +174,7 @@ impl MediaDriver {
             clients: IdMap::new(),
             ipc: IdMap::new(),
             network: IdMap::new(),
-            promised: IdMap::new(),
+            pending_publications: IdMap::new(),
             images: IdMap::new(),
             subscriptions: Vec::new(),
             send_endpoints: IdMap::new(),
@@ -188,12 +188,12 @@ impl MediaDriver {
             next_receiver_id: rng.i64(1..),
             to_sender: sender_near.outbox,
             to_receiver: receiver_near.outbox,
-            loose_blocking_ops: std::collections::VecDeque::new(),
+            unawaited_blocking_ops: std::collections::VecDeque::new(),
             is_storage_low: false,
-            wants_end: false,
+            is_termination_requested: false,
             rng,
         };
-        let ends = Ends {
+        let ends = ConductorParts {
             event_log,
             commands,
             from_sender: sender_near.inbox,
@@ -240,7 +240,7 @@ fn create_network(
     sender_queues: Queues<ToSender, FromSender>,
     receiver_queues: Queues<ToReceiver, FromReceiver>,
 ) -> Result<(Sender, Receiver), StartError> {
-    let rounds = Rounds::every(settings.reresolution_check_interval.0);
+    let rounds = IntervalTimer::every(settings.reresolution_check_interval.0);
     let mut receiver = Receiver::new(
         receiver_queues,
         ReceiverSystem::of(counters),

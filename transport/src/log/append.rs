@@ -30,7 +30,7 @@ pub(super) struct Producer {
 
 /// The space claimed for one message: `length` bytes of whole frames within one term.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct Reservation {
     pub(super) partition: Partition,
     pub(super) term_id: i32,
     pub(super) offset: i32,
@@ -132,7 +132,7 @@ impl Producer {
     /// # Safety
     /// The caller must have exclusive access to `room`.
     #[inline]
-    pub(super) unsafe fn claim(&self, room: Room, length: usize) -> Claim<'_> {
+    pub(super) unsafe fn claim(&self, room: Reservation, length: usize) -> Claim<'_> {
         let term = self.terms.term(room.partition);
         let frame_length = HEADER_LENGTH + length as i32;
         let words = HeaderWords::new(TYPE_DATA, room.offset, room.term_id, self.source);
@@ -148,7 +148,7 @@ impl Producer {
     /// The caller must have exclusive access to `room`, which must be sized for this message's
     /// frame.
     #[inline]
-    pub(super) unsafe fn write_one(&self, room: Room, message: &[u8]) -> i64 {
+    pub(super) unsafe fn write_one(&self, room: Reservation, message: &[u8]) -> i64 {
         // SAFETY: the caller meets the same requirements, and the one part is the whole message.
         unsafe { self.write_parts(room, &[message], message.len()) }
     }
@@ -158,7 +158,12 @@ impl Producer {
     /// # Safety
     /// As [`Producer::write_one`], and the lengths of the parts must add up to `length`.
     #[inline(always)]
-    pub(super) unsafe fn write_parts(&self, room: Room, parts: &[&[u8]], length: usize) -> i64 {
+    pub(super) unsafe fn write_parts(
+        &self,
+        room: Reservation,
+        parts: &[&[u8]],
+        length: usize,
+    ) -> i64 {
         let term = self.terms.term(room.partition);
         let frame_length = HEADER_LENGTH + length as i32;
         let words = HeaderWords::new(TYPE_DATA, room.offset, room.term_id, self.source);
@@ -182,13 +187,13 @@ impl Producer {
     #[inline]
     pub(super) unsafe fn write(
         &self,
-        room: Room,
+        room: Reservation,
         parts: &[&[u8]],
         length: usize,
         mut supplier: Option<ReservedValueSupplier<'_>>,
     ) -> i64 {
         let mut message = Gather::new(parts);
-        let mut rest = Rest::new(self, room);
+        let mut rest = UnwrittenGuard::new(self, room);
         let mut left = length;
         let mut flags = FLAG_BEGIN;
         loop {
@@ -215,7 +220,7 @@ impl Producer {
     #[inline]
     unsafe fn write_frame(
         &self,
-        at: &Rest<'_>,
+        at: &UnwrittenGuard<'_>,
         flags: u8,
         length: usize,
         message: &mut Gather<'_>,
@@ -247,16 +252,16 @@ impl Producer {
 
 /// The unwritten remainder of a claim. If a reserved value supplier panics, dropping this pads the
 /// remainder so that readers can skip it.
-struct Rest<'a> {
+struct UnwrittenGuard<'a> {
     producer: &'a Producer,
     term: Term<'a>,
-    room: Room,
+    room: Reservation,
     offset: i32,
 }
 
-impl<'a> Rest<'a> {
+impl<'a> UnwrittenGuard<'a> {
     #[inline]
-    fn new(producer: &'a Producer, room: Room) -> Self {
+    fn new(producer: &'a Producer, room: Reservation) -> Self {
         Self {
             producer,
             term: producer.terms.term(room.partition),
@@ -266,7 +271,7 @@ impl<'a> Rest<'a> {
     }
 }
 
-impl Drop for Rest<'_> {
+impl Drop for UnwrittenGuard<'_> {
     #[inline]
     fn drop(&mut self) {
         let left = self.room.offset + self.room.length - self.offset;

@@ -136,11 +136,11 @@ impl Assembler {
 #[derive(Debug, Default)]
 struct Builder {
     payload: Vec<u8>,
-    begun: Option<Begun>,
+    partial: Option<PartialMessage>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Begun {
+struct PartialMessage {
     first: Header,
     /// The position at which the next fragment must start.
     next_position: i64,
@@ -150,7 +150,7 @@ impl Builder {
     fn with_capacity(capacity: usize) -> Self {
         Self {
             payload: Vec::with_capacity(capacity.min(CAPACITY_MAX)),
-            begun: None,
+            partial: None,
         }
     }
 
@@ -163,7 +163,7 @@ impl Builder {
         if header.is_begin() {
             self.reset();
             if self.append(fragment.payload) {
-                self.begun = Some(Begun {
+                self.partial = Some(PartialMessage {
                     first: header,
                     next_position: header.position,
                 });
@@ -171,10 +171,10 @@ impl Builder {
             return Action::Continue;
         }
         let begins_at = header.position - i64::from(aligned(header.frame_length));
-        let follows = |begun: &Begun| {
-            begun.next_position == begins_at && begun.first.term_id == header.term_id
+        let follows = |partial: &PartialMessage| {
+            partial.next_position == begins_at && partial.first.term_id == header.term_id
         };
-        let Some(begun) = self.begun.filter(follows) else {
+        let Some(partial) = self.partial.filter(follows) else {
             self.reset();
             return Action::Continue;
         };
@@ -184,14 +184,14 @@ impl Builder {
             return Action::Continue;
         }
         if !header.is_end() {
-            self.begun = Some(Begun {
+            self.partial = Some(PartialMessage {
                 next_position: header.position,
-                ..begun
+                ..partial
             });
             return Action::Continue;
         }
         let action = handler(Fragment {
-            header: self.whole_header(&begun.first, &header),
+            header: self.whole_header(&partial.first, &header),
             payload: &self.payload,
         });
         if action == Action::Abort {
@@ -214,7 +214,7 @@ impl Builder {
     /// Discards the partial message but keeps the buffer's allocation.
     fn reset(&mut self) {
         self.payload.clear();
-        self.begun = None;
+        self.partial = None;
     }
 
     /// Appends to the message. Returns `false` if allocation fails or the message would exceed the

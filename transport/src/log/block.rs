@@ -52,7 +52,7 @@ impl<'a> Block<'a> {
             if next > end {
                 break;
             }
-            offset = term.behind_equals(next, frame_length, end);
+            offset = term.skip_equal_frames(next, frame_length, end);
         }
         let (_, session_id) = halves(term.words(place.offset).offset_session);
         (offset > place.offset).then_some(Self {

@@ -12,7 +12,7 @@ use super::{
     gap::GapScanner,
     insert::Inserter,
     latch::Latch,
-    layout::{CONSTANTS, METADATA_LENGTH, WHO_CLEANS, log_length},
+    layout::{CLEANING_MODE, CONSTANTS, METADATA_LENGTH, log_length},
     metadata::{Constants, Kind, LogError},
     read::Reader,
     scan::Scanner,
@@ -160,7 +160,7 @@ impl LogBuffer {
             tails,
             &self.constants,
             self.status.clone(),
-            &self.metadata.word32(WHO_CLEANS)?,
+            &self.metadata.word32(CLEANING_MODE)?,
         )
     }
 
@@ -222,8 +222,8 @@ impl LogBuffer {
     pub fn take_cleaner(&mut self, position: i64) -> Result<Cleaner, LogError> {
         check_position(self.shape(), position)?;
         self.take("cleaner")?;
-        let who_cleans = self.metadata.word32(WHO_CLEANS)?;
-        Ok(Cleaner::new(self.terms.clone(), position, who_cleans))
+        let cleaning_mode = self.metadata.word32(CLEANING_MODE)?;
+        Ok(Cleaner::new(self.terms.clone(), position, cleaning_mode))
     }
 
     /// Returns the driver's handle for unblocking a claim that a dead publisher left unfinished.

@@ -33,7 +33,7 @@ const LONG_STRETCH: usize = 4096;
 
 /// When zeroed space will next be written, which decides whether it should stay in the cache.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Needed {
+pub(super) enum NextUse {
     /// Immediately, by the same thread.
     Next,
     /// After the log has rotated back to this term.
@@ -53,7 +53,7 @@ impl Terms {
             // SAFETY: the caller meets the requirements of `Term::zero`.
             unsafe {
                 self.term(place.partition)
-                    .zero(place.offset, length, Needed::Next)
+                    .zero(place.offset, length, NextUse::Next)
             };
             from += i64::from(length);
         }
@@ -98,7 +98,7 @@ impl<'a> Term<'a> {
     ///
     /// # Safety
     /// No slice of these bytes may be alive, and no other thread may write them.
-    pub(super) unsafe fn zero(self, offset: i32, length: i32, needed: Needed) {
+    pub(super) unsafe fn zero(self, offset: i32, length: i32, next_use: NextUse) {
         let offset = self.masked(offset);
         let length = length.clamp(0, self.length - offset) as usize & !(STRIPE - 1);
         if length == 0 {
@@ -106,7 +106,7 @@ impl<'a> Term<'a> {
         }
         // SAFETY: the caller has exclusive access, and `length` was clamped to the term. The store
         // of the first frame word publishes these bytes.
-        unsafe { self.clear_behind_word(offset, length, needed) };
+        unsafe { self.clear_behind_word(offset, length, next_use) };
         self.publish(offset, 0);
     }
 
@@ -137,18 +137,18 @@ impl<'a> Term<'a> {
     ///
     /// # Safety
     /// As [`Self::zero`], and the bytes must end within the term.
-    unsafe fn clear_behind_word(self, offset: i32, length: usize, needed: Needed) {
+    unsafe fn clear_behind_word(self, offset: i32, length: usize, next_use: NextUse) {
         if bulk::IS_WIDE {
             // SAFETY: the caller guarantees that no slice of these bytes is alive.
             let words = unsafe { &self.all_words(offset, length)[1..] };
-            match needed {
-                Needed::Next => bulk::clear_onward(words),
+            match next_use {
+                NextUse::Next => bulk::clear_onward(words),
                 // Bypass the caches, because these lines would be evicted before the log reuses
                 // them.
-                Needed::NextRound if self.length >= LONG_TERM && length >= LONG_STRETCH => {
+                NextUse::NextRound if self.length >= LONG_TERM && length >= LONG_STRETCH => {
                     bulk::clear_for_later(words);
                 }
-                Needed::NextRound => bulk::clear(words),
+                NextUse::NextRound => bulk::clear(words),
             }
             return;
         }

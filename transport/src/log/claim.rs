@@ -2,8 +2,8 @@
 //! fail (`Refused`) (02 §4.2, §4.7).
 
 use super::{
+    append_waker::AppendWaker,
     frame::{self, HEADER_LENGTH, TYPE_PAD},
-    news::News,
     term::Term,
 };
 
@@ -23,7 +23,7 @@ pub struct Claim<'a> {
     frame_length: i32,
     end_position: i64,
     /// The wake-up to send after the commit.
-    news: Option<News<'a>>,
+    append_waker: Option<AppendWaker<'a>>,
 }
 
 impl<'a> Claim<'a> {
@@ -43,14 +43,14 @@ impl<'a> Claim<'a> {
             offset,
             frame_length,
             end_position,
-            news: None,
+            append_waker: None,
         }
     }
 
     /// Sets the wake-up to send after the commit.
     #[inline]
-    pub(crate) fn telling(mut self, news: Option<News<'a>>) -> Self {
-        self.news = news;
+    pub(crate) fn with_append_waker(mut self, append_waker: Option<AppendWaker<'a>>) -> Self {
+        self.append_waker = append_waker;
         self
     }
 
@@ -129,11 +129,11 @@ impl<'a> Claim<'a> {
     /// Makes the frame visible to readers and returns the position after it.
     #[inline]
     pub fn commit(self) -> i64 {
-        let (position, news) = (self.end_position, self.news);
+        let (position, append_waker) = (self.end_position, self.append_waker);
         self.term.publish(self.offset, self.frame_length);
         std::mem::forget(self);
-        if let Some(news) = news {
-            news.tell();
+        if let Some(append_waker) = append_waker {
+            append_waker.wake_consumers();
         }
         position
     }

@@ -11,7 +11,7 @@ use std::hint::black_box;
 use taranis_runtime::mem::Word32;
 
 use super::{
-    bulk::Needed,
+    bulk::NextUse,
     frame::{FRAME_ALIGNMENT, HEADER_LENGTH},
     term::Terms,
 };
@@ -39,7 +39,7 @@ const STEP: i64 = 2048;
 pub struct Cleaner {
     terms: Terms,
     position: i64,
-    who_cleans: Word32,
+    cleaning_mode: Word32,
     offer: Offer,
 }
 
@@ -51,11 +51,11 @@ enum Offer {
 }
 
 impl Cleaner {
-    pub(super) fn new(terms: Terms, position: i64, who_cleans: Word32) -> Self {
+    pub(super) fn new(terms: Terms, position: i64, cleaning_mode: Word32) -> Self {
         Self {
             terms,
             position,
-            who_cleans,
+            cleaning_mode,
             offer: Offer::None,
         }
     }
@@ -63,7 +63,7 @@ impl Cleaner {
     /// Offers to delegate cleaning to the [`Appender`](super::Appender) of an exclusive
     /// publication. Call this before the log is announced.
     pub fn offer_to_publisher(&mut self) {
-        self.who_cleans.store_relaxed(OFFERED);
+        self.cleaning_mode.store_relaxed(OFFERED);
         self.offer = Offer::Made;
     }
 
@@ -71,7 +71,7 @@ impl Cleaner {
     /// the publisher limit need not wait for it.
     #[inline]
     pub fn is_relieved(&mut self) -> bool {
-        if self.offer == Offer::Made && self.who_cleans.load_relaxed() == TAKEN {
+        if self.offer == Offer::Made && self.cleaning_mode.load_relaxed() == TAKEN {
             self.offer = Offer::Taken;
         }
         self.offer == Offer::Taken
@@ -110,7 +110,7 @@ impl Cleaner {
         }
         // SAFETY: the caller guarantees that the consumers have passed these bytes (see the `log`
         // module), and no producer may claim them before they are zero.
-        unsafe { term.zero(place.offset, length, Needed::NextRound) };
+        unsafe { term.zero(place.offset, length, NextUse::NextRound) };
         self.position += i64::from(length);
         length
     }
@@ -119,19 +119,19 @@ impl Cleaner {
 /// Tracks how far the space ahead of an exclusive publisher is zeroed. The header after the last
 /// frame is always zero, so that readers stop there.
 #[derive(Debug)]
-pub(super) struct Ahead {
+pub(super) struct CleanAhead {
     /// The position up to which the space is zero, or `i64::MAX` if the driver cleans.
     zero_to: i64,
 }
 
-impl Ahead {
+impl CleanAhead {
     /// Takes over cleaning from the publisher's `position`, if the driver offers to delegate it.
-    pub(super) fn new(who_cleans: &Word32, position: i64) -> Self {
-        let is_offered = [OFFERED, TAKEN].contains(&who_cleans.load_relaxed());
+    pub(super) fn new(cleaning_mode: &Word32, position: i64) -> Self {
+        let is_offered = [OFFERED, TAKEN].contains(&cleaning_mode.load_relaxed());
         if !is_offered {
             return Self { zero_to: i64::MAX };
         }
-        who_cleans.store_relaxed(TAKEN);
+        cleaning_mode.store_relaxed(TAKEN);
         Self { zero_to: position }
     }
 

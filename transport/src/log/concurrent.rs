@@ -2,7 +2,7 @@
 //! of processes (02 §4.3, §4.5).
 
 use super::{
-    append::{Producer, ReservedValueSupplier, Room, frame_room, total_length},
+    append::{Producer, Reservation, ReservedValueSupplier, frame_room, total_length},
     claim::{Claim, Refused},
     metadata::Constants,
     shape::{Partition, RawTail, Shape},
@@ -139,7 +139,7 @@ impl ConcurrentAppender {
         length: usize,
         room: Result<i32, Refused>,
         limit: i64,
-    ) -> Result<Room, Refused> {
+    ) -> Result<Reservation, Refused> {
         let tails = &self.producer.tails;
         let term_count = tails.active_term_count();
         let partition = Partition::of(term_count);
@@ -158,7 +158,7 @@ impl ConcurrentAppender {
         if offset + room > self.shape().term_length() {
             return Err(self.trip(partition, before, room));
         }
-        Ok(Room {
+        Ok(Reservation {
             partition,
             term_id: before.term_id(),
             offset,

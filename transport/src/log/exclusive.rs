@@ -4,10 +4,10 @@
 use taranis_runtime::mem::{Word32, Word64};
 
 use super::{
-    append::{Producer, ReservedValueSupplier, Room, frame_room, total_length},
+    append::{Producer, Reservation, ReservedValueSupplier, frame_room, total_length},
     assemble::ImageAssembler,
     claim::{Claim, Refused},
-    clean::Ahead,
+    clean::CleanAhead,
     frame::{
         FRAME_ALIGNMENT, Fragment, HEADER_LENGTH, HeaderWords, Source, TYPE_DATA, frame_length,
         type_of,
@@ -35,7 +35,7 @@ pub struct Appender {
     term_count: i32,
     term_begin: i64,
     offset: i32,
-    ahead: Ahead,
+    ahead: CleanAhead,
     /// The highest offset at which a frame can end within this term and within zeroed space.
     free_to: i32,
 }
@@ -47,7 +47,7 @@ impl Appender {
         tails: Tails,
         constants: &Constants,
         status: Status,
-        who_cleans: &Word32,
+        cleaning_mode: &Word32,
     ) -> Result<Self, LogError> {
         let shape = *terms.shape();
         let term_count = tails.active_term_count();
@@ -69,7 +69,7 @@ impl Appender {
             term_count,
             term_begin: shape.position(term_id, 0),
             offset,
-            ahead: Ahead::new(who_cleans, shape.position(term_id, offset)),
+            ahead: CleanAhead::new(cleaning_mode, shape.position(term_id, offset)),
             free_to: 0,
         })
     }
@@ -288,7 +288,7 @@ impl Appender {
     /// Reserves space for a single-frame message on the fast path. On `None` the caller takes the
     /// slow path, which cleans, rotates the term or returns an error.
     #[inline]
-    fn reserve_one(&mut self, length: usize, limit: i64) -> Option<Room> {
+    fn reserve_one(&mut self, length: usize, limit: i64) -> Option<Reservation> {
         if length > self.producer.max_payload() {
             return None;
         }
@@ -302,7 +302,7 @@ impl Appender {
         }
         self.move_tail(end);
         self.offset = end;
-        Some(Room {
+        Some(Reservation {
             partition: self.partition,
             term_id: self.term_id,
             offset,
@@ -317,7 +317,7 @@ impl Appender {
     }
 
     #[inline(never)]
-    fn claim_slowly(&mut self, length: usize, limit: i64) -> Result<Room, Refused> {
+    fn claim_slowly(&mut self, length: usize, limit: i64) -> Result<Reservation, Refused> {
         let room = self.producer.claim_room(length)?;
         self.reserve(length, Ok(room), limit)
     }
@@ -341,7 +341,7 @@ impl Appender {
         length: usize,
         room: Result<i32, Refused>,
         limit: i64,
-    ) -> Result<Room, Refused> {
+    ) -> Result<Reservation, Refused> {
         let position = self.position();
         if position >= limit.min(self.shape().max_position()) {
             return Err(self.producer.at_limit(position, length));
@@ -359,7 +359,7 @@ impl Appender {
             return Err(self.trip());
         }
         self.offset = end;
-        Ok(Room {
+        Ok(Reservation {
             partition: self.partition,
             term_id: self.term_id,
             offset,

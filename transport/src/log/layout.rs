@@ -96,7 +96,7 @@ pub(super) const IS_REVOKED: usize = TETHER + 1;
 pub(super) const LOG_KIND: usize = IS_REVOKED + 1;
 pub(super) const UNTETHERED_LINGER_TIMEOUT_NS: usize = 500;
 /// The offset of the cleaning mode field, well clear of fields that later Aeron versions may add.
-pub(super) const WHO_CLEANS: usize = 2048;
+pub(super) const CLEANING_MODE: usize = 2048;
 /// The offset of the first constant field.
 pub(super) const CONSTANTS: usize = REGISTRATION_ID;
 /// The total length of the constant fields. Aeron leaves the rest of the section zero.

@@ -7,7 +7,7 @@
 use taranis_runtime::mem::Span;
 
 use super::{
-    bulk::Needed,
+    bulk::NextUse,
     claim::Refused,
     exclusive::Appender,
     frame::{
@@ -84,7 +84,7 @@ impl Appender {
             // slices exist.
             unsafe {
                 self.term()
-                    .zero(offset + length, filled - length, Needed::Next)
+                    .zero(offset + length, filled - length, NextUse::Next)
             };
         }
         self.has_filled(offset + filled);

@@ -83,6 +83,7 @@
 )]
 
 mod append;
+pub(crate) mod append_waker;
 pub mod assemble;
 pub mod block;
 pub mod buffer;
@@ -98,7 +99,6 @@ pub mod latch;
 pub mod layout;
 pub mod load;
 pub mod metadata;
-pub(crate) mod news;
 pub mod read;
 pub mod scan;
 pub mod shape;

@@ -74,7 +74,7 @@ impl Scanner {
                 return Available::Bytes { length, padding };
             }
             let end = place.offset + limit;
-            length = term.behind_equals(offset + room, frame_length, end) - place.offset;
+            length = term.skip_equal_frames(offset + room, frame_length, end) - place.offset;
         }
         if length == 0 {
             Available::Nothing

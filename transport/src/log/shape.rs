@@ -187,11 +187,11 @@ pub struct Place {
 
 /// One of the three term partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Partition(Third);
+pub struct Partition(PartitionIndex);
 
 /// A partition index. It is an enum rather than a number, so that indexing needs no bounds check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Third {
+enum PartitionIndex {
     First,
     Second,
     Last,
@@ -206,9 +206,9 @@ impl Partition {
     pub fn of(term_count: i32) -> Self {
         // A valid count is never negative, but a corrupt one still gives an index below three.
         Self(match term_count.cast_unsigned() % 3 {
-            0 => Third::First,
-            1 => Third::Second,
-            _ => Third::Last,
+            0 => PartitionIndex::First,
+            1 => PartitionIndex::Second,
+            _ => PartitionIndex::Last,
         })
     }
 
@@ -216,9 +216,9 @@ impl Partition {
     #[inline]
     pub fn next(self) -> Self {
         Self(match self.0 {
-            Third::First => Third::Second,
-            Third::Second => Third::Last,
-            Third::Last => Third::First,
+            PartitionIndex::First => PartitionIndex::Second,
+            PartitionIndex::Second => PartitionIndex::Last,
+            PartitionIndex::Last => PartitionIndex::First,
         })
     }
 

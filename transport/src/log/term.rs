@@ -128,7 +128,7 @@ impl<'a> Term<'a> {
     /// Following each frame's length makes every load wait for the previous cache line. With a
     /// fixed length, the processor can issue the loads in parallel.
     #[inline]
-    pub(super) fn behind_equals(self, mut offset: i32, frame_length: i32, end: i32) -> i32 {
+    pub(super) fn skip_equal_frames(self, mut offset: i32, frame_length: i32, end: i32) -> i32 {
         let room = aligned(frame_length);
         while offset <= end - room
             && self.frame_word(offset) == frame_length

@@ -97,25 +97,25 @@ impl Agent for PasswordWorker {
 #[derive(Debug)]
 pub struct UserAuthenticator {
     users: Arc<Users>,
-    desk: PasswordCounter,
-    asked: IdMap<Asked>,
+    worker: PasswordCounter,
+    asked: IdMap<CheckState>,
     reply: Sender<(i64, Verdict)>,
     replies: Receiver<(i64, Verdict)>,
 }
 
-enum Asked {
+enum CheckState {
     /// The credentials are not submitted yet, because the client's response channel is not
     /// connected or the worker's queue was full.
     Waiting(Vec<u8>),
-    AtDesk(#[expect(dead_code, reason = "held for its drop")] Arc<()>),
+    Submitted(#[expect(dead_code, reason = "held for its drop")] Arc<()>),
     Known(Verdict),
 }
 
-impl std::fmt::Debug for Asked {
+impl std::fmt::Debug for CheckState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Waiting(_) => "Waiting",
-            Self::AtDesk(_) => "Submitted",
+            Self::Submitted(_) => "Submitted",
             Self::Known(_) => "Known",
         })
     }
@@ -124,11 +124,11 @@ impl std::fmt::Debug for Asked {
 impl UserAuthenticator {
     /// Creates an authenticator for `users`, whose passwords are verified by the worker behind the
     /// given handle.
-    pub fn new(users: Users, desk: PasswordCounter) -> Self {
+    pub fn new(users: Users, worker: PasswordCounter) -> Self {
         let (reply, replies) = unbounded();
         Self {
             users: Arc::new(users),
-            desk,
+            worker,
             asked: IdMap::new(),
             reply,
             replies,
@@ -138,23 +138,23 @@ impl UserAuthenticator {
 
 impl Authenticator for UserAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], _now_ms: i64) {
-        let waiting = Asked::Waiting(encoded_credentials.to_vec());
+        let waiting = CheckState::Waiting(encoded_credentials.to_vec());
         self.asked.insert(session_id, waiting);
     }
 
     fn on_connected_session(&mut self, session_id: i64, _now_ms: i64) -> Verdict {
         for (id, verdict) in self.replies.try_iter() {
             if let Some(asked) = self.asked.get_mut(id) {
-                *asked = Asked::Known(verdict);
+                *asked = CheckState::Known(verdict);
             }
         }
         let Some(asked) = self.asked.get_mut(session_id) else {
             return Verdict::Rejected;
         };
         match asked {
-            Asked::Known(verdict) => return verdict.clone(),
-            Asked::AtDesk(_) => {}
-            Asked::Waiting(encoded_credentials) => {
+            CheckState::Known(verdict) => return verdict.clone(),
+            CheckState::Submitted(_) => {}
+            CheckState::Waiting(encoded_credentials) => {
                 let interest = Arc::new(());
                 let request = Request {
                     session_id,
@@ -163,10 +163,10 @@ impl Authenticator for UserAuthenticator {
                     interest: Arc::downgrade(&interest),
                     reply: self.reply.clone(),
                 };
-                *asked = match self.desk.requests.try_send(request) {
-                    Ok(()) => Asked::AtDesk(interest),
+                *asked = match self.worker.requests.try_send(request) {
+                    Ok(()) => CheckState::Submitted(interest),
                     Err(TrySendError::Full(request) | TrySendError::Disconnected(request)) => {
-                        Asked::Waiting(request.encoded_credentials)
+                        CheckState::Waiting(request.encoded_credentials)
                     }
                 };
             }
@@ -186,25 +186,27 @@ mod tests {
     #[test]
     fn the_newest_request_is_checked_first_and_an_abandoned_one_never() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
-        let (mut desk, counter) = PasswordWorker::new();
-        let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
+        let (mut worker, counter) = PasswordWorker::new();
+        let mut authenticator =
+            UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
         for id in 0..4 {
-            door.on_connect_request(id, b"ann:secret", 0);
-            door.on_connected_session(id, 0);
+            authenticator.on_connect_request(id, b"ann:secret", 0);
+            authenticator.on_connected_session(id, 0);
         }
-        door.on_decided_session(3);
-        assert_eq!(desk.turn(), 1);
-        assert_ne!(door.on_connected_session(2, 0), Verdict::Undecided);
-        door.on_decided_session(1);
-        assert_eq!([desk.turn(), desk.turn()], [1, 0]);
-        assert_ne!(door.on_connected_session(0, 0), Verdict::Undecided);
+        authenticator.on_decided_session(3);
+        assert_eq!(worker.turn(), 1);
+        assert_ne!(authenticator.on_connected_session(2, 0), Verdict::Undecided);
+        authenticator.on_decided_session(1);
+        assert_eq!([worker.turn(), worker.turn()], [1, 0]);
+        assert_ne!(authenticator.on_connected_session(0, 0), Verdict::Undecided);
     }
 
     #[test]
     fn whoever_asks_hears_of_it_after_the_desk_had_its_turn() {
         let file = format!("ann:{}", bcrypt::hash("secret", 4).unwrap());
-        let (mut desk, counter) = PasswordWorker::new();
-        let mut door = UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
+        let (mut worker, counter) = PasswordWorker::new();
+        let mut authenticator =
+            UserAuthenticator::new(Users::parse(file.as_bytes()).unwrap(), counter);
         let last = QUEUE as i64 + 1;
         for id in 0..=last {
             let credentials = if id % 2 == 0 {
@@ -212,19 +214,25 @@ mod tests {
             } else {
                 "ann:guess"
             };
-            door.on_connect_request(id, credentials.as_bytes(), 0);
-            assert_eq!(door.on_connected_session(id, 0), Verdict::Undecided);
+            authenticator.on_connect_request(id, credentials.as_bytes(), 0);
+            assert_eq!(
+                authenticator.on_connected_session(id, 0),
+                Verdict::Undecided
+            );
         }
         // One client abandons its session before its password is checked.
-        door.on_decided_session(0);
-        while desk.turn() > 0 {}
-        assert_eq!(door.on_connected_session(0, 0), Verdict::Rejected);
-        assert_eq!(door.on_connected_session(1, 0), Verdict::Rejected);
+        authenticator.on_decided_session(0);
+        while worker.turn() > 0 {}
+        assert_eq!(authenticator.on_connected_session(0, 0), Verdict::Rejected);
+        assert_eq!(authenticator.on_connected_session(1, 0), Verdict::Rejected);
         let ann = Verdict::Authenticated(b"ann".to_vec());
-        assert_eq!(door.on_connected_session(2, 0), ann);
+        assert_eq!(authenticator.on_connected_session(2, 0), ann);
         // The last requests found the queue full, so they are submitted only now.
-        assert_eq!(door.on_connected_session(last - 1, 0), Verdict::Undecided);
-        assert_eq!(desk.turn(), 1);
-        assert_eq!(door.on_connected_session(last - 1, 0), ann);
+        assert_eq!(
+            authenticator.on_connected_session(last - 1, 0),
+            Verdict::Undecided
+        );
+        assert_eq!(worker.turn(), 1);
+        assert_eq!(authenticator.on_connected_session(last - 1, 0), ann);
     }
 }

@@ -9,11 +9,11 @@ use crate::counters::{KEY_LENGTH, StreamKey, SystemCounter, type_id};
 
 /// The heartbeat age above which a driver is considered dead. It equals the clients' default driver
 /// timeout (spec 02 §1.5).
-const SILENCE_MS: i64 = 10_000;
+const HEARTBEAT_TIMEOUT_MS: i64 = 10_000;
 /// The maximum heartbeat age if the driver's process is not visible: three heartbeat intervals.
-const UNSEEN_SILENCE_MS: i64 = 3_000;
+const INVISIBLE_PROCESS_TIMEOUT_MS: i64 = 3_000;
 /// The counter types whose key is a [`StreamKey`].
-const OF_STREAMS: [i32; 12] = [
+const STREAM_COUNTER_TYPES: [i32; 12] = [
     type_id::PUBLISHER_LIMIT,
     type_id::SENDER_POSITION,
     type_id::RECEIVER_HWM,
@@ -84,11 +84,11 @@ pub enum Life {
 }
 
 impl Life {
-    pub(super) fn after(silent_ms: i64, is_seen: bool) -> Self {
-        let allowed_ms = if is_seen {
-            SILENCE_MS
+    pub(super) fn after(silent_ms: i64, is_process_visible: bool) -> Self {
+        let allowed_ms = if is_process_visible {
+            HEARTBEAT_TIMEOUT_MS
         } else {
-            UNSEEN_SILENCE_MS
+            INVISIBLE_PROCESS_TIMEOUT_MS
         };
         if silent_ms <= allowed_ms {
             Self::Alive
@@ -148,7 +148,7 @@ impl Reading {
 
     /// Returns the stream that the counter belongs to, if any.
     pub fn stream(&self) -> Option<StreamKey<'_>> {
-        StreamKey::decode(&self.key).filter(|_| OF_STREAMS.contains(&self.type_id))
+        StreamKey::decode(&self.key).filter(|_| STREAM_COUNTER_TYPES.contains(&self.type_id))
     }
 
     /// Returns the channel of a stream counter, or an empty string for other counters. The channel

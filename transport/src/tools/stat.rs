@@ -28,7 +28,7 @@ use crate::cnc::{AttachError, CNC_FILE, Cnc, CncProbe, probe_cnc};
 /// The width of the value column, including thousands separators.
 const VALUE_WIDTH: usize = 26;
 /// The polling interval while waiting for the driver's next heartbeat.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The error for a driver whose counters cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +99,10 @@ impl Stat {
         loop {
             let now = Now::read();
             let life = self.life(now);
-            if life != Life::Alive || self.is_seen() || self.cnc.driver_heartbeat_ms() != beat_ms {
+            if life != Life::Alive
+                || self.is_process_visible()
+                || self.cnc.driver_heartbeat_ms() != beat_ms
+            {
                 return life;
             }
             // Measure the wait itself, because a heartbeat timestamp in the future never expires.
@@ -107,7 +110,7 @@ impl Stat {
             if waited != Life::Alive {
                 return waited;
             }
-            thread::park_timeout(LOOK_AGAIN);
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 
@@ -117,12 +120,15 @@ impl Stat {
             0 => self.cnc.start_epoch_ms(),
             beat_ms => beat_ms,
         };
-        Life::after(now.epoch_ms().saturating_sub(beat_ms), self.is_seen())
+        Life::after(
+            now.epoch_ms().saturating_sub(beat_ms),
+            self.is_process_visible(),
+        )
     }
 
     /// Returns whether the driver's process is visible in `/proc`. Probing the directory lock
     /// instead could make a driver that is starting at the same moment fail.
-    fn is_seen(&self) -> bool {
+    fn is_process_visible(&self) -> bool {
         Path::new(&format!("/proc/{}", self.cnc.pid())).exists()
     }
 

@@ -124,10 +124,10 @@ impl UdpNames {
         if mode == Some(ControlMode::Dynamic) && !uri.contains(keys::CONTROL) {
             return refuse("explicit control expected with dynamic control mode");
         }
-        let says_where = uri.contains(keys::ENDPOINT)
+        let has_address = uri.contains(keys::ENDPOINT)
             || uri.contains(keys::CONTROL)
             || uri.channel_tag_text().is_some();
-        if !says_where && !matches!(mode, Some(ControlMode::Manual | ControlMode::Response)) {
+        if !has_address && !matches!(mode, Some(ControlMode::Manual | ControlMode::Response)) {
             return refuse(
                 "URIs for UDP must specify endpoint, control, tags, or control-mode=manual/response",
             );
@@ -210,7 +210,7 @@ impl UdpNames {
             };
             let suffix = match (kind, role) {
                 (ChannelKind::Multicast, _) | (_, ChannelRole::Destination) => String::new(),
-                _ if !self.shares_nothing(endpoint, control) => String::new(),
+                _ if !self.needs_own_endpoint(endpoint, control) => String::new(),
                 _ => tag.map_or_else(|| format!("-{}", suffixes.take()), |tag| format!("#{tag}")),
             };
             format!("UDP-{local}-{remote}{suffix}")
@@ -253,7 +253,7 @@ impl UdpNames {
 
     /// Returns whether the channel has a wildcard port or no address. Two such channels get
     /// separate endpoints even if their URIs are equal.
-    fn shares_nothing(&self, endpoint: SocketAddr, control: Option<SocketAddr>) -> bool {
+    fn needs_own_endpoint(&self, endpoint: SocketAddr, control: Option<SocketAddr>) -> bool {
         (self.endpoint.is_none() && control.is_none())
             || (self.endpoint.is_some() && endpoint.port() == 0)
             || control.is_some_and(|control| control.port() == 0)

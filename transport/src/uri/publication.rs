@@ -76,7 +76,7 @@ impl Default for UntetheredTimeouts {
 
 impl UntetheredTimeouts {
     /// Returns these timeouts with the channel's overrides applied. `linger_ns` is always `Some`.
-    pub(super) fn or_of(self, uri: &ChannelUri) -> Result<Self, UriError> {
+    pub(super) fn with_overrides(self, uri: &ChannelUri) -> Result<Self, UriError> {
         let window_limit_ns = uri
             .duration_ns(keys::UNTETHERED_WINDOW_LIMIT_TIMEOUT)?
             .unwrap_or(self.window_limit_ns);
@@ -238,7 +238,7 @@ impl PublicationParams {
                 .unwrap_or(defaults.spies_simulate_connection),
             is_response: uri.is_udp() && uri.control_mode() == Some(ControlMode::Response),
             response_correlation: uri.response_correlation()?,
-            untethered: defaults.untethered.or_of(uri)?,
+            untethered: defaults.untethered.with_overrides(uri)?,
         })
     }
 }

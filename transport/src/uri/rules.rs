@@ -51,10 +51,10 @@ pub fn check_publication(channel: &UdpChannel) -> Result<(), UriError> {
 /// # Errors
 /// Returns [`UriError::Refused`] if the channel has a tag but no address or manual control mode.
 pub fn check_original_publication(channel: &UdpChannel) -> Result<(), UriError> {
-    let says_where = channel.has_explicit_endpoint()
+    let has_address = channel.has_explicit_endpoint()
         || channel.has_explicit_control()
         || channel.control_mode == Some(ControlMode::Manual);
-    if channel.tag.is_some() && !says_where {
+    if channel.tag.is_some() && !has_address {
         return refuse(
             "URI must have explicit control, endpoint, or be manual control-mode when original",
             &channel.uri,

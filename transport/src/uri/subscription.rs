@@ -92,7 +92,7 @@ impl SubscriptionParams {
                 .length(keys::RCV_WND)?
                 .unwrap_or(defaults.initial_window_length),
             is_response: uri.control_mode() == Some(ControlMode::Response),
-            untethered: defaults.untethered.or_of(uri)?,
+            untethered: defaults.untethered.with_overrides(uri)?,
         })
     }
 }

@@ -27,7 +27,7 @@ const PINGS: u32 = 1_000;
 /// An agent that sends consecutive numbers, each after receiving the echo of the previous one.
 struct Pinger {
     stage: Stage,
-    tell: Sender<u32>,
+    event_tx: Sender<u32>,
 }
 
 enum Stage {
@@ -46,14 +46,14 @@ enum Stage {
 }
 
 impl Pinger {
-    fn new(aeron: &Aeron, streams: (i32, i32), tell: Sender<u32>) -> Self {
+    fn new(aeron: &Aeron, streams: (i32, i32), event_tx: Sender<u32>) -> Self {
         let publication = aeron.async_add_publication(CHANNEL, streams.0).unwrap();
         let subscription = aeron
             .async_add_subscription(CHANNEL, streams.1, ImageHandlers::default())
             .unwrap();
         Self {
             stage: Stage::Asking(publication, subscription, None, None),
-            tell,
+            event_tx,
         }
     }
 }
@@ -91,7 +91,7 @@ impl Agent for Pinger {
                 is_sent,
             } => {
                 if *number == PINGS {
-                    let _ = self.tell.send(*number);
+                    let _ = self.event_tx.send(*number);
                     return Ok(WorkStatus::Finished);
                 }
                 let mut work = 0;
@@ -172,7 +172,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
         conductor.turn(Now::read(), &names);
         back.poll().unwrap()
     });
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let echo = Echo {
         asked: Some(
             aeron
@@ -183,7 +183,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
         image: None,
         back: Arc::new(back),
     };
-    let pinger = Pinger::new(&aeron, (1, 2), tell);
+    let pinger = Pinger::new(&aeron, (1, 2), event_tx);
     let halt = Halt::new();
     let mut invoker = Invoker::new(
         vec![Box::new(conductor), Box::new(echo), Box::new(pinger)],
@@ -196,7 +196,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
         for _ in 0..100 {
             invoker.cycle().unwrap();
         }
-        told.try_recv().ok()
+        events.try_recv().ok()
     });
     assert_eq!(played, PINGS);
     aeron.close();

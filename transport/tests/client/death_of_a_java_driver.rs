@@ -22,19 +22,21 @@ struct Running {
     subscription: Subscription,
     publication: Publication,
     counter: Counter,
-    told: Receiver<String>,
+    events: Receiver<String>,
 }
 
 impl Running {
     /// Launches a new client with the same settings, which is the documented way to recover.
     fn start(driver: &JavaDriver) -> Self {
-        let (tell, told) = channel();
+        let (event_tx, events) = channel();
         let context = Context {
             driver_timeout: Millis(3_000),
             ..driver.context()
         };
         let handlers = Handlers {
-            error: Some(Box::new(move |error| tell.send(error.to_string()).unwrap())),
+            error: Some(Box::new(move |error| {
+                event_tx.send(error.to_string()).unwrap()
+            })),
             ..Handlers::default()
         };
         let mut client = Client::launch(context, handlers).unwrap();
@@ -56,7 +58,7 @@ impl Running {
             subscription,
             publication,
             counter,
-            told,
+            events,
         }
     }
 
@@ -72,7 +74,7 @@ impl Running {
         wait_for("the conductor is at its end", || {
             self.client.aeron().is_at_end()
         });
-        let errors: Vec<String> = self.told.try_iter().collect();
+        let errors: Vec<String> = self.events.try_iter().collect();
         assert_eq!(errors.len(), 1, "{errors:?}");
         errors[0].clone()
     }
@@ -166,9 +168,11 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     let Some(driver) = JavaDriver::start_with("asleep", &settings) else {
         return;
     };
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let handlers = Handlers {
-        error: Some(Box::new(move |error| tell.send(error.to_string()).unwrap())),
+        error: Some(Box::new(move |error| {
+            event_tx.send(error.to_string()).unwrap()
+        })),
         ..Handlers::default()
     };
     let mut sleeper = Client::invoked(driver.context(), handlers).unwrap();
@@ -190,7 +194,7 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     for _ in 0..3 {
         sleeper.invoke();
     }
-    let errors: Vec<String> = told.try_iter().collect();
+    let errors: Vec<String> = events.try_iter().collect();
     assert_eq!(errors.len(), 1, "{errors:?}");
     // The client may first detect either its own stall or the driver's timeout event.
     let says = |part| errors[0].contains(part);

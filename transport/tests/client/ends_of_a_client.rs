@@ -31,16 +31,18 @@ struct World {
     subscription: Subscription,
     counter: Counter,
     image: ImageInfo,
-    told: Receiver<String>,
+    events: Receiver<String>,
 }
 
 impl World {
     fn new() -> Self {
         let mut driver = ScriptedDriver::start();
-        let (tell, told) = channel();
-        let (tell_of_image, tell_of_close) = (tell.clone(), tell.clone());
+        let (event_tx, events) = channel();
+        let (tell_of_image, tell_of_close) = (event_tx.clone(), event_tx.clone());
         let handlers = Handlers {
-            error: Some(Box::new(move |error| drop(tell.send(error.to_string())))),
+            error: Some(Box::new(move |error| {
+                drop(event_tx.send(error.to_string()))
+            })),
             unavailable_image: Some(Box::new(move |image| {
                 drop(tell_of_image.send(format!("unavailable image at {}", image.position())));
             })),
@@ -69,12 +71,12 @@ impl World {
             subscription,
             counter,
             image,
-            told,
+            events,
         }
     }
 
-    fn told(&self) -> Vec<String> {
-        self.told.try_iter().collect()
+    fn events(&self) -> Vec<String> {
+        self.events.try_iter().collect()
     }
 
     /// Asserts that all handles are closed and reject further use.
@@ -118,7 +120,7 @@ fn a_suspended_client_closes_in_its_first_turn() {
     world.assert_closed();
     world.run_to_end();
     assert_eq!(
-        world.told(),
+        world.events(),
         [
             "FATAL - service interval exceeded: timeout=10000000000ns, interval=10001000000ns",
             "unavailable image at 64",
@@ -139,7 +141,7 @@ fn a_client_that_the_driver_gave_up_closes() {
     world.driver.send(Event::ClientTimeout { client_id });
     world.driver.turn(&mut world.conductor);
     world.assert_closed();
-    assert_eq!(world.told()[0], "FATAL - client timeout from driver");
+    assert_eq!(world.events()[0], "FATAL - client timeout from driver");
 }
 
 #[test]
@@ -154,16 +156,16 @@ fn a_silent_driver_ends_it_after_the_driver_timeout() {
             WorkStatus::Worked(_)
         ));
     }
-    assert_eq!(world.told(), [""; 0]);
+    assert_eq!(world.events(), [""; 0]);
     world.driver.pass_in_silence(500);
     world.driver.turn(&mut world.conductor);
     world.assert_closed();
-    let told = world.told();
+    let events = world.events();
     assert!(
-        told[0].starts_with("FATAL - MediaDriver (/scripted) keepalive: age="),
-        "{told:?}"
+        events[0].starts_with("FATAL - MediaDriver (/scripted) keepalive: age="),
+        "{events:?}"
     );
-    assert_eq!(told[1..], ["unavailable image at 64", "closed"]);
+    assert_eq!(events[1..], ["unavailable image at 64", "closed"]);
 }
 
 #[test]
@@ -174,7 +176,7 @@ fn a_driver_that_shuts_down_ends_it_at_the_next_look() {
     world.driver.turn(&mut world.conductor);
     world.assert_closed();
     assert_eq!(
-        world.told()[0],
+        world.events()[0],
         "FATAL - MediaDriver (/scripted) has been shutdown"
     );
 }
@@ -189,16 +191,21 @@ fn events_that_were_lost_end_it() {
     }
     world.driver.turn(&mut world.conductor);
     world.assert_closed();
-    assert_eq!(world.told()[0], "ERROR - unable to keep up with broadcast");
+    assert_eq!(
+        world.events()[0],
+        "ERROR - unable to keep up with broadcast"
+    );
 }
 
 /// `is_fatal` must be true, so that the application knows to launch a new client.
 #[test]
 fn a_broadcast_that_no_driver_writes_is_fatal() {
     let mut driver = ScriptedDriver::start();
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let handlers = Handlers {
-        error: Some(Box::new(move |error| tell.send(error.is_fatal()).unwrap())),
+        error: Some(Box::new(move |error| {
+            event_tx.send(error.is_fatal()).unwrap()
+        })),
         ..Handlers::default()
     };
     let (aeron, mut conductor) = driver.connect(handlers);
@@ -207,7 +214,7 @@ fn a_broadcast_that_no_driver_writes_is_fatal() {
     broadcast.write(0, &[0xff; 64]).unwrap();
     driver.turn(&mut conductor);
     assert!(aeron.is_closed());
-    assert_eq!(told.try_recv(), Ok(true));
+    assert_eq!(events.try_recv(), Ok(true));
 }
 
 #[test]
@@ -231,7 +238,7 @@ fn a_heartbeat_counter_that_is_gone_ends_it_before_it_writes_anothers() {
     world.driver.turn(&mut world.conductor);
     world.assert_closed();
     assert_eq!(
-        world.told()[0],
+        world.events()[0],
         format!("ERROR - unexpected close of heartbeat timestamp counter: {id}")
     );
     assert_eq!(world.driver.counters.reader().get(id).unwrap().value(), 0);
@@ -249,7 +256,7 @@ fn closing_tells_the_driver_and_answers_who_still_waits() {
     world.assert_closed();
     assert!(matches!(pending.poll(), Err(ClientError::Closed)));
     assert!(matches!(queued.poll(), Err(ClientError::Closed)));
-    assert_eq!(world.told(), ["unavailable image at 64", "closed"]);
+    assert_eq!(world.events(), ["unavailable image at 64", "closed"]);
     world.driver.ignore();
     assert!(
         world
@@ -432,7 +439,7 @@ fn a_handler_can_ask_but_not_wait() {
     let mut driver = ScriptedDriver::start();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let inner = Arc::new(std::sync::OnceLock::<Aeron>::new());
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let (_other, mut others_conductor) = driver.connect(Handlers::default());
     let handler = {
         let inner = Arc::clone(&inner);
@@ -445,13 +452,14 @@ fn a_handler_can_ask_but_not_wait() {
                 .unwrap()
                 .async_add_counter(1000, &[], "from a handler")
                 .unwrap();
-            tell.send(
-                asked
-                    .wait(|| panic!("not reached"))
-                    .unwrap_err()
-                    .to_string(),
-            )
-            .unwrap();
+            event_tx
+                .send(
+                    asked
+                        .wait(|| panic!("not reached"))
+                        .unwrap_err()
+                        .to_string(),
+                )
+                .unwrap();
         })
     };
     inner.set(aeron.clone()).unwrap();
@@ -465,7 +473,7 @@ fn a_handler_can_ask_but_not_wait() {
     let _subscription = driver.complete(&mut conductor, pending).unwrap();
     driver.settle(&mut conductor);
     assert_eq!(
-        told.try_recv().unwrap(),
+        events.try_recv().unwrap(),
         "ERROR - reentrant calls not permitted during callbacks"
     );
     assert!(

@@ -11,14 +11,14 @@ const CHANNEL: &str = "aeron:ipc";
 #[test]
 fn more_images_than_a_poller_has_room_for_all_arrive() {
     let mut driver = ScriptedDriver::start();
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let handlers = ImageHandlers {
         available: Some(Box::new({
-            let tell = tell.clone();
-            move |image| tell.send((true, image.correlation_id())).unwrap()
+            let event_tx = event_tx.clone();
+            move |image| event_tx.send((true, image.correlation_id())).unwrap()
         })),
         unavailable: Some(Box::new(move |image| {
-            tell.send((false, image.correlation_id())).unwrap()
+            event_tx.send((false, image.correlation_id())).unwrap()
         })),
     };
     let (aeron, mut conductor) = driver.connect(Handlers::default());
@@ -38,9 +38,9 @@ fn more_images_than_a_poller_has_room_for_all_arrive() {
     }
     assert_eq!(subscription.images().len(), 99);
     assert!(subscription.image_by_session_id(1_098).is_some());
-    let told: Vec<_> = told.try_iter().collect();
-    assert_eq!(told.len(), 101);
-    assert_eq!(told.last(), Some(&(false, 1_099)));
+    let events: Vec<_> = events.try_iter().collect();
+    assert_eq!(events.len(), 101);
+    assert_eq!(events.last(), Some(&(false, 1_099)));
 }
 
 #[test]

@@ -70,8 +70,8 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
     let (aeron, conductor) = until("there is a driver", || {
         connect.poll(Now::read(), &names).unwrap()
     });
-    let (desk, chores) = BlockingWorker::new();
-    let mut desk = invoker(vec![Box::new(desk)], None);
+    let (worker, chores) = BlockingWorker::new();
+    let mut worker = invoker(vec![Box::new(worker)], None);
     let mut client = invoker(vec![Box::new(conductor)], Some(chores));
     let mut others = move || {
         for _ in 0..ENOUGH {
@@ -95,7 +95,7 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
         "the log is not mapped yet"
     );
     let publication = until("the log is mapped", || {
-        desk.cycle().unwrap();
+        worker.cycle().unwrap();
         others();
         publication.poll().unwrap()
     });
@@ -116,7 +116,7 @@ fn a_conductor_maps_and_unmaps_logs_in_no_turn_of_its_own() {
     others();
     assert_eq!(mappings_below(&log), in_use);
     until("client and driver have unmapped the log", || {
-        desk.cycle().unwrap();
+        worker.cycle().unwrap();
         others();
         (mappings_below(&log) == 0).then_some(())
     });

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Retries an offer until it succeeds.
-fn insist(mut offer: impl FnMut() -> Result<i64, Refused>) {
+fn offer_until_accepted(mut offer: impl FnMut() -> Result<i64, Refused>) {
     loop {
         match offer() {
             Ok(_) => return,
@@ -54,7 +54,7 @@ fn aborted_messages_come_again_whole_and_once() {
             let length = length(number);
             message[..8].copy_from_slice(&number.to_le_bytes());
             fill(number, &mut message[8..length]);
-            insist(|| publication.offer(&message[..length]));
+            offer_until_accepted(|| publication.offer(&message[..length]));
         }
     });
     let mut expected = vec![0; 8_192];
@@ -113,7 +113,7 @@ fn what_was_offered_before_closing_arrives() {
         let mut publication = publisher.add_exclusive_publication(&channel, 1).unwrap();
         let sender = thread::spawn(move || {
             for number in 0..COUNT {
-                insist(|| publication.offer(&number.to_le_bytes()));
+                offer_until_accepted(|| publication.offer(&number.to_le_bytes()));
             }
             // Close the client immediately, without lingering or waiting for delivery.
             let end = publication.position();
@@ -172,7 +172,7 @@ fn producers_of_two_processes_share_a_stream() {
                 for number in 0..COUNT {
                     let mut message = [id; 25];
                     message[..4].copy_from_slice(&number.to_le_bytes());
-                    insist(|| publication.offer(&message));
+                    offer_until_accepted(|| publication.offer(&message));
                 }
             })
         })

@@ -214,9 +214,11 @@ fn a_full_queue_and_a_command_too_long_are_errors_at_once() {
 #[test]
 fn events_that_no_driver_sends_harm_nobody() {
     let mut driver = ScriptedDriver::start();
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let handlers = Handlers {
-        error: Some(Box::new(move |error| tell.send(error.to_string()).unwrap())),
+        error: Some(Box::new(move |error| {
+            event_tx.send(error.to_string()).unwrap()
+        })),
         ..Handlers::default()
     };
     let (aeron, mut conductor) = driver.connect(handlers);
@@ -227,7 +229,7 @@ fn events_that_no_driver_sends_harm_nobody() {
     driver.send_raw(0x0FFF, b"of a later version");
     driver.send_raw(0x0F02, b"short");
     driver.turn(&mut conductor);
-    let errors: Vec<String> = told.try_iter().collect();
+    let errors: Vec<String> = events.try_iter().collect();
     assert_eq!(errors.len(), 1);
     assert!(
         errors[0].starts_with("ERROR - malformed event from the driver: "),
@@ -302,10 +304,10 @@ fn events_that_no_driver_sends_harm_nobody() {
 #[test]
 fn listeners_hear_of_all_counters_until_they_are_removed() {
     let mut driver = ScriptedDriver::start();
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let (aeron, mut conductor) = driver.connect(Handlers::default());
     let listener = aeron
-        .add_counter_listener(Box::new(move |event| tell.send(event).unwrap()))
+        .add_counter_listener(Box::new(move |event| event_tx.send(event).unwrap()))
         .unwrap();
     let pending = aeron.async_add_counter(1000, b"k", "mine").unwrap();
     let counter = driver.complete(&mut conductor, pending).unwrap();
@@ -317,7 +319,7 @@ fn listeners_hear_of_all_counters_until_they_are_removed() {
     assert_eq!(aeron.counters().get(counter_id).unwrap().value(), 8);
     drop(counter);
     driver.settle(&mut conductor);
-    let told_of: Vec<_> = told.try_iter().collect();
+    let told_of: Vec<_> = events.try_iter().collect();
     assert!(told_of.contains(&CounterEvent::Available {
         registration_id,
         counter_id
@@ -346,7 +348,7 @@ fn listeners_hear_of_all_counters_until_they_are_removed() {
     drop((first, second));
     driver.settle(&mut conductor);
     assert_eq!(driver.asked, [""; 0], "a static counter is not removed");
-    assert_eq!(told.try_iter().count(), 0);
+    assert_eq!(events.try_iter().count(), 0);
 }
 
 #[test]

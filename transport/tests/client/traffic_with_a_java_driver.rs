@@ -5,7 +5,7 @@ use taranis_transport::client::Client;
 
 use crate::{
     harness::{JavaDriver, until},
-    rows::{Row, SEED},
+    rows::{InteropRun, SEED},
 };
 
 /// The OS chooses the port, because several test processes may run at the same time.
@@ -32,7 +32,7 @@ fn we_publish_over_udp_and_java_receives_every_byte() {
 }
 
 fn java_publishes(transport: &str, channel: &str) {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     let Some(mut driver) = JavaDriver::start("java-publishes") else {
         return;
     };
@@ -51,7 +51,7 @@ fn java_publishes(transport: &str, channel: &str) {
 }
 
 fn we_publish(transport: &str, channel: &str) {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     let Some(mut driver) = JavaDriver::start("we-publish") else {
         return;
     };
@@ -72,7 +72,7 @@ fn we_publish(transport: &str, channel: &str) {
     end(row, "ours-to-java", (transport, bytes), &client);
 }
 
-fn end(row: Row, direction: &str, (transport, bytes): (&str, u64), client: &Client) {
+fn end(row: InteropRun, direction: &str, (transport, bytes): (&str, u64), client: &Client) {
     assert!(!client.aeron().is_closed());
     row.end("java-driver", direction, transport, bytes);
 }

@@ -238,14 +238,14 @@ fn offering_and_polling_allocate_nothing_after_warm_up() {
 fn images_come_and_go_with_their_handlers() {
     let Some(driver) = driver() else { return };
     let mut client = client(&driver);
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let handlers = ImageHandlers {
         available: Some(Box::new({
-            let tell = tell.clone();
-            move |image| drop(tell.send(("available", image.clone())))
+            let event_tx = event_tx.clone();
+            move |image| drop(event_tx.send(("available", image.clone())))
         })),
         unavailable: Some(Box::new(move |image| {
-            drop(tell.send(("unavailable", image.clone())))
+            drop(event_tx.send(("unavailable", image.clone())))
         })),
     };
     let channel = "aeron:udp?endpoint=127.0.0.1:0";
@@ -263,7 +263,7 @@ fn images_come_and_go_with_their_handlers() {
         publication.offer(b"over the loopback").is_ok()
     });
     wait_for("it arrives", || subscription.poll(1, |_| {}) == 1);
-    let (what, image) = told.recv().unwrap();
+    let (what, image) = events.recv().unwrap();
     assert_eq!(
         (what, image.session_id()),
         ("available", publication.session_id())
@@ -277,7 +277,7 @@ fn images_come_and_go_with_their_handlers() {
         image.active_transport_count() == 1
     });
     drop(publication);
-    let (what, gone) = told.recv().unwrap();
+    let (what, gone) = events.recv().unwrap();
     assert_eq!(
         (what, gone.correlation_id()),
         ("unavailable", image.correlation_id())
@@ -288,10 +288,10 @@ fn images_come_and_go_with_their_handlers() {
 #[test]
 fn counters_are_seen_by_other_clients_until_they_are_closed() {
     let Some(mut driver) = driver() else { return };
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let listening = driver.client_with(Handlers {
         counters: Some(Box::new(move |event| {
-            let _ = tell.send(event);
+            let _ = event_tx.send(event);
         })),
         ..Handlers::default()
     });
@@ -303,7 +303,7 @@ fn counters_are_seen_by_other_clients_until_they_are_closed() {
         counter_id,
     };
     wait_for("the other client hears of it", || {
-        told.try_iter().any(|event| event == expected)
+        events.try_iter().any(|event| event == expected)
     });
     counter.set(42);
     counter.increment();
@@ -321,7 +321,7 @@ fn counters_are_seen_by_other_clients_until_they_are_closed() {
         counter_id,
     };
     wait_for("the other client hears of its end", || {
-        told.try_iter().any(|event| event == expected)
+        events.try_iter().any(|event| event == expected)
     });
 
     let registration_id = client.aeron().next_correlation_id();
@@ -385,9 +385,9 @@ fn a_rejected_image_tells_its_publisher_why() {
         return;
     }
     let Some(driver) = driver() else { return };
-    let (tell, told) = channel();
+    let (event_tx, events) = channel();
     let mut publisher = driver.client_with(Handlers {
-        publication_error: Some(Box::new(move |error| tell.send(error.clone()).unwrap())),
+        publication_error: Some(Box::new(move |error| event_tx.send(error.clone()).unwrap())),
         ..Handlers::default()
     });
     let mut client = client(&driver);
@@ -397,7 +397,7 @@ fn a_rejected_image_tells_its_publisher_why() {
     let image = subscription.images()[0].info().clone();
     let pending = image.async_reject("no, thanks").unwrap();
     client.wait(pending).unwrap();
-    let error = told.recv().unwrap();
+    let error = events.recv().unwrap();
     assert_eq!(error.code, ErrorCode::ImageRejected);
     assert_eq!(error.text, "no, thanks");
     assert_eq!(

@@ -11,7 +11,7 @@ use crate::{
     multicast::group_of_this_machine,
     relay::Relay,
     responses::naming,
-    rows::{Row, SEED},
+    rows::{InteropRun, SEED},
 };
 
 const PEER: &str = "java-driver";
@@ -35,7 +35,7 @@ const LOST_OF_HUNDRED: u32 = 10;
 
 #[test]
 fn our_driver_sends_and_a_java_driver_receives_every_byte() {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     if let Some((bytes, _)) = we_send("java-receives", &row, UDP, None) {
         row.end(PEER, "our-driver-to-java-driver", "udp", bytes);
     }
@@ -43,7 +43,7 @@ fn our_driver_sends_and_a_java_driver_receives_every_byte() {
 
 #[test]
 fn a_java_driver_sends_and_our_driver_receives_every_byte() {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     if let Some((bytes, _)) = java_sends("java-sends", &row, UDP, None) {
         row.end(PEER, "java-driver-to-our-driver", "udp", bytes);
     }
@@ -51,7 +51,7 @@ fn a_java_driver_sends_and_our_driver_receives_every_byte() {
 
 #[test]
 fn a_java_driver_gets_every_byte_again_that_was_lost() {
-    let row = Row::begin(LOSSY_MESSAGES);
+    let row = InteropRun::begin(LOSSY_MESSAGES);
     if let Some((bytes, counts)) = we_send("java-asks-again", &row, UDP, Some(LOST_OF_HUNDRED)) {
         assert!(counts[0] > 0, "nothing was sent again");
         row.end(PEER, "our-driver-to-java-driver-lossy", "udp", bytes);
@@ -60,7 +60,7 @@ fn a_java_driver_gets_every_byte_again_that_was_lost() {
 
 #[test]
 fn our_driver_asks_a_java_driver_for_every_byte_that_was_lost() {
-    let row = Row::begin(LOSSY_MESSAGES);
+    let row = InteropRun::begin(LOSSY_MESSAGES);
     if let Some((bytes, counts)) = java_sends("ours-asks-again", &row, UDP, Some(LOST_OF_HUNDRED)) {
         assert!(counts[1] > 0, "nothing was asked for");
         row.end(PEER, "java-driver-to-our-driver-lossy", "udp", bytes);
@@ -73,7 +73,7 @@ fn a_java_driver_receives_what_our_driver_sends_to_a_group() {
     let Some(channel) = group_of_this_machine(Ipv4Addr::new(224, 20, 30, 39).into()) else {
         return;
     };
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     if let Some((bytes, _)) = we_send("java-in-a-group", &row, &channel, None) {
         row.end(PEER, "our-driver-to-java-driver-group", "udp", bytes);
     }
@@ -85,7 +85,7 @@ fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
     let Some(channel) = group_of_this_machine(Ipv4Addr::new(224, 20, 30, 41).into()) else {
         return;
     };
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     if let Some((bytes, _)) = java_sends("ours-in-a-group", &row, &channel, None) {
         row.end(PEER, "java-driver-to-our-driver-group", "udp", bytes);
     }
@@ -94,7 +94,7 @@ fn our_driver_receives_what_a_java_driver_sends_to_a_group() {
 /// A multi-destination publication on our driver, read on a Java driver (03 §2.11, §4.12).
 #[test]
 fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
-    let row = Row::begin(10_000);
+    let row = InteropRun::begin(10_000);
     let fresh = FreshDir::in_shm("java-receives-two");
     let Some(mut java) = java_driver(&fresh) else {
         return;
@@ -120,7 +120,7 @@ fn our_driver_sends_over_two_ways_what_a_java_driver_receives_once() {
 /// A multi-destination publication on a Java driver, read on our driver (03 §2.11, §4.12).
 #[test]
 fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
-    let row = Row::begin(10_000);
+    let row = InteropRun::begin(10_000);
     let fresh = FreshDir::in_shm("java-sends-two");
     let Some(mut java) = java_driver(&fresh) else {
         return;
@@ -147,7 +147,7 @@ fn our_driver_receives_once_what_a_java_driver_sends_over_two_ways() {
 /// Response channels work with either driver as the server (03 §4.14).
 #[test]
 fn each_driver_answers_the_other_over_a_response_channel() {
-    let row = Row::begin(500);
+    let row = InteropRun::begin(500);
     let fresh = FreshDir::in_shm("java-responds");
     let Some(mut java) = java_driver(&fresh) else {
         return;
@@ -214,7 +214,7 @@ fn counts(client: &Client) -> [i64; 2] {
 /// `counts`, or `None` if Java is unavailable.
 fn we_send(
     test: &str,
-    row: &Row,
+    row: &InteropRun,
     channel: &str,
     lost_of_hundred: Option<u32>,
 ) -> Option<(u64, [i64; 2])> {
@@ -237,7 +237,7 @@ fn we_send(
 /// `counts`, or `None` if Java is unavailable.
 fn java_sends(
     test: &str,
-    row: &Row,
+    row: &InteropRun,
     channel: &str,
     lost_of_hundred: Option<u32>,
 ) -> Option<(u64, [i64; 2])> {

@@ -10,7 +10,7 @@ use taranis_transport::{
     driver::DriverSettings,
 };
 
-use super::turns::Turns;
+use super::turns::SteppedDriver;
 
 /// A term length that holds several receiver windows.
 const TERM_LENGTH: u64 = 1 << 20;
@@ -18,7 +18,7 @@ const TERM_LENGTH: u64 = 1 << 20;
 /// Sends and receives `messages` messages on each stream, and returns the I/O work per 1,000
 /// messages.
 fn exchange(
-    turns: &mut Turns,
+    turns: &mut SteppedDriver,
     streams: &mut [(ExclusivePublication, Subscription)],
     (messages, length): (usize, impl Fn(usize) -> usize),
 ) -> IoWork {
@@ -55,9 +55,9 @@ fn costs(streams: i32, socket_offload: bool, length: impl Fn(usize) -> usize) ->
     [BackendChoice::Plain, BackendChoice::Auto].map(|io| {
         let settings = DriverSettings {
             socket_offload,
-            ..Turns::settings(TERM_LENGTH)
+            ..SteppedDriver::settings(TERM_LENGTH)
         };
-        let mut turns = Turns::with("budgets", settings, io);
+        let mut turns = SteppedDriver::with("budgets", settings, io);
         let loopback = "aeron:udp?endpoint=127.0.0.1:0";
         let mut streams: Vec<_> = (0..streams).map(|_| turns.stream(loopback)).collect();
         exchange(&mut turns, &mut streams, (1_000, &length));
@@ -115,9 +115,9 @@ fn fewer_status_messages_are_sent_where_that_is_set() {
     let [few, many] = [4, 64].map(|status_messages_per_window| {
         let settings = DriverSettings {
             status_messages_per_window,
-            ..Turns::settings(TERM_LENGTH)
+            ..SteppedDriver::settings(TERM_LENGTH)
         };
-        let mut turns = Turns::with("budgets", settings, BackendChoice::Plain);
+        let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
         let (mut publication, mut subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
         let before = turns.work().datagrams_sent;
         for _ in 0..1_000 {
@@ -138,7 +138,8 @@ fn empty_sockets_are_not_received_from_unless_that_is_set() {
     for io in [BackendChoice::Plain, BackendChoice::Auto] {
         let [asking, trying] = [Asking::First, Asking::Never].map(|asking| {
             let backends = Backends::choose(io).unwrap().asking(asking);
-            let mut turns = Turns::on("budgets", Turns::settings(TERM_LENGTH), &backends);
+            let mut turns =
+                SteppedDriver::on("budgets", SteppedDriver::settings(TERM_LENGTH), &backends);
             let mut streams = [(); 2].map(|()| turns.stream("aeron:udp?endpoint=127.0.0.1:0"));
             exchange(&mut turns, &mut streams, (1_000, |_| 32));
             // Heartbeats are timed and add calls to some duty cycles, so take the minimum.
@@ -160,9 +161,9 @@ fn the_conductor_zeroes_nothing_of_an_exclusive_publication_or_an_image_unless_t
     for clean_ahead in [true, false] {
         let settings = DriverSettings {
             clean_ahead,
-            ..Turns::settings(TERM_LENGTH)
+            ..SteppedDriver::settings(TERM_LENGTH)
         };
-        let mut turns = Turns::with("budgets", settings, BackendChoice::Plain);
+        let mut turns = SteppedDriver::with("budgets", settings, BackendChoice::Plain);
         let mut streams = [turns.stream("aeron:udp?endpoint=127.0.0.1:0")];
         let term = TERM_LENGTH as usize;
         // Fill the log once, and continue to the middle of its third term.

@@ -3,7 +3,7 @@
 
 use taranis_transport::client::{ExclusivePublication, Subscription};
 
-use super::turns::{TERM_LENGTH, Turns};
+use super::turns::{SteppedDriver, TERM_LENGTH};
 
 const MESSAGE: [u8; 1_000] = [7; 1_000];
 /// The length of each stream in windows. At most one window, half a term, is in flight.
@@ -11,7 +11,7 @@ const WINDOWS: i64 = 200;
 const WINDOW: i64 = TERM_LENGTH as i64 / 2;
 
 /// The conductor's work for one stream of `WINDOWS` windows.
-struct Needed {
+struct ConductorWork {
     /// The number of duty cycles that raised the publisher limit.
     raised: usize,
     /// The number of duty cycles that raised the limit but reported no work.
@@ -21,10 +21,10 @@ struct Needed {
 }
 
 fn stream(
-    turns: &mut Turns,
+    turns: &mut SteppedDriver,
     (mut publication, mut subscription): (ExclusivePublication, Subscription),
-) -> Needed {
-    let mut needed = Needed {
+) -> ConductorWork {
+    let mut needed = ConductorWork {
         raised: 0,
         idle: 0,
         work: 0,
@@ -46,7 +46,7 @@ fn stream(
 
 #[test]
 fn raising_the_limit_of_an_ipc_publication_is_work() {
-    let mut turns = Turns::new("ipc-limit");
+    let mut turns = SteppedDriver::new("ipc-limit");
     let both_ends = turns.stream("aeron:ipc");
     let needed = stream(&mut turns, both_ends);
     assert!(needed.raised > 0);
@@ -56,7 +56,7 @@ fn raising_the_limit_of_an_ipc_publication_is_work() {
 /// With only half of a 64 KiB term, a publisher would have to stop every few microseconds.
 #[test]
 fn a_short_term_is_used_whole_unless_somebody_wants_less() {
-    let mut turns = Turns::new("ipc-window");
+    let mut turns = SteppedDriver::new("ipc-window");
     for (channel, window) in [
         ("aeron:ipc", TERM_LENGTH),
         ("aeron:ipc?pub-wnd=32k", TERM_LENGTH / 2),
@@ -76,7 +76,7 @@ fn a_short_term_is_used_whole_unless_somebody_wants_less() {
 /// advances both.
 #[test]
 fn raising_a_network_limit_and_promising_room_are_work() {
-    let mut turns = Turns::new("network-limit");
+    let mut turns = SteppedDriver::new("network-limit");
     let both_ends = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
     let needed = stream(&mut turns, both_ends);
     assert!(needed.raised > 0);

@@ -5,7 +5,7 @@ use taranis_runtime::sim::Settings;
 use taranis_transport::{client::ImageHandlers, counters::type_id};
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     subscriptions::NO_POSITIONS,
     world::{MS, SECOND, World},
 };
@@ -39,7 +39,7 @@ fn what_the_driver_shows_is_not_what_it_goes_by() {
     for (seed, position) in (30..).zip(NO_POSITIONS) {
         let mut settings = Settings::seeded(seed);
         settings.link.loss_ppm = 50_000;
-        let mut line = Line::new(settings, CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
         line.exchange(10);
         scribble(&line.world, &shown, position);
         line.world.run_for(SECOND);

@@ -14,7 +14,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     world::{MS, SECOND, World},
 };
 
@@ -45,7 +45,7 @@ enum Death {
 #[test]
 fn the_stream_of_an_exclusive_publisher_that_died_ends() {
     for death in [Death::WhileItWrites, Death::BeforeItWrites] {
-        let mut line = Line::new(Settings::seeded(1), CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(Settings::seeded(1), CHANNEL, CHANNEL);
         line.exchange(10);
         match death {
             Death::WhileItWrites => mem::forget(line.publication.try_claim(100).unwrap()),
@@ -98,7 +98,7 @@ fn an_ipc_stream_of_an_exclusive_publisher_that_died_while_it_wrote_ends() {
 /// Wall-clock steps in either direction never make a client time out.
 #[test]
 fn a_step_of_the_clock_ends_no_client() {
-    let mut line = Line::new(Settings::seeded(3), CHANNEL, CHANNEL);
+    let mut line = StreamFixture::new(Settings::seeded(3), CHANNEL, CHANNEL);
     for hours in [1, 1, 1, -5].into_iter().cycle().take(100) {
         let host = line.world.drivers[0].host;
         let step = Act::StepEpoch(host, hours * 3_600 * SECOND as i64);

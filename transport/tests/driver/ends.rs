@@ -4,7 +4,7 @@
 use taranis_runtime::{config::Nanos, sim::Settings};
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     world::{MS, SECOND, World},
 };
 
@@ -53,7 +53,8 @@ fn the_end_is_told_a_heartbeat_after_the_last_message_if_the_stream_lingers_that
     for (options, quiet_ms, expected_ms) in
         [("", 0, 95..110), ("", 150, 0..5), ("|linger=0", 0, 0..5)]
     {
-        let mut line = Line::new(Settings::seeded(2), &format!("{CHANNEL}{options}"), CHANNEL);
+        let mut line =
+            StreamFixture::new(Settings::seeded(2), &format!("{CHANNEL}{options}"), CHANNEL);
         line.exchange(1);
         line.world.run_for((1 + quiet_ms) * MS);
         let closed_ns = line.world.simulation.now_ns();

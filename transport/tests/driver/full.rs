@@ -15,7 +15,7 @@ use taranis_transport::{
 
 use crate::{
     harness::{OurDriver, until},
-    loss::Line,
+    loss::StreamFixture,
     refusals::recorded,
     world::{MS, World},
 };
@@ -83,7 +83,7 @@ fn a_socket_that_no_agent_can_take_is_refused() {
 fn a_destination_beyond_the_most_is_refused() {
     let manual = "aeron:udp?control-mode=manual";
     let world = World::new(Settings::seeded(3), 2, |_| {});
-    let mut line = Line::open(world, manual, manual);
+    let mut line = StreamFixture::open(world, manual, manual);
     let way = |at: usize| format!("aeron:udp?endpoint=10.0.0.2:{}", 20_000 + at);
 
     let subscription = &line.subscription;

@@ -15,7 +15,7 @@ use taranis_transport::{
 use crate::{
     harness::{OurDriver, TIMEOUT, answer, until},
     refusals::recorded,
-    rows::{Row, SEED},
+    rows::{InteropRun, SEED},
     world::{Node, SECOND, World},
 };
 
@@ -171,7 +171,7 @@ fn a_java_driver_and_ours_know_each_other_by_name() {
         },
     );
 
-    let row = Row::begin(1_000);
+    let row = InteropRun::begin(1_000);
     let (count, anywhere) = (row.count, "aeron:udp?endpoint=127.0.0.1:0|term-length=1m");
     java.send(&format!("subscribe {anywhere} 1001 {count} {SEED}"))
         .unwrap();

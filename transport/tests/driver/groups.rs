@@ -10,7 +10,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{Line, STREAM},
+    loss::{STREAM, StreamFixture},
     world::{Node, SECOND, World},
 };
 
@@ -213,7 +213,7 @@ fn a_stream_over_two_lossy_ways_is_one_stream() {
     ];
     let world = World::new(Settings::seeded(412), 2, |_| {});
     let manual = "aeron:udp?control-mode=manual";
-    let mut line = Line::open(world, &format!("{manual}|linger=0"), manual);
+    let mut line = StreamFixture::open(world, &format!("{manual}|linger=0"), manual);
     for way in ways {
         let added = line.subscription.async_add_destination(way).unwrap();
         line.world.answer(added);
@@ -249,7 +249,7 @@ fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
         "aeron:udp?endpoint=10.0.0.2:20001",
     ];
     let world = World::new(Settings::seeded(413), 2, |_| {});
-    let mut line = Line::open(world, ways[0], "aeron:udp?control-mode=manual");
+    let mut line = StreamFixture::open(world, ways[0], "aeron:udp?control-mode=manual");
     let first = line.subscription.async_add_destination(ways[0]).unwrap();
     line.world.answer(first);
     line.connected();
@@ -270,7 +270,7 @@ fn an_added_way_keeps_a_stream_from_ending_until_it_is_removed() {
 fn a_window_beyond_the_default_buffer_serves_all_destinations() {
     let way = "aeron:udp?endpoint=10.0.0.2:20000";
     let wide = "aeron:udp?control-mode=manual|so-rcvbuf=1m|rcv-wnd=1m";
-    let mut line = Line::open(World::new(Settings::seeded(414), 2, |_| {}), way, wide);
+    let mut line = StreamFixture::open(World::new(Settings::seeded(414), 2, |_| {}), way, wide);
     let added = line.subscription.async_add_destination(way).unwrap();
     line.world.answer(added);
     line.connected();

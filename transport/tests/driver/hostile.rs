@@ -12,7 +12,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     rogue,
     world::World,
 };
@@ -23,7 +23,7 @@ const PUBLISH: &str = "aeron:udp?control=10.0.0.1:21000|control-mode=manual";
 
 /// A live stream, and the addresses of its two ends.
 struct Target {
-    line: Line,
+    line: StreamFixture,
     sender: SocketAddr,
     receiver: SocketAddr,
     session_id: i32,
@@ -33,7 +33,7 @@ struct Target {
 /// Returns a stream that has sent four and a half terms.
 fn target(seed: u64) -> Target {
     let world = World::new(Settings::seeded(seed), 2, |_| {});
-    let mut line = Line::open(world, PUBLISH, CHANNEL);
+    let mut line = StreamFixture::open(world, PUBLISH, CHANNEL);
     let added = line.publication.async_add_destination(CHANNEL).unwrap();
     line.world.answer(added);
     line.connected();
@@ -50,7 +50,7 @@ fn target(seed: u64) -> Target {
 }
 
 /// Captures the source address and term id of the next data frame on the wire.
-fn watch_source(line: &mut Line) -> Rc<Cell<Option<(SocketAddr, i32)>>> {
+fn watch_source(line: &mut StreamFixture) -> Rc<Cell<Option<(SocketAddr, i32)>>> {
     let from = Rc::new(Cell::new(None));
     let seen = Rc::clone(&from);
     line.world
@@ -438,7 +438,7 @@ fn random_datagrams_end_nothing() {
 
 /// Asserts that the sender retransmitted only for the real receiver's NAKs, and that the
 /// subscription still has one image.
-fn assert_is_unharmed(line: &mut Line) {
+fn assert_is_unharmed(line: &mut StreamFixture) {
     let asked = line.got(SystemCounter::NakMessagesSent);
     assert!(line.sent(SystemCounter::RetransmitsSent) <= asked);
     assert_eq!(line.subscription.images().len(), 1);

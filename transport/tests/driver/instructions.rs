@@ -10,7 +10,7 @@ use taranis_runtime::{
 };
 use taranis_transport::driver::DriverSettings;
 
-use super::turns::{TERM_LENGTH, Turns};
+use super::turns::{SteppedDriver, TERM_LENGTH};
 
 const MESSAGE: [u8; 32] = [7; 32];
 const MESSAGES: usize = 32;
@@ -38,9 +38,9 @@ fn a_publisher_that_cleans_keeps_its_budget_of_instructions() {
 fn keeps_budget(clean_ahead: bool, of_an_offer: u64) {
     let settings = DriverSettings {
         clean_ahead,
-        ..Turns::settings(TERM_LENGTH)
+        ..SteppedDriver::settings(TERM_LENGTH)
     };
-    let mut turns = Turns::with("instructions", settings, BackendChoice::Plain);
+    let mut turns = SteppedDriver::with("instructions", settings, BackendChoice::Plain);
     let (mut publication, mut subscription) = turns.stream("aeron:ipc");
     for _ in 0..MESSAGES {
         publication.offer(&MESSAGE).unwrap();

@@ -6,7 +6,7 @@ use taranis_runtime::sim::Settings;
 use taranis_transport::command::ErrorCode;
 
 use crate::{
-    loss::{Line, STREAM},
+    loss::{STREAM, StreamFixture},
     refusals::refusals,
     world::World,
 };
@@ -40,7 +40,7 @@ fn a_publication_sends_from_the_interface_it_chose() {
 fn a_stream_flows_between_chosen_interfaces() {
     let publish = "aeron:udp?endpoint=10.0.0.2:20000|interface=10.0.0.0/8";
     let subscribe = "aeron:udp?endpoint=10.0.0.2:20000|interface={eth0}";
-    let mut line = Line::new(Settings::seeded(62), publish, subscribe);
+    let mut line = StreamFixture::new(Settings::seeded(62), publish, subscribe);
     line.exchange(100);
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{
     harness::{OurDriver, answer, java_client, until},
-    rows::{Row, SEED},
+    rows::{InteropRun, SEED},
 };
 
 const PEER: &str = "java-client-on-our-driver";
@@ -35,7 +35,7 @@ fn ours_to_java_over_udp_on_our_driver() {
 
 #[test]
 fn java_to_java_over_udp_on_our_driver() {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     let subscribe = format!("subscribe {UDP} 1001 {} {SEED}", row.count);
     let publish = |channel: &str| format!("publish {channel} 1001 {} {SEED}", row.count);
     let bytes = java_to_java("java-to-java", &subscribe, publish);
@@ -47,7 +47,7 @@ fn java_to_java_over_udp_on_our_driver() {
 /// The Java client can add both send and receive destinations (04 §2.12).
 #[test]
 fn java_to_java_over_two_ways_on_our_driver() {
-    let row = Row::begin(10_000);
+    let row = InteropRun::begin(10_000);
     let count = row.count;
     let subscribe = format!("subscribe {MANUAL} 1001 {count} {SEED} {TWO_WAYS}");
     let publish = |ways: &str| format!("publish {MANUAL} 1001 {count} {SEED} {ways}");
@@ -73,7 +73,7 @@ fn java_to_java(test: &str, subscribe: &str, publish: impl Fn(&str) -> String) -
 }
 
 fn java_to_ours(transport: &str, channel: &str) {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     let driver = OurDriver::start("java-to-ours");
     let Some(mut java) = java_client(&driver.dir) else {
         return;
@@ -92,7 +92,7 @@ fn java_to_ours(transport: &str, channel: &str) {
 }
 
 fn ours_to_java(transport: &str, channel: &str) {
-    let row = Row::begin(u32::MAX);
+    let row = InteropRun::begin(u32::MAX);
     let driver = OurDriver::start("ours-to-java");
     let Some(mut java) = java_client(&driver.dir) else {
         return;

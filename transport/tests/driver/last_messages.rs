@@ -8,7 +8,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     world::{MS, SECOND, World},
 };
 
@@ -95,7 +95,7 @@ fn a_driver_ends_when_its_receivers_have_everything() {
     for seed in 0..8 {
         let mut settings = Settings::seeded(seed);
         settings.link.loss_ppm = 200_000;
-        let mut line = Line::new(settings, CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
         line.subscription.track_images();
         for number in 0..SOME {
             while line.publication.offer(&number.to_le_bytes()).is_err() {
@@ -126,7 +126,7 @@ fn a_driver_ends_when_its_receivers_have_everything() {
 /// returns gets a new image (04 §2.11).
 #[test]
 fn an_image_ends_when_its_sender_was_silent_for_the_timeout() {
-    let mut line = Line::new(Settings::seeded(27), CHANNEL, CHANNEL);
+    let mut line = StreamFixture::new(Settings::seeded(27), CHANNEL, CHANNEL);
     line.exchange(10);
     line.subscription.track_images();
     let first = line.subscription.images()[0].info().correlation_id();

@@ -36,7 +36,7 @@ fn many() -> u64 {
 }
 
 /// A stream from the first driver to the second.
-pub(crate) struct Line {
+pub(crate) struct StreamFixture {
     pub(crate) world: World,
     pub(crate) publication: ExclusivePublication,
     pub(crate) subscription: Subscription,
@@ -53,7 +53,7 @@ fn message(number: u64) -> Vec<u8> {
     bytes
 }
 
-impl Line {
+impl StreamFixture {
     pub(crate) fn new(settings: Settings, publish: &str, subscribe: &str) -> Self {
         let mut line = Self::open(World::new(settings, 2, |_| {}), publish, subscribe);
         line.connected();
@@ -130,7 +130,7 @@ fn every_message_arrives_in_order_while_every_tenth_datagram_is_lost() {
     for seed in [1, 2] {
         let mut settings = Settings::seeded(seed);
         settings.link.loss_ppm = 100_000;
-        let mut line = Line::new(settings, CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
         let mut left = if seed == 1 { many() } else { SOME };
         let whole = left;
         while left > 0 {
@@ -157,7 +157,7 @@ fn lost_repeated_and_overtaken_datagrams_and_full_sockets_change_nothing() {
     settings.link.duplicate_ppm = 100_000;
     settings.link.reorder_ppm = 100_000;
     settings.sockets.refused_ppm = 20_000;
-    let mut line = Line::new(settings, CHANNEL, CHANNEL);
+    let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
     line.exchange(SOME);
     assert!(line.sent(SystemCounter::ShortSends) > 0);
     assert_eq!(line.got(SystemCounter::InvalidPackets), 0);
@@ -174,7 +174,7 @@ fn sockets_that_join_no_datagrams_change_nothing() {
         settings.sockets.without_segments_ppm = without_segments;
         settings.sockets.joined_ppm = joined;
         settings.sockets.default_buffer_bytes = 32 * 1024;
-        let mut line = Line::new(settings, CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
         line.exchange(SOME / 4);
         assert_eq!(line.got(SystemCounter::InvalidPackets), 0);
     }
@@ -187,9 +187,9 @@ fn a_window_that_follows_the_network_loses_nothing() {
     let mut settings = Settings::seeded(22);
     settings.link.loss_ppm = 50_000;
     let world = World::new(settings, 2, |driver| driver.cubic_measure_rtt = true);
-    let mut line = Line::open(world, CHANNEL, &format!("{CHANNEL}|cc=cubic"));
+    let mut line = StreamFixture::open(world, CHANNEL, &format!("{CHANNEL}|cc=cubic"));
     line.connected();
-    let shown = |line: &Line, label: &str| {
+    let shown = |line: &StreamFixture, label: &str| {
         let mut counters = line.world.drivers[1].aeron.counters().iter();
         let found = counters.find(|one| one.label().starts_with(label));
         found.map(|counter| counter.value())
@@ -227,7 +227,7 @@ type Drops = fn(&DataHeader, i32) -> bool;
 
 /// Drops each datagram that carries a selected frame for the first time. Returns the term ids and
 /// offsets of the dropped frames.
-fn lose_once(line: &mut Line, drops: Drops) -> Rc<RefCell<Vec<(i32, i32)>>> {
+fn lose_once(line: &mut StreamFixture, drops: Drops) -> Rc<RefCell<Vec<(i32, i32)>>> {
     let lost = Rc::new(RefCell::new(Vec::new()));
     let noted = Rc::clone(&lost);
     let mut first_term = None;
@@ -284,7 +284,7 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
         ),
     ];
     for (case, drops, at_least) in cases {
-        let mut line = Line::new(Settings::seeded(14), CHANNEL, CHANNEL);
+        let mut line = StreamFixture::new(Settings::seeded(14), CHANNEL, CHANNEL);
         let lost = lose_once(&mut line, drops);
         let begun = line.world.simulation.now_ns();
         line.exchange(200);
@@ -309,7 +309,7 @@ fn losing_the_frames_around_a_terms_end_does_not_stop_the_stream() {
 #[test]
 fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
     let unreliable = format!("{CHANNEL}|reliable=false|tether=false");
-    let mut line = Line::new(Settings::seeded(15), CHANNEL, &unreliable);
+    let mut line = StreamFixture::new(Settings::seeded(15), CHANNEL, &unreliable);
     let lost = Rc::new(RefCell::new(0_u64));
     lose_at_random(&mut line, 150, 3_000, &lost);
     let (count, mut offered, mut seen) = (SOME, 0_u64, Vec::new());
@@ -348,7 +348,7 @@ fn an_unreliable_stream_misses_what_was_lost_and_no_more() {
 
 /// Randomly drops `ppm` parts per million of the data datagrams, and counts their messages in
 /// `lost`.
-fn lose_at_random(line: &mut Line, seed: u64, ppm: u32, lost: &Rc<RefCell<u64>>) {
+fn lose_at_random(line: &mut StreamFixture, seed: u64, ppm: u32, lost: &Rc<RefCell<u64>>) {
     let (mut rng, lost) = (fastrand::Rng::with_seed(seed), Rc::clone(lost));
     line.world
         .simulation
@@ -368,7 +368,7 @@ fn a_channels_nak_delay_is_kept() {
     let mut took = Vec::new();
     for delay in ["1us", "20ms"] {
         let subscribe = format!("{CHANNEL}|nak-delay={delay}");
-        let mut line = Line::new(Settings::seeded(48), CHANNEL, &subscribe);
+        let mut line = StreamFixture::new(Settings::seeded(48), CHANNEL, &subscribe);
         line.exchange(1);
         let mut is_lost = false;
         let wire = move |on_wire: &mut OnWire<'_>| {

@@ -8,7 +8,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     names::publish,
     world::{DIRECTORY, SECOND, World},
 };
@@ -22,8 +22,8 @@ fn entries(world: &World) -> Vec<LossEntry> {
 }
 
 /// Returns a stream on which 24 datagrams of 1 KiB have arrived.
-pub(crate) fn after_24k(settings: &[(&str, &str)]) -> Line {
-    let mut line = Line::open(World::of_two(settings), FROM_ZERO, CHANNEL);
+pub(crate) fn after_24k(settings: &[(&str, &str)]) -> StreamFixture {
+    let mut line = StreamFixture::open(World::of_two(settings), FROM_ZERO, CHANNEL);
     line.connected();
     let (mut sent, mut arrived) = (0, 0);
     line.world.until("all arrive", |_| {
@@ -73,7 +73,7 @@ fn interceptors_without_arguments_drop_nothing() {
 fn frames_of_the_types_in_the_mask_are_lost_at_the_rate() {
     let lossy = |args| {
         let world = World::of_two(&[("incoming_interceptors", "loss"), ("loss_args", args)]);
-        Line::open(world, CHANNEL, CHANNEL)
+        StreamFixture::open(world, CHANNEL, CHANNEL)
     };
     let mut line = lossy("rate=0.2|seed=-1|recv-msg-mask=0x2");
     line.exchange(1_000);
@@ -94,7 +94,7 @@ fn a_full_report_keeps_what_it_has_and_streams_go_on() {
         ("fixed_loss_args", "length=32"),
     ]);
     let long = format!("{CHANNEL}|alias={}", "a".repeat(1_500));
-    let mut line = Line::open(world, FROM_ZERO, &long);
+    let mut line = StreamFixture::open(world, FROM_ZERO, &long);
     for expected in [1, 2, 2] {
         let mut publication = publish(&mut line.world, 0, FROM_ZERO);
         line.world

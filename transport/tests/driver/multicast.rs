@@ -24,7 +24,7 @@ use taranis_transport::{
 use crate::{
     groups::Group,
     harness::{OurDriver, until},
-    loss::{Line, STREAM},
+    loss::{STREAM, StreamFixture},
     refusals::refusals,
     world::{SECOND, World},
 };
@@ -106,7 +106,7 @@ fn few_of_many_members_ask_for_what_all_have_lost() {
 /// Status messages go to the control group, whose address follows the data group's (03 §6.1).
 #[test]
 fn members_answer_to_the_group_behind_the_senders() {
-    let mut line = Line::open(world(Settings::seeded(74), 2), FOUR, FOUR);
+    let mut line = StreamFixture::open(world(Settings::seeded(74), 2), FOUR, FOUR);
     let answers = Rc::new(RefCell::new(Vec::new()));
     let seen = Rc::clone(&answers);
     let wire = move |on_wire: &mut OnWire<'_>| {
@@ -126,7 +126,7 @@ fn members_answer_to_the_group_behind_the_senders() {
 #[test]
 fn groups_that_share_a_port_are_streams_apart() {
     let other = "aeron:udp?endpoint=224.20.30.41:40456";
-    let mut line = Line::open(world(Settings::seeded(75), 2), FOUR, FOUR);
+    let mut line = StreamFixture::open(world(Settings::seeded(75), 2), FOUR, FOUR);
     let stranger = line.world.drivers[1].aeron.clone();
     let stranger = stranger.async_add_subscription(other, STREAM, ImageHandlers::default());
     let mut stranger = line.world.answer(stranger.unwrap());
@@ -139,7 +139,7 @@ fn groups_that_share_a_port_are_streams_apart() {
 #[test]
 fn a_groups_stream_is_read_by_spies_and_as_one_of_several_ways() {
     let manual = "aeron:udp?control-mode=manual";
-    let mut line = Line::open(world(Settings::seeded(78), 2), FOUR, manual);
+    let mut line = StreamFixture::open(world(Settings::seeded(78), 2), FOUR, manual);
     let added = line.subscription.async_add_destination(FOUR).unwrap();
     line.world.answer(added);
     let spy = line.world.drivers[0].aeron.clone();
@@ -160,7 +160,7 @@ fn a_groups_stream_is_read_by_spies_and_as_one_of_several_ways() {
 /// Multicast receivers detect the end of a stream and remove its image (03 §2.10, §4.9).
 #[test]
 fn a_groups_stream_ends_with_its_publication() {
-    let mut line = Line::open(world(Settings::seeded(76), 2), FOUR, FOUR);
+    let mut line = StreamFixture::open(world(Settings::seeded(76), 2), FOUR, FOUR);
     line.connected();
     line.exchange(10);
     line.publication.close();

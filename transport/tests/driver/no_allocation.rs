@@ -1,15 +1,15 @@
 //! Tests that the sender and the receiver do not allocate in the steady state.
 
-use super::turns::Turns;
+use super::turns::SteppedDriver;
 
 const MESSAGE: [u8; 300] = [7; 300];
 const MESSAGES: u32 = 10_000;
 
 #[test]
 fn a_steady_stream_is_sent_and_received_without_allocating() {
-    let mut turns = Turns::new("no-allocation");
+    let mut turns = SteppedDriver::new("no-allocation");
     let (mut publication, mut subscription) = turns.stream("aeron:udp?endpoint=127.0.0.1:0");
-    let mut exchange = |turns: &mut Turns, count: u32| {
+    let mut exchange = |turns: &mut SteppedDriver, count: u32| {
         let (mut offered, mut received) = (0, 0);
         while received < count {
             while offered < count && publication.offer(&MESSAGE).is_ok() {

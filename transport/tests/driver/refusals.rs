@@ -12,7 +12,7 @@ use taranis_transport::{
 };
 
 use crate::{
-    loss::{CHANNEL, Line},
+    loss::{CHANNEL, StreamFixture},
     world::{MS, World},
 };
 
@@ -198,7 +198,7 @@ fn a_buffer_that_the_system_does_not_grant_is_no_reason_to_refuse() {
     let mut settings = Settings::seeded(8);
     settings.sockets.largest_buffer_bytes = 212_992;
     let wide = format!("{CHANNEL}|so-rcvbuf=1m|rcv-wnd=1m");
-    let mut line = Line::new(settings, CHANNEL, &wide);
+    let mut line = StreamFixture::new(settings, CHANNEL, &wide);
     line.exchange(100);
     let text = "WARNING: Could not get desired SO_RCVBUF: attempted=1048576, actual=212992\n";
     assert_eq!(recorded(&line.world, 1), [(1, text.to_owned())]);

@@ -39,7 +39,7 @@ impl Relay {
         let (stop, stopped) = bounded(1);
         let there = {
             let (from, to, sender) = (Arc::clone(&front), Arc::clone(&back), Arc::clone(&sender));
-            let mut way = Way::new(from, to, stopped.clone(), lost_of_hundred, seed);
+            let mut way = RelayDirection::new(from, to, stopped.clone(), lost_of_hundred, seed);
             thread::spawn(move || {
                 way.run(|source| {
                     *sender.lock().unwrap_or_else(PoisonError::into_inner) = Some(source);
@@ -47,7 +47,7 @@ impl Relay {
                 })
             })
         };
-        let mut way = Way::new(back, front, stopped, lost_of_hundred, !seed);
+        let mut way = RelayDirection::new(back, front, stopped, lost_of_hundred, !seed);
         let back_again = thread::spawn(move || {
             way.run(|_| *sender.lock().unwrap_or_else(PoisonError::into_inner))
         });
@@ -67,7 +67,7 @@ impl Relay {
 }
 
 /// One direction of the relay.
-struct Way {
+struct RelayDirection {
     from: Arc<UdpSocket>,
     to: Arc<UdpSocket>,
     stopped: Receiver<()>,
@@ -75,7 +75,7 @@ struct Way {
     rng: fastrand::Rng,
 }
 
-impl Way {
+impl RelayDirection {
     fn new(
         from: Arc<UdpSocket>,
         to: Arc<UdpSocket>,

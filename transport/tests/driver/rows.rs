@@ -1,4 +1,4 @@
-//! Interoperability runs (`Row`) between Taranis and Aeron, in which the receiving end verifies
+//! Interoperability runs (`InteropRun`) between Taranis and Aeron, in which the receiving end verifies
 //! every byte. CI counts the `peer-row` lines that they print.
 
 #![expect(
@@ -25,7 +25,7 @@ pub(crate) const SEED: u64 = 20_111;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// One interoperability run. A run uses both cores, so only one runs at a time.
-pub(crate) struct Row {
+pub(crate) struct InteropRun {
     pub(crate) count: u32,
     begun: Instant,
     /// The time at which a message was last sent or received.
@@ -33,7 +33,7 @@ pub(crate) struct Row {
     _turn: MutexGuard<'static, ()>,
 }
 
-impl Row {
+impl InteropRun {
     /// Starts a run of `TARANIS_PEER_MESSAGES` messages, but no more than `most`. The default is
     /// 100,000, or 10,000 in a debug build.
     pub(crate) fn begin(most: u32) -> Self {

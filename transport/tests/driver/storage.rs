@@ -34,14 +34,14 @@ const LARGE: &str = "aeron:ipc?term-length=16m|mtu=65504";
 static MESSAGE: [u8; 60_000] = [7; 60_000];
 
 /// A driver and a client on a tmpfs of limited size.
-struct Small {
+struct SmallStorage {
     dir: PathBuf,
     client: Client,
     runners: Runners,
     _root: File,
 }
 
-impl Small {
+impl SmallStorage {
     /// Mounts the tmpfs and starts the driver. If mounting is not permitted, reports the test as
     /// skipped and returns `None`.
     fn start(test: &str, mib: u64, is_sparse: bool) -> Option<Self> {
@@ -144,7 +144,7 @@ fn exchange((publication, subscription): &mut (Publication, Subscription)) {
 /// default length.
 #[test]
 fn a_log_without_room_is_refused_and_a_smaller_one_works() {
-    let Some(mut small) = Small::start("storage-64", 64, true) else {
+    let Some(mut small) = SmallStorage::start("storage-64", 64, true) else {
         return;
     };
     let udp = "aeron:udp?endpoint=127.0.0.1:24325";
@@ -164,7 +164,7 @@ fn a_log_without_room_is_refused_and_a_smaller_one_works() {
 /// The storage check also applies to the log buffers of images.
 #[test]
 fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
-    let Some(mut small) = Small::start("storage-image", 64, true) else {
+    let Some(mut small) = SmallStorage::start("storage-image", 64, true) else {
         return;
     };
     let mut subscription = small.client.add_subscription(ANY_PORT, 1).unwrap();
@@ -198,7 +198,7 @@ fn an_image_without_room_is_not_made_and_a_smaller_one_is() {
 #[test]
 fn whatever_was_given_room_keeps_it() {
     for is_sparse in [true, false] {
-        let Some(mut small) = Small::start("storage-128", 128, is_sparse) else {
+        let Some(mut small) = SmallStorage::start("storage-128", 128, is_sparse) else {
             return;
         };
         let mut streams = Vec::new();

@@ -20,7 +20,7 @@ use taranis_transport::{
 use crate::{
     harness::{OurDriver, until},
     killed_drivers::start_driver,
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     world::{MS, SECOND, World},
 };
 
@@ -33,7 +33,7 @@ fn subscribe(world: &mut World, node: usize, channel: &str, stream_id: i32) -> S
 /// A stream's image is removed with its last subscriber. A later subscriber gets only a new image.
 #[test]
 fn a_subscription_that_is_closed_and_opened_again_has_one_living_image() {
-    let mut line = Line::new(Settings::seeded(1), CHANNEL, CHANNEL);
+    let mut line = StreamFixture::new(Settings::seeded(1), CHANNEL, CHANNEL);
     let _other = subscribe(&mut line.world, 1, CHANNEL, STREAM + 1);
     line.exchange(10);
     let mapped = line.got(SystemCounter::BytesCurrentlyMapped);
@@ -112,7 +112,7 @@ fn pid_of_driver(dir: &Path) -> i64 {
 fn a_subscription_that_comes_while_an_image_is_made_has_that_one_alone() {
     let mut settings = Settings::seeded(2);
     settings.chore = Delay::between(300 * MS, 300 * MS);
-    let mut line = Line::new(settings, CHANNEL, CHANNEL);
+    let mut line = StreamFixture::new(settings, CHANNEL, CHANNEL);
     let _other = subscribe(&mut line.world, 1, CHANNEL, STREAM + 1);
     for _ in 0..2 {
         line.subscription.close();
@@ -157,7 +157,7 @@ fn a_position_that_can_not_be_hurts_no_other_reader() {
     for (seed, position) in (2..).zip(NO_POSITIONS) {
         let mut settings = Settings::seeded(seed);
         settings.link.loss_ppm = 50_000;
-        let mut line = Line::new(settings, &spied, CHANNEL);
+        let mut line = StreamFixture::new(settings, &spied, CHANNEL);
         line.exchange(10);
         let strays = [(0, format!("aeron-spy:{CHANNEL}")), (1, CHANNEL.to_owned())];
         let strays = strays.map(|(driver, channel)| {
@@ -186,7 +186,7 @@ fn a_position_that_can_not_be_hurts_no_later_reader() {
     for (channel, reader) in [(CHANNEL, 1), ("aeron:ipc", 0)] {
         for (seed, position) in (10..).zip(NO_POSITIONS) {
             let world = World::new(Settings::seeded(seed), 2, |_| {});
-            let mut line = Line::open(world, channel, channel);
+            let mut line = StreamFixture::open(world, channel, channel);
             line.subscription = subscribe(&mut line.world, reader, channel, STREAM);
             line.connected();
             line.exchange(10);
@@ -207,7 +207,7 @@ fn a_position_that_can_not_be_hurts_no_later_reader() {
 #[test]
 fn a_reader_joins_an_ipc_stream_where_the_last_one_left_it() {
     let ipc = "aeron:ipc";
-    let mut line = Line::open(World::new(Settings::seeded(4), 2, |_| {}), ipc, ipc);
+    let mut line = StreamFixture::open(World::new(Settings::seeded(4), 2, |_| {}), ipc, ipc);
     line.subscription = subscribe(&mut line.world, 0, ipc, STREAM);
     line.connected();
     line.exchange(10);

@@ -4,7 +4,7 @@ use taranis_runtime::sim::Settings;
 
 use crate::{
     harness::{OurDriver, until},
-    loss::{CHANNEL, Line, STREAM},
+    loss::{CHANNEL, STREAM, StreamFixture},
     refusals::refusals,
     world::World,
 };
@@ -27,7 +27,7 @@ fn each_message_tells_when_it_left_and_came_and_is_otherwise_as_it_was() {
     let mut settings = Settings::seeded(1);
     settings.link.loss_ppm = 50_000;
     let channel = format!("{CHANNEL}|channel-snd-ts-offset=3|channel-rcv-ts-offset=reserved");
-    let mut line = Line::new(settings, &channel, &channel);
+    let mut line = StreamFixture::new(settings, &channel, &channel);
     let mut spy = line
         .world
         .subscribe(0, &format!("aeron-spy:{CHANNEL}"), STREAM);

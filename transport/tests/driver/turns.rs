@@ -28,7 +28,7 @@ const STREAM: i32 = 1001;
 const TURNS_MAX: u32 = 10_000_000;
 
 /// A driver and a client that the test steps manually.
-pub(crate) struct Turns {
+pub(crate) struct SteppedDriver {
     network: Invoker,
     conductor: Invoker,
     client: Option<(Aeron, ClientConductor)>,
@@ -39,7 +39,7 @@ pub(crate) struct Turns {
     fresh: FreshDir,
 }
 
-impl Turns {
+impl SteppedDriver {
     pub(crate) fn new(test: &str) -> Self {
         Self::with_terms(test, TERM_LENGTH)
     }

@@ -8,7 +8,7 @@ use taranis_transport::{
 use super::PersistentContext;
 use crate::client::{
     ArchiveError, Incoming, Replay, Response, ResponseRoute, Session,
-    questions::{Question, sent},
+    request_tracker::{RequestTracker, sent},
 };
 
 /// A subscription and its first image.
@@ -60,7 +60,7 @@ pub(super) struct ReplayFeed {
     correlation_id: Option<i64>,
     response: Option<Response>,
     pub(super) id: Option<i64>,
-    how_far: Question,
+    position_query: RequestTracker,
     /// The recorded position that the archive last reported.
     recorded: i64,
 }
@@ -84,7 +84,7 @@ impl ReplayFeed {
             correlation_id: None,
             response: None,
             id: None,
-            how_far: Question::default(),
+            position_query: RequestTracker::default(),
             recorded: 0,
         })
     }
@@ -104,7 +104,7 @@ impl ReplayFeed {
     }
 
     pub(super) fn hear(&mut self, incoming: Incoming<'_>) {
-        self.how_far.hear(&incoming);
+        self.position_query.hear(&incoming);
         if let Some(route) = &mut self.route {
             route.hear(&incoming);
         }
@@ -193,7 +193,7 @@ impl ReplayFeed {
             return Ok(false);
         }
         let Some(recorded) = self
-            .how_far
+            .position_query
             .ask(|| session.max_recorded_position(recording_id))?
         else {
             return Ok(false);

@@ -7,7 +7,7 @@
 //!   BackingOff       └───────────────────── an image is lost ◄──────────────────┘
 //! ```
 //!
-//! `Resting` is the delay before a retry. This file polls for messages, and `steps.rs` implements
+//! `BackingOff` is the delay before a retry. This file polls for messages, and `steps.rs` implements
 //! the state transitions.
 
 mod context;
@@ -72,7 +72,7 @@ pub struct PersistentSubscription {
     listener: Box<dyn FnMut(PersistentEvent) + Send>,
     session: Option<Session>,
     phase: Phase,
-    /// The time at which the current phase times out, or at which `Resting` ends.
+    /// The time at which the current phase times out, or at which `BackingOff` ends.
     deadline_ns: i64,
     live: Option<Feed>,
     /// The position after the last consumed fragment, or `None` until the start position is known.
@@ -88,7 +88,7 @@ pub struct PersistentSubscription {
 
 #[derive(Debug)]
 enum Phase {
-    Resting,
+    BackingOff,
     Connecting(Box<Connect>),
     Describing { correlation_id: Option<i64> },
     Replaying(Box<ReplayFeed>),
@@ -148,7 +148,7 @@ impl PersistentSubscription {
             context,
             listener: Box::new(drop),
             session: None,
-            phase: Phase::Resting,
+            phase: Phase::BackingOff,
             deadline_ns: i64::MIN,
             live: None,
             position: None,
@@ -244,7 +244,7 @@ impl PersistentSubscription {
 
     fn state(&self) -> i64 {
         match &self.phase {
-            Phase::Resting | Phase::Connecting(_) => state::AWAIT_ARCHIVE_CONNECTION,
+            Phase::BackingOff | Phase::Connecting(_) => state::AWAIT_ARCHIVE_CONNECTION,
             Phase::Describing { .. } => state::AWAIT_LIST_RECORDING_RESPONSE,
             Phase::Replaying(_) if self.join_difference.is_some() => state::ATTEMPT_SWITCH,
             Phase::Replaying(replay) => replay.state(),
@@ -270,6 +270,6 @@ impl PersistentSubscription {
 
 impl Drop for PersistentSubscription {
     fn drop(&mut self) {
-        self.disconnect(Phase::Resting);
+        self.disconnect(Phase::BackingOff);
     }
 }

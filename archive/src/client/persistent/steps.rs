@@ -9,13 +9,13 @@ use super::{
     feeds::{Feed, ReplayFeed},
 };
 use crate::{
-    client::{ArchiveError, Connect, Incoming, Recording, questions::sent},
+    client::{ArchiveError, Connect, Incoming, Recording, request_tracker::sent},
     codecs::ControlResponseCode,
     error::ErrorCode,
 };
 
 /// The delay between a recoverable error and the next attempt.
-const REST_NS: i64 = 100_000_000;
+const RETRY_DELAY_NS: i64 = 100_000_000;
 
 impl PersistentSubscription {
     pub(super) fn work(&mut self, now: Now) {
@@ -23,8 +23,8 @@ impl PersistentSubscription {
         if let Some(failure) = self.failure_of(&error) {
             return self.disconnect(Phase::Failed(failure));
         }
-        self.disconnect(Phase::Resting);
-        self.deadline_ns = now.mono_ns + REST_NS;
+        self.disconnect(Phase::BackingOff);
+        self.deadline_ns = now.mono_ns + RETRY_DELAY_NS;
         (self.listener)(PersistentEvent::Setback(error));
     }
 
@@ -56,11 +56,11 @@ impl PersistentSubscription {
 
     fn step(&mut self, now: Now) -> Result<(), ArchiveError> {
         match &mut self.phase {
-            Phase::Resting if now.mono_ns >= self.deadline_ns => {
+            Phase::BackingOff if now.mono_ns >= self.deadline_ns => {
                 let connect = Connect::new(self.context.archive.clone(), &self.aeron, now)?;
                 self.phase = Phase::Connecting(Box::new(connect));
             }
-            Phase::Resting | Phase::Failed(_) => {}
+            Phase::BackingOff | Phase::Failed(_) => {}
             Phase::Connecting(connect) => {
                 if let Some(session) = connect.poll(&self.aeron, now)? {
                     self.session = Some(session);
@@ -120,7 +120,8 @@ impl PersistentSubscription {
     }
 
     fn describe(&mut self, now: Now) -> Result<(), ArchiveError> {
-        self.session.take_if(|session| !session.hears());
+        self.session
+            .take_if(|session| !session.is_response_connected());
         let (Phase::Describing { correlation_id }, Some(session)) =
             (&mut self.phase, &mut self.session)
         else {
@@ -182,14 +183,14 @@ impl PersistentSubscription {
         let needed = self
             .live_position
             .map_or(position, |live| live.max(position));
-        let words = if position < start {
+        let reason = if position < start {
             format!("position {position} is before the start of recording {id}, {start}")
         } else if (0..needed).contains(&stop) && position >= stop {
             format!("position {needed} is after the stop of recording {id}, {stop}")
         } else {
             return Ok(position != stop);
         };
-        Err(PersistentError::InvalidPosition(words))
+        Err(PersistentError::InvalidPosition(reason))
     }
 
     fn replay(&mut self, now: Now) -> Result<(), ArchiveError> {
@@ -198,7 +199,8 @@ impl PersistentSubscription {
         else {
             return Err(ArchiveError::Disconnected);
         };
-        if session.poll(|incoming| replay.hear(incoming))? == 0 && !session.hears() {
+        if session.poll(|incoming| replay.hear(incoming))? == 0 && !session.is_response_connected()
+        {
             return Err(ArchiveError::Disconnected);
         }
         replay.work(session, &self.context, position)?;
@@ -276,10 +278,10 @@ impl PersistentSubscription {
             Ordering::Equal => self.join(),
             Ordering::Greater => self.begin_again(now),
             Ordering::Less => {
-                let words = format!(
+                let reason = format!(
                     "the live stream is at {live}, but position {position} has already been read"
                 );
-                self.disconnect(Phase::Failed(PersistentError::Other(words)));
+                self.disconnect(Phase::Failed(PersistentError::Other(reason)));
             }
         }
         Ok(())

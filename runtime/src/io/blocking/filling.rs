@@ -11,13 +11,13 @@ pub(super) const PIECE: usize = 1 << 20;
 
 /// A shared-memory file that has been created at its full length and is partly populated.
 #[derive(Debug)]
-pub(super) struct Filling {
+pub(super) struct PartialRegion {
     path: PathBuf,
     region: Region,
     filled: usize,
 }
 
-impl Filling {
+impl PartialRegion {
     /// Starts the operation if it creates a large, populated file, and returns `None` otherwise. It
     /// also returns `None` on an error, for example because Linux before 5.14 cannot populate a
     /// range. The caller then performs the operation in one step.
@@ -33,7 +33,7 @@ impl Filling {
             path: path.clone(),
             filled: 0,
         };
-        filling.go_on().is_ok().then_some(filling)
+        filling.populate_next().is_ok().then_some(filling)
     }
 
     pub(super) fn left(&self) -> usize {
@@ -41,7 +41,7 @@ impl Filling {
     }
 
     /// Populates one more chunk, and returns the region once it is complete.
-    pub(super) fn go_on(&mut self) -> io::Result<Option<Region>> {
+    pub(super) fn populate_next(&mut self) -> io::Result<Option<Region>> {
         let len = self.left().min(PIECE);
         self.region.populate(self.filled, len).inspect_err(|_| {
             // The first error is the one to report.

@@ -55,18 +55,18 @@ impl BlockingOpLink {
     }
 
     /// Sets the waker with which the workers are woken.
-    pub(crate) fn ring_with(&mut self, waker: &Rc<Waker>) {
+    pub(crate) fn set_waker(&mut self, waker: &Rc<Waker>) {
         self.chores.waker = Some(Rc::clone(waker));
         self.lookups.waker = Some(Rc::clone(waker));
     }
 
     pub(crate) fn take(&mut self, staged: &mut Vec<(Ticket, BlockingOp)>) {
         for (ticket, blocking_op) in staged.drain(..) {
-            let queues = match blocking_op {
+            let worker = match blocking_op {
                 BlockingOp::Resolve { .. } => &mut self.lookups,
                 _ => &mut self.chores,
             };
-            queues.take(ticket, blocking_op);
+            worker.take(ticket, blocking_op);
         }
     }
 
@@ -81,7 +81,7 @@ impl WorkerLink {
     fn new(address: Option<Address>) -> Self {
         let (own, address) = match address {
             Some(address) => (None, address),
-            None => own_desk(),
+            None => inline_worker(),
         };
         let (reply, replies) = unbounded();
         Self {
@@ -106,9 +106,9 @@ impl WorkerLink {
             return;
         }
         self.hand_over();
-        if let Some(queues) = &mut self.own {
+        if let Some(worker) = &mut self.own {
             let now_ns = Now::read().mono_ns;
-            while queues.turn(now_ns) > 0 {}
+            while worker.turn(now_ns) > 0 {}
         }
         for reply in self.replies.try_iter() {
             self.under_way -= 1;
@@ -132,7 +132,7 @@ impl WorkerLink {
             let Err(refused) = self.address.requests.send(request) else {
                 self.under_way += 1;
                 if let Some(waker) = &self.waker {
-                    self.address.wake_target.ring(waker);
+                    self.address.wake_target.notify(waker);
                 }
                 continue;
             };
@@ -142,12 +142,12 @@ impl WorkerLink {
             if self.under_way > 0 {
                 return;
             }
-            (self.own, self.address) = own_desk();
+            (self.own, self.address) = inline_worker();
         }
     }
 }
 
-fn own_desk() -> (Option<BlockingWorker>, Address) {
-    let (queues, address) = BlockingWorker::named("inline");
-    (Some(queues), address)
+fn inline_worker() -> (Option<BlockingWorker>, Address) {
+    let (worker, address) = BlockingWorker::named("inline");
+    (Some(worker), address)
 }

@@ -97,7 +97,7 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
     }
     let len = file.metadata()?.len();
     if (access, opening) == (FileAccess::Direct, Opening::Existing) {
-        clear_way(&file, len)?;
+        prepare_direct_writes(&file, len)?;
     }
     Ok(FileToken {
         source: FileSource::Os(OwnedFd::from(file)),
@@ -113,7 +113,7 @@ fn open_file(path: &Path, access: FileAccess, opening: Opening) -> io::Result<Fi
     clippy::disallowed_types,
     reason = "blocking operations are what accesses real files"
 )]
-fn clear_way(file: &fs::File, len: u64) -> io::Result<()> {
+fn prepare_direct_writes(file: &fs::File, len: u64) -> io::Result<()> {
     allocate(file, len)?;
     file.sync_data()?;
     // SAFETY: a system call on an open descriptor, without pointers. If it fails, the cached pages
@@ -207,7 +207,7 @@ mod tests {
         }
         let before = fs::read(&path).unwrap();
         zero_from(&path, END, Durability::OnDisk).unwrap();
-        clear_way(&file, 16 * 4096).unwrap();
+        prepare_direct_writes(&file, 16 * 4096).unwrap();
         let unwritten = OsDisk.next_unwritten(&path, 0).unwrap();
         assert_eq!(unwritten, Some(5 * 4096..16 * 4096));
         assert!(fs::read(&path).unwrap() == before);

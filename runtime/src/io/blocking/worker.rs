@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use crossbeam_channel::{Receiver, Sender, never, unbounded};
 
-use super::{BlockingOp, filling::Filling, perform};
+use super::{BlockingOp, filling::PartialRegion, perform};
 use crate::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
@@ -44,7 +44,7 @@ pub struct BlockingWorker {
     requests: Arc<Receiver<Request>>,
     wake_target: WakeTarget,
     binds: Vec<PendingBind>,
-    fillings: Vec<(Request, Filling)>,
+    fillings: Vec<(Request, PartialRegion)>,
 }
 
 /// The handle with which a thread's backend sends requests to a [`BlockingWorker`], and to the
@@ -139,7 +139,7 @@ impl BlockingWorker {
         });
         if let Ok(mut request) = self.requests.try_recv() {
             work += 1;
-            if let Some(filling) = request.blocking_op.as_ref().and_then(Filling::begin) {
+            if let Some(filling) = request.blocking_op.as_ref().and_then(PartialRegion::begin) {
                 self.fillings.push((request, filling));
             } else if !request.perform(false) {
                 self.binds.push(PendingBind {
@@ -158,7 +158,7 @@ impl BlockingWorker {
         let Some((at, filling)) = all.min_by_key(|(_, one)| one.left()) else {
             return 0;
         };
-        let outcome = match filling.go_on() {
+        let outcome = match filling.populate_next() {
             Ok(None) => return 1,
             Ok(Some(region)) => Outcome::Region(region),
             Err(error) => Outcome::Failed(error.into()),
@@ -268,7 +268,7 @@ impl Request {
             self.blocking_op = bind;
             return false;
         }
-        self.tell(Reply::Done(self.ticket, outcome));
+        self.send_reply(Reply::Done(self.ticket, outcome));
         true
     }
 
@@ -280,11 +280,11 @@ impl Request {
 
     fn end(mut self, outcome: Outcome) {
         if self.blocking_op.take().is_some() {
-            self.tell(Reply::Done(self.ticket, outcome));
+            self.send_reply(Reply::Done(self.ticket, outcome));
         }
     }
 
-    fn tell(&self, reply: Reply) {
+    fn send_reply(&self, reply: Reply) {
         // If the requesting thread has ended, the reply is dropped.
         let _ = self.reply.send(reply);
     }
@@ -293,7 +293,7 @@ impl Request {
 impl Drop for Request {
     fn drop(&mut self) {
         if let Some(blocking_op) = self.blocking_op.take() {
-            self.tell(Reply::Undone(self.ticket, blocking_op));
+            self.send_reply(Reply::Undone(self.ticket, blocking_op));
         }
     }
 }

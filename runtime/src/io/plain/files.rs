@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::io::{
     backend::IoWork,
     completions::CompletionQueue,
-    file_call::{Act, FileCall, OpenFile},
+    file_call::{FileAction, FileCall, OpenFile},
     files::{File, FileOp, FileOps, FileToken},
     flushes::FlushLink,
 };
@@ -35,7 +35,7 @@ impl AgentFiles {
                     file,
                     span,
                     at,
-                } => (ticket, file, Act::Read { span, at }),
+                } => (ticket, file, FileAction::Read { span, at }),
                 FileOp::Write {
                     ticket,
                     file,
@@ -43,21 +43,21 @@ impl AgentFiles {
                     at,
                     durability,
                 } => {
-                    let act = Act::Write {
+                    let act = FileAction::Write {
                         span,
                         at,
                         durability,
                     };
                     (ticket, file, act)
                 }
-                FileOp::Sync { ticket, file, keep } => (ticket, file, Act::Sync { keep }),
-                FileOp::Release { ticket, file } => (ticket, file, Act::Close),
+                FileOp::Sync { ticket, file, keep } => (ticket, file, FileAction::Sync { keep }),
+                FileOp::Release { ticket, file } => (ticket, file, FileAction::Close),
             };
             let call = FileCall {
                 file: self.get(file),
                 act,
             };
-            if let Act::Close = call.act {
+            if let FileAction::Close = call.act {
                 self.open[usize::from(file.slot)] = None;
             }
             if let Some(outcome) = flushes.perform(ticket, call, work) {

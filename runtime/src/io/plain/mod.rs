@@ -14,7 +14,7 @@ use std::rc::Rc;
 use self::{
     files::AgentFiles,
     net::{AgentSockets, slots},
-    watch::{Found, Watch},
+    watch::{Poller, Readiness},
 };
 use super::{
     backend::{Asking, Backend, IoWork, park_ns},
@@ -43,13 +43,13 @@ pub struct PlainBackend {
     flushes: FlushLink,
     agents: Vec<AgentIo>,
     pool: Vec<ReceiveBuffer>,
-    watch: Watch,
+    watch: Poller,
     work: IoWork,
     /// The loop iteration count. It rotates the start of each round of receives, so that no socket
     /// starves the others.
     first: usize,
     /// Whether a waker is attached and can end a park.
-    hears: bool,
+    has_waker: bool,
     clocks: Clocks,
 }
 
@@ -76,10 +76,10 @@ impl PlainBackend {
             blocking_ops_under_way: 0,
             agents: Vec::new(),
             pool,
-            watch: Watch::new(),
+            watch: Poller::new(),
             work: IoWork::default(),
             first: 0,
-            hears: false,
+            has_waker: false,
             clocks: Clocks::new(),
         }
     }
@@ -190,8 +190,8 @@ impl Backend for PlainBackend {
         self.blocking_ops_turn();
         self.flushes_turn();
         match self.watch.look(&mut self.work) {
-            Found::Anybody => self.receive(),
-            Found::These(count) => (0..count).for_each(|at| self.receive_on(at)),
+            Readiness::Unknown => self.receive(),
+            Readiness::Ready(count) => (0..count).for_each(|at| self.receive_on(at)),
         }
         self.first = self.first.wrapping_add(1);
     }
@@ -236,21 +236,21 @@ impl Backend for PlainBackend {
         if self.agents.iter().any(|io| !io.inbox.is_empty()) {
             return;
         }
-        let all_end_it = self.watch.is_empty() || self.hears && self.watch.sees_all();
+        let all_end_it = self.watch.is_empty() || self.has_waker && self.watch.sees_all();
         let is_quiet = all_end_it && self.blocking_ops_under_way == 0 && self.flushes.is_idle();
         self.watch.wait(park_ns(max_ns, is_quiet), &mut self.work);
         self.work.parks += 1;
     }
 
     fn hear(&mut self, waker: &Rc<Waker>) -> bool {
-        self.hears = waker.descriptor().is_some_and(|fd| self.watch.hear(fd));
+        self.has_waker = waker.descriptor().is_some_and(|fd| self.watch.hear(fd));
         // If the clients' pipe cannot be registered, their work is seen when the park times out.
         waker.gate_descriptor().map(|fd| self.watch.hear(fd));
-        if self.hears {
-            self.chores.ring_with(waker);
-            self.flushes.ring_with(waker);
+        if self.has_waker {
+            self.chores.set_waker(waker);
+            self.flushes.set_waker(waker);
         }
-        self.hears
+        self.has_waker
     }
 
     fn work(&self) -> IoWork {

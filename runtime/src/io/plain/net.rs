@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     datagram::{self, Message},
-    watch::Watch,
+    watch::Poller,
 };
 use crate::io::{
     backend::IoWork,
@@ -54,7 +54,7 @@ impl AgentSockets {
         &mut self,
         (agent, net): (u16, &mut NetOut),
         inbox: &mut CompletionQueue,
-        watch: &mut Watch,
+        watch: &mut Poller,
         work: &mut IoWork,
     ) {
         if net.is_empty() {
@@ -122,13 +122,13 @@ impl AgentSockets {
     }
 
     /// Closes all sockets of an agent that has finished.
-    pub(super) fn close_all(&mut self, watch: &mut Watch) {
+    pub(super) fn close_all(&mut self, watch: &mut Poller) {
         for slot in 0..self.open.len() {
             self.close(slot, watch);
         }
     }
 
-    fn close(&mut self, slot: usize, watch: &mut Watch) {
+    fn close(&mut self, slot: usize, watch: &mut Poller) {
         if let Some(socket) = self.open[slot].take()
             && socket.interest == Interest::Receive
         {

@@ -9,7 +9,7 @@ use std::{
 use crate::io::backend::{Asking, IoWork};
 
 /// An epoll instance for a thread's receiving sockets and its waker.
-pub(super) struct Watch {
+pub(super) struct Poller {
     epoll: Option<OwnedFd>,
     events: Box<[libc::epoll_event]>,
     /// The number of entries in `events` that the last poll filled.
@@ -18,17 +18,17 @@ pub(super) struct Watch {
     is_fresh: bool,
     sockets: usize,
     /// Whether a socket could not be registered with epoll, so that every socket must be tried.
-    is_blind: bool,
+    has_unregistered: bool,
     pub(super) asking: Asking,
 }
 
 /// The sockets to receive from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Readiness {
     /// Any socket may have datagrams.
-    Anybody,
-    /// This many sockets are ready, and [`Watch::found`] returns their keys.
-    These(usize),
+    Unknown,
+    /// This many sockets are ready, and [`Poller::found`] returns their keys.
+    Ready(usize),
 }
 
 /// The maximum number of events per poll. The kernel reports the other ready sockets first next
@@ -37,7 +37,7 @@ const FOUND_MAX: usize = 64;
 /// The epoll key of the waker.
 const WAKER: u64 = u64::MAX;
 
-impl Watch {
+impl Poller {
     pub(super) fn new() -> Self {
         // SAFETY: no pointers are passed.
         let epoll = unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) };
@@ -48,7 +48,7 @@ impl Watch {
             found: 0,
             is_fresh: false,
             sockets: 0,
-            is_blind: epoll < 0,
+            has_unregistered: epoll < 0,
             asking: Asking::First,
         }
     }
@@ -57,7 +57,7 @@ impl Watch {
     pub(super) fn add(&mut self, socket: RawFd, key: u32) {
         let is_watched = self.register(socket, libc::EPOLLIN as u32, key.into());
         self.sockets += 1;
-        self.is_blind |= !is_watched;
+        self.has_unregistered |= !is_watched;
         self.is_fresh = false;
     }
 
@@ -86,7 +86,7 @@ impl Watch {
 
     /// Returns whether all sockets are registered, so that any datagram ends a wait.
     pub(super) fn sees_all(&self) -> bool {
-        !self.is_blind
+        !self.has_unregistered
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -95,16 +95,16 @@ impl Watch {
 
     /// Returns the sockets to receive from. It reuses the result of a park that has just ended, and
     /// skips epoll for a single socket, where a receive is cheaper.
-    pub(super) fn look(&mut self, work: &mut IoWork) -> Found {
+    pub(super) fn look(&mut self, work: &mut IoWork) -> Readiness {
         if std::mem::take(&mut self.is_fresh) {
-            return Found::These(self.found);
+            return Readiness::Ready(self.found);
         }
-        if self.is_blind || self.sockets < 2 || self.asking == Asking::Never {
-            return Found::Anybody;
+        if self.has_unregistered || self.sockets < 2 || self.asking == Asking::Never {
+            return Readiness::Unknown;
         }
         work.system_calls += 1;
         self.ask(0);
-        Found::These(self.found)
+        Readiness::Ready(self.found)
     }
 
     /// Consumes the result of the park that has just ended and returns its number of events, or 0
@@ -126,7 +126,7 @@ impl Watch {
     pub(super) fn wait(&mut self, max_ns: u64, work: &mut IoWork) {
         work.system_calls += 1;
         self.ask(max_ns);
-        self.is_fresh = !self.is_blind;
+        self.is_fresh = !self.has_unregistered;
     }
 
     fn register(&self, fd: RawFd, events: u32, key: u64) -> bool {

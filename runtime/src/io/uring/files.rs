@@ -21,7 +21,7 @@ use crate::{
     io::{
         backend::IoWork,
         completions::Outcome,
-        file_call::{Act, FileCall, OpenFile},
+        file_call::{FileAction, FileCall, OpenFile},
         files::{Durability, File, FileAccess, FileOp, FileOps, FileToken},
         flushes::FlushLink,
         socket::IoFailure,
@@ -38,7 +38,7 @@ use crate::{
 /// `under_way` holds the span, which keeps its region alive. The backend must not drop this value
 /// while transfers are in flight, and either drains or leaks them.
 pub(super) struct Files {
-    open: Vec<Option<Adopted>>,
+    open: Vec<Option<AdoptedFile>>,
     under_way: Vec<Option<Transfer>>,
     free: Vec<u32>,
     /// The transfers that are waiting for room on the ring.
@@ -48,12 +48,12 @@ pub(super) struct Files {
 
 /// One agent's open files. It maps each handle's slot to an index in [`Files`].
 #[derive(Default)]
-pub(super) struct Held(Vec<Option<usize>>);
+pub(super) struct AgentFiles(Vec<Option<usize>>);
 
 /// A callback that receives an operation's completion.
 pub(super) type Post<'a> = dyn FnMut(Ticket, Outcome) + 'a;
 
-struct Adopted {
+struct AdoptedFile {
     handle: File,
     file: Arc<OpenFile>,
     target: Target,
@@ -106,7 +106,7 @@ impl Files {
     pub(super) fn perform(
         &mut self,
         files: &mut FileOps,
-        held: &mut Held,
+        held: &mut AgentFiles,
         ring: &mut Ring,
         work: &mut IoWork,
         post: &mut Post<'_>,
@@ -159,7 +159,7 @@ impl Files {
                 }
                 FileOp::Sync { ticket, file, keep } => {
                     let file = Arc::clone(&self.at(self.place(file, held)).file);
-                    let act = Act::Sync { keep };
+                    let act = FileAction::Sync { keep };
                     self.call(ticket, FileCall { file, act }, work, post);
                 }
                 FileOp::Release { ticket, file } => {
@@ -190,7 +190,7 @@ impl Files {
 
     /// Closes the files of an agent that has finished. Its reads are cancelled and its writes still
     /// happen. Each file is closed once none of its transfers is in flight.
-    pub(super) fn orphan(&mut self, held: Held, ring: &mut Ring, work: &mut IoWork) {
+    pub(super) fn orphan(&mut self, held: AgentFiles, ring: &mut Ring, work: &mut IoWork) {
         for at in held.0.into_iter().flatten() {
             let before = self.waiting.len();
             self.waiting
@@ -207,8 +207,8 @@ impl Files {
     }
 
     /// Sets the waker with which the fsync worker is woken.
-    pub(super) fn ring_with(&mut self, waker: &Rc<Waker>) {
-        self.flushes.ring_with(waker);
+    pub(super) fn set_waker(&mut self, waker: &Rc<Waker>) {
+        self.flushes.set_waker(waker);
     }
 
     /// Returns whether no call is outstanding at the fsync worker. Transfers on the ring do not
@@ -229,10 +229,10 @@ impl Files {
         mem::forget(self.under_way);
     }
 
-    fn adopt(&mut self, handle: File, token: FileToken, held: &mut Held, ring: &mut Ring) {
+    fn adopt(&mut self, handle: File, token: FileToken, held: &mut AgentFiles, ring: &mut Ring) {
         let file = OpenFile::of(token);
         let fd = file.fd.as_raw_fd();
-        let file = Adopted {
+        let file = AdoptedFile {
             handle,
             target: ring.register(fd),
             reads_wait: reads_wait(fd),
@@ -261,7 +261,7 @@ impl Files {
         work: &mut IoWork,
         post: &mut Post<'_>,
     ) {
-        let Adopted { file, inline, .. } = self.at(transfer.file);
+        let AdoptedFile { file, inline, .. } = self.at(transfer.file);
         if let Err(error) = file.check(&transfer.span, transfer.at) {
             post(transfer.ticket, Outcome::Failed(IoFailure::from(error)));
             return;
@@ -376,7 +376,7 @@ impl Files {
         let file = self.open[at].take().map(|open| open.file);
         if let (Closing::Asked(ticket), Some(file)) = (closing, file) {
             // The close is ordered after the file's outstanding plain calls.
-            let act = Act::Close;
+            let act = FileAction::Close;
             self.call(ticket, FileCall { file, act }, work, post);
         }
     }
@@ -393,8 +393,8 @@ impl Files {
         FileCall {
             file: Arc::clone(&self.at(transfer.file).file),
             act: match transfer.kind {
-                Kind::Read => Act::Read { span, at },
-                Kind::Write(durability) => Act::Write {
+                Kind::Read => FileAction::Read { span, at },
+                Kind::Write(durability) => FileAction::Write {
                     span,
                     at,
                     durability,
@@ -403,17 +403,17 @@ impl Files {
         }
     }
 
-    fn place(&self, file: File, held: &Held) -> usize {
+    fn place(&self, file: File, held: &AgentFiles) -> usize {
         let at = held.0.get(usize::from(file.slot)).copied().flatten();
         at.filter(|at| self.at(*at).handle == file)
             .expect("handles are only issued for adopted files")
     }
 
-    fn at(&self, at: usize) -> &Adopted {
+    fn at(&self, at: usize) -> &AdoptedFile {
         self.open[at].as_ref().expect("a held file is open")
     }
 
-    fn at_mut(&mut self, at: usize) -> &mut Adopted {
+    fn at_mut(&mut self, at: usize) -> &mut AdoptedFile {
         self.open[at].as_mut().expect("a held file is open")
     }
 }
@@ -424,7 +424,7 @@ impl Transfer {
     }
 }
 
-fn entry_for(transfer: &Transfer, file: &Adopted) -> Entry {
+fn entry_for(transfer: &Transfer, file: &AdoptedFile) -> Entry {
     let bytes = transfer.span.as_ptr();
     let len = transfer.span.len().min(LONGEST_TRANSFER_BYTES) as u32;
     match transfer.kind {
@@ -494,7 +494,7 @@ mod tests {
                 len: 200,
                 is_patient: false,
             };
-            let (mut files, mut held) = (Files::new(1, flushes), Held::default());
+            let (mut files, mut held) = (Files::new(1, flushes), AgentFiles::default());
             let mut ops = FileOps::of(crate::io::AgentId {
                 slot: 0,
                 generation: 0,

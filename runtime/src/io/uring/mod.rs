@@ -30,7 +30,7 @@ use std::{
 
 pub use self::probe::{DormantRing, RingRefused, RingSizes};
 use self::{
-    files::{Files, Held},
+    files::{AgentFiles, Files},
     net::AgentSockets,
     receive::Receives,
     ring::Ring,
@@ -79,7 +79,7 @@ pub struct RingBackend {
     /// others.
     first: usize,
     /// Whether a waker is attached and can end a park.
-    hears: bool,
+    has_waker: bool,
     clocks: Clocks,
     /// The number of loop iterations since the last park.
     turns_awake: usize,
@@ -106,7 +106,7 @@ struct AgentIo {
     inbox: CompletionQueue,
     blocking_ops_ended: usize,
     sockets: AgentSockets,
-    files: Held,
+    files: AgentFiles,
     /// The number of this agent's receives in the round that is being prepared.
     asked: usize,
 }
@@ -138,7 +138,7 @@ impl RingBackend {
             }),
             work: IoWork::default(),
             first: 0,
-            hears: false,
+            has_waker: false,
             clocks: Clocks::new(),
             turns_awake: 0,
             asks_first: false,
@@ -163,7 +163,7 @@ impl RingBackend {
             inbox: CompletionQueue::default(),
             blocking_ops_ended: 0,
             sockets: AgentSockets::default(),
-            files: Held::default(),
+            files: AgentFiles::default(),
             asked: 0,
         });
         self.agents.len() - 1
@@ -409,7 +409,7 @@ impl Backend for RingBackend {
             return;
         }
         let ring = &mut self.shared.ring;
-        let mut all_end_it = self.hears;
+        let mut all_end_it = self.has_waker;
         for io in &self.agents {
             all_end_it &= io.sockets.arm(ring);
         }
@@ -431,9 +431,9 @@ impl Backend for RingBackend {
         if let Some(fd) = waker.gate_descriptor() {
             self.shared.ring.hear(fd);
         }
-        self.shared.files.ring_with(waker);
-        self.chores.ring_with(waker);
-        self.hears = true;
+        self.shared.files.set_waker(waker);
+        self.chores.set_waker(waker);
+        self.has_waker = true;
         true
     }
 

@@ -30,7 +30,7 @@ pub(super) struct OpenSocket {
     pub(super) target: Target,
     /// Whether the kernel accepts `UDP_SEGMENT` for this socket's route.
     pub(super) segments: bool,
-    pub(super) way: Way,
+    pub(super) send_mode: SendMode,
     interest: Interest,
     /// The socket's poll slot, or `None` if the socket only sends or all slots are taken.
     poll: Option<PollSlot>,
@@ -42,7 +42,7 @@ pub(super) struct OpenSocket {
 
 /// How a socket's remaining sends of this duty cycle are performed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum SendMode {
     Linked,
     /// A send failed, so the remaining ones use plain system calls.
     OneByOne,
@@ -62,7 +62,7 @@ impl AgentSockets {
     ) {
         sends.begin(&mut net.small);
         for socket in self.open.iter_mut().flatten() {
-            socket.way = Way::Linked;
+            socket.send_mode = SendMode::Linked;
         }
         for op in net.staged.drain(..) {
             match op {
@@ -174,7 +174,7 @@ impl AgentSockets {
             handle,
             target: ring.register_socket(fd.as_raw_fd()),
             segments: token.is_offloaded,
-            way: Way::Linked,
+            send_mode: SendMode::Linked,
             interest,
             poll,
             burst: Burst::default(),

@@ -19,11 +19,11 @@ use crate::io::{
 pub(super) struct Receives {
     pool: Vec<ReceiveBuffer>,
     messages: Box<[Message]>,
-    asked: Vec<Asked>,
+    asked: Vec<PendingReceive>,
 }
 
 /// A receive that has been queued on the ring.
-pub(super) struct Asked {
+pub(super) struct PendingReceive {
     /// The agent's index in the backend.
     pub(super) agent: usize,
     /// The socket's slot.
@@ -67,7 +67,7 @@ impl Receives {
         }
         let at = self.asked.len();
         let buffer = self.pool.pop().expect("the caller checked for room");
-        self.asked.push(Asked {
+        self.asked.push(PendingReceive {
             agent,
             slot,
             buffer,
@@ -85,7 +85,7 @@ impl Receives {
     pub(super) fn finish(
         &mut self,
         ring: &mut Ring,
-        mut take: impl FnMut(Asked, i32, &mut Message) -> Option<ReceiveBuffer>,
+        mut take: impl FnMut(PendingReceive, i32, &mut Message) -> Option<ReceiveBuffer>,
     ) {
         ring.finish_round();
         for (at, asked) in self.asked.drain(..).enumerate() {

@@ -384,8 +384,8 @@ impl Ring {
     /// Cancels what can be cancelled, and returns when nothing is in flight.
     pub(super) fn drain(&mut self) {
         self.cancel(CancelBuilder::any());
-        let hears = |ring: &Self| ring.wakers.iter().any(|waker| waker.armed);
-        while self.transfers + self.polls.armed_count > 0 || hears(self) {
+        let has_waker = |ring: &Self| ring.wakers.iter().any(|waker| waker.armed);
+        while self.transfers + self.polls.armed_count > 0 || has_waker(self) {
             self.enter(1);
             self.reap();
         }

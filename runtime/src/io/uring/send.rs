@@ -15,7 +15,7 @@ use std::{mem, os::fd::AsRawFd};
 use io_uring::opcode;
 
 use super::{
-    net::{AgentSockets, Way},
+    net::{AgentSockets, SendMode},
     ring::{Ring, entry, linked},
 };
 use crate::io::{
@@ -35,14 +35,14 @@ pub(super) struct Sends {
     messages: Box<[Message]>,
     /// The agent's copied frames, held here while its sends are performed.
     small: Vec<u8>,
-    staged: Vec<Staged>,
+    staged: Vec<QueuedSend>,
     /// The messages to send, in order per socket.
     pieces: Vec<Piece>,
     /// The messages that remain for the next round.
     left: Vec<Piece>,
 }
 
-struct Staged {
+struct QueuedSend {
     send: Send,
     sent: usize,
     failure: Option<i32>,
@@ -81,7 +81,7 @@ impl Sends {
     }
 
     pub(super) fn add(&mut self, send: Send) {
-        self.staged.push(Staged {
+        self.staged.push(QueuedSend {
             send,
             sent: 0,
             failure: None,
@@ -156,7 +156,7 @@ impl Sends {
         for at in 0..count {
             let result = ring.result(at);
             work.ring_sends += u64::from(result >= 0);
-            self.judge(self.pieces[at], result, sockets, work);
+            self.handle_result(self.pieces[at], result, sockets, work);
         }
         for at in count..self.pieces.len() {
             self.keep(self.pieces[at], sockets, work);
@@ -179,10 +179,16 @@ impl Sends {
             Ok(sent) => sent as i32,
             Err(error) => -error.raw_os_error().unwrap_or(libc::EIO),
         };
-        self.judge(piece, result, sockets, work);
+        self.handle_result(piece, result, sockets, work);
     }
 
-    fn judge(&mut self, piece: Piece, result: i32, sockets: &mut AgentSockets, work: &mut IoWork) {
+    fn handle_result(
+        &mut self,
+        piece: Piece,
+        result: i32,
+        sockets: &mut AgentSockets,
+        work: &mut IoWork,
+    ) {
         let socket = sockets.get(piece.socket);
         if let Ok(sent) = usize::try_from(result) {
             let step = piece.segment.map_or(piece.len, usize::from).max(1);
@@ -195,7 +201,7 @@ impl Sends {
             // retried.
             libc::ECANCELED => self.keep(piece, sockets, work),
             libc::EAGAIN => {
-                socket.way = Way::Refused;
+                socket.send_mode = SendMode::Refused;
                 self.staged[piece.send].fail(libc::EAGAIN);
             }
             errno if piece.segment.is_some() && refuses_segments(errno) => {
@@ -203,7 +209,7 @@ impl Sends {
                 self.keep(piece, sockets, work);
             }
             errno => {
-                socket.way = Way::OneByOne;
+                socket.send_mode = SendMode::OneByOne;
                 self.staged[piece.send].fail(errno);
             }
         }
@@ -214,7 +220,7 @@ impl Sends {
     fn keep(&mut self, piece: Piece, sockets: &mut AgentSockets, work: &mut IoWork) {
         let socket = sockets.get(piece.socket);
         let staged = &mut self.staged[piece.send];
-        if socket.way == Way::Refused {
+        if socket.send_mode == SendMode::Refused {
             staged.fail(libc::EAGAIN);
         }
         if staged.failure.is_some() {
@@ -226,7 +232,7 @@ impl Sends {
                     self.keep(part, sockets, work);
                 }
             }
-            _ if socket.way == Way::OneByOne => self.send_now(piece, sockets, work),
+            _ if socket.send_mode == SendMode::OneByOne => self.send_now(piece, sockets, work),
             _ => self.left.push(piece),
         }
     }
@@ -254,7 +260,7 @@ impl Piece {
     }
 }
 
-impl Staged {
+impl QueuedSend {
     /// Records an error, unless the send already has one.
     fn fail(&mut self, errno: i32) {
         self.failure.get_or_insert(errno);

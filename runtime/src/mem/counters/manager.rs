@@ -25,11 +25,11 @@ pub struct CountersManager {
     /// Whether each id is allocated, up to the highest id ever used.
     allocated: Vec<bool>,
     /// Freed ids, the oldest first.
-    freed: VecDeque<Freed>,
+    freed: VecDeque<FreeListEntry>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Freed {
+struct FreeListEntry {
     id: i32,
     reusable_at_ms: i64,
 }
@@ -96,7 +96,7 @@ impl CountersManager {
         let reusable_at_ms = now_ms.saturating_add(self.free_to_reuse_timeout_ms);
         metadata.store_relaxed64(at + DEADLINE_OFFSET, reusable_at_ms);
         self.allocated[counter_id as usize] = false;
-        self.freed.push_back(Freed {
+        self.freed.push_back(FreeListEntry {
             id: counter_id,
             reusable_at_ms,
         });
@@ -171,8 +171,8 @@ impl CountersManager {
     /// Number of counters that could be allocated now.
     pub fn available(&self, now_ms: i64) -> usize {
         let never_used = self.arrays.capacity() as usize - self.allocated.len();
-        let rested = |freed: &&Freed| freed.reusable_at_ms <= now_ms;
-        never_used + self.freed.iter().filter(rested).count()
+        let reusable = |freed: &&FreeListEntry| freed.reusable_at_ms <= now_ms;
+        never_used + self.freed.iter().filter(reusable).count()
     }
 
     /// Returns the largest counter id that fits in the regions.
@@ -189,11 +189,11 @@ impl CountersManager {
         let full = CountersFull {
             max_counter_id: self.max_counter_id(),
         };
-        let rested = self
+        let reusable = self
             .freed
             .iter()
             .position(|freed| freed.reusable_at_ms <= now_ms);
-        if let Some(freed) = rested.and_then(|index| self.freed.remove(index)) {
+        if let Some(freed) = reusable.and_then(|index| self.freed.remove(index)) {
             let slot = self.arrays.slot(freed.id).ok_or(full)?;
             self.reset(slot);
             self.allocated[freed.id as usize] = true;

@@ -13,11 +13,11 @@ pub struct DistinctErrorLog {
     region: Region,
     next: usize,
     /// The errors recorded so far, oldest first.
-    known: Vec<Known>,
+    known: Vec<KnownError>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownError {
     code: i32,
     at: usize,
     text: Box<str>,
@@ -45,14 +45,14 @@ impl DistinctErrorLog {
     /// # Errors
     /// [`ErrorLogFull`] if a new distinct error does not fit.
     pub fn record(&mut self, now_ms: i64, code: i32, text: &str) -> Result<Recorded, ErrorLogFull> {
-        let same = |known: &&Known| known.code == code && text.starts_with(&*known.text);
+        let same = |known: &&KnownError| known.code == code && text.starts_with(&*known.text);
         if let Some(at) = self.known.iter().rev().find(same).map(|known| known.at) {
             self.count(at);
             self.region.store_release64(at + LAST_OFFSET, now_ms);
             return Ok(Recorded::Again);
         }
         self.append(now_ms, text)?;
-        self.known.push(Known {
+        self.known.push(KnownError {
             code,
             at: self.next,
             text: text.into(),

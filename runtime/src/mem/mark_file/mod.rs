@@ -29,13 +29,13 @@ use layout::{Field32, Field64, SBE_HEADER_LEN, TEMPLATE_ID};
 
 /// Access to the header fields of a mark file, in either the current or the legacy layout.
 #[derive(Clone, Debug)]
-struct Words {
+struct MarkFields {
     region: Region,
     kind: Kind,
     block: usize,
 }
 
-impl Words {
+impl MarkFields {
     fn open(region: Region, kind: Kind) -> Result<Self, OutOfRegion> {
         // The file must be at least long enough to hold the activity timestamp.
         region.word64(SBE_HEADER_LEN + layout::ACTIVITY_TIMESTAMP.0)?;

@@ -4,12 +4,12 @@
 use std::io;
 
 use super::{
-    Kind, MarkRelay, Words,
+    Kind, MarkFields, MarkRelay,
     layout::{
         ACTIVATING, ACTIVITY_TIMESTAMP, FAILED_START, Field32, Field64, HEADER_LEN, PID,
         START_TIMESTAMP, TERMINATED, VERSION,
     },
-    relay::Beat,
+    relay::MarkHeartbeat,
 };
 use crate::{
     heartbeat::HeartbeatWriter,
@@ -24,7 +24,7 @@ use crate::{
 /// [`Self::signal_terminated`] on shutdown.
 #[derive(Debug)]
 pub struct MarkFile {
-    words: Words,
+    words: MarkFields,
     version: Word32,
     activity: Word64,
     /// If set, heartbeats are stored here, and a [`MarkRelay`] copies them to the file.
@@ -64,11 +64,11 @@ impl MarkFile {
                 min: HEADER_LEN.saturating_add(error_buffer_len),
             })?;
         region.write_words(0, &kind.sbe_header());
-        let mark = Self::over(Words::open(region, kind)?)?;
+        let mark = Self::over(MarkFields::open(region, kind)?)?;
         mark.set32(kind.header_length(), HEADER_LEN as i32)?;
         mark.set32(kind.error_buffer_length(), error_buffer_length)?;
-        mark.sign(owner)?;
-        mark.show_last();
+        mark.set_owner(owner)?;
+        mark.write_now();
         Ok(mark)
     }
 
@@ -83,7 +83,7 @@ impl MarkFile {
         kind: Kind,
         activation: Activation,
     ) -> Result<Self, MarkFileError> {
-        let mark = Self::over(Words::open(region, kind)?)?;
+        let mark = Self::over(MarkFields::open(region, kind)?)?;
         let version = mark.version.load_volatile();
         if !kind.takes_over(version) {
             return Err(MarkFileError::Version { version, kind });
@@ -98,10 +98,10 @@ impl MarkFile {
         if !mark.activity.compare_and_set(timestamp_ms, ACTIVATING) {
             return Err(MarkFileError::ConcurrentActivation);
         }
-        mark.sign(activation.owner)?;
+        mark.set_owner(activation.owner)?;
         // If the region is a copy, a concurrent activation may still see the old owner in the file.
         // The directory lock prevents that race between Taranis processes.
-        mark.show_last();
+        mark.write_now();
         Ok(mark)
     }
 
@@ -110,14 +110,14 @@ impl MarkFile {
         self.activity.store_release(now_ms);
         // SYNC mark-ready: publishes the rest of the file. Pairs with `MarkFileReader::readiness`.
         self.version.store_release(self.words.kind.version());
-        self.show();
+        self.write_unless_relayed();
     }
 
     /// Updates the heartbeat timestamp. The owner calls this every second.
     pub fn set_activity_ms(&self, now_ms: i64) {
         let word = self.beats.as_ref().unwrap_or(&self.activity);
         word.store_release(now_ms);
-        self.show();
+        self.write_unless_relayed();
     }
 
     /// Redirects heartbeats to memory, so that the owner does not block on the disk. Give the
@@ -131,20 +131,20 @@ impl MarkFile {
     /// stalled, or `None` if `relay` has not been called.
     pub fn heartbeat_writer(&self) -> Option<Box<dyn HeartbeatWriter>> {
         let beats = self.beats.clone()?;
-        Some(Box::new(Beat(beats)))
+        Some(Box::new(MarkHeartbeat(beats)))
     }
 
     /// Signals that the owner has terminated, so the file may be taken over immediately.
     pub fn signal_terminated(&self) {
         self.activity.store_release(TERMINATED);
-        self.show_last();
+        self.write_now();
     }
 
     /// Signals that a cluster component failed to start.
     pub fn signal_failed_start(&self) {
         self.activity.store_release(TERMINATED);
         self.version.store_release(FAILED_START);
-        self.show_last();
+        self.write_now();
     }
 
     /// Flushes the file to disk. This may block for a long time, so call it only at start-up and
@@ -157,14 +157,14 @@ impl MarkFile {
     }
 
     /// Writes changes to the file if the region is a copy, unless a relay does that.
-    fn show(&self) {
+    fn write_unless_relayed(&self) {
         if self.beats.is_none() {
-            self.show_last();
+            self.write_now();
         }
     }
 
     /// Writes changes to the file even if there is a relay, which may have stopped at shutdown.
-    fn show_last(&self) {
+    fn write_now(&self) {
         // Errors are ignored. The next heartbeat retries, and if there is none, the owner is
         // considered dead a few seconds later.
         let _ = self.words.write_out();
@@ -229,7 +229,7 @@ impl MarkFile {
         self.words.error_log()
     }
 
-    fn over(words: Words) -> Result<Self, OutOfRegion> {
+    fn over(words: MarkFields) -> Result<Self, OutOfRegion> {
         Ok(Self {
             version: words.region.word32(words.block + VERSION.0)?,
             activity: words.region.word64(words.block + ACTIVITY_TIMESTAMP.0)?,
@@ -245,7 +245,7 @@ impl MarkFile {
         Ok(previous.iter().any(is_theirs))
     }
 
-    fn sign(&self, owner: Owner) -> Result<(), OutOfRegion> {
+    fn set_owner(&self, owner: Owner) -> Result<(), OutOfRegion> {
         self.set64(START_TIMESTAMP, owner.start_ms)?;
         self.set64(PID, i64::from(owner.pid))
     }

@@ -1,7 +1,7 @@
 //! Reads the mark file of another component (spec 01 §7.1).
 
 use super::{
-    Kind, Words,
+    Kind, MarkFields,
     layout::{ACTIVITY_TIMESTAMP, Field32, Field64, VERSION},
 };
 use crate::mem::region::{OutOfRegion, Region};
@@ -10,7 +10,7 @@ use crate::mem::region::{OutOfRegion, Region};
 /// so callers poll it.
 #[derive(Clone, Debug)]
 pub struct MarkFileReader {
-    words: Words,
+    words: MarkFields,
 }
 
 impl MarkFileReader {
@@ -21,7 +21,7 @@ impl MarkFileReader {
     /// [`OutOfRegion`] if the file is too short to have an activity timestamp.
     pub fn open(region: Region, kind: Kind) -> Result<Self, OutOfRegion> {
         Ok(Self {
-            words: Words::open(region, kind)?,
+            words: MarkFields::open(region, kind)?,
         })
     }
 

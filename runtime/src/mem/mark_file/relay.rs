@@ -7,7 +7,7 @@
 
 use std::io;
 
-use super::Words;
+use super::MarkFields;
 use crate::{
     agent::{Agent, Fault, WorkStatus},
     clock::Now,
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The interval between checks for a new heartbeat. Heartbeats arrive every second.
-const LOOK_NS: i64 = 250_000_000;
+const POLL_INTERVAL_NS: i64 = 250_000_000;
 
 /// The state for copying one owner's heartbeats from memory to its mark file.
 #[derive(Debug)]
@@ -25,11 +25,11 @@ pub struct MarkRelay {
     from: Word64,
     to: Word64,
     copied: i64,
-    file: Words,
+    file: MarkFields,
     /// The activity timestamp that was written last, where the file is not mapped.
     written: Option<i64>,
     /// Whether the last write failed. Only the first of consecutive failures is reported.
-    is_refused: bool,
+    has_failed: bool,
 }
 
 /// The agent, named `marks`, that copies heartbeats into mark files. It must run on a thread that
@@ -40,27 +40,27 @@ pub struct MarkAgent(Vec<MarkRelay>);
 /// A failure to write a heartbeat. Other processes may conclude that the owner is dead.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to write a mark file, will retry: {0}")]
-struct MarkRefused(#[source] io::Error);
+struct MarkWriteError(#[source] io::Error);
 
 /// Stores heartbeats on the owner's behalf while its thread is stalled.
 #[derive(Debug)]
-pub(super) struct Beat(pub(super) Word64);
+pub(super) struct MarkHeartbeat(pub(super) Word64);
 
 impl MarkRelay {
-    pub(super) fn new(from: Word64, to: Word64, file: Words) -> Self {
+    pub(super) fn new(from: Word64, to: Word64, file: MarkFields) -> Self {
         Self {
             copied: from.load_acquire(),
             from,
             to,
             file,
             written: None,
-            is_refused: false,
+            has_failed: false,
         }
     }
 
     /// Copies a new heartbeat, and writes the file if it is not mapped. Only the first of
     /// consecutive failures returns an error.
-    fn turn(&mut self) -> Result<(), MarkRefused> {
+    fn poll(&mut self) -> Result<(), MarkWriteError> {
         self.copy();
         let activity = self.to.load_acquire();
         if self.written == Some(activity) {
@@ -69,13 +69,13 @@ impl MarkRelay {
         match self.file.write_out() {
             Ok(()) => {
                 self.written = Some(activity);
-                self.is_refused = false;
+                self.has_failed = false;
                 Ok(())
             }
-            Err(_) if self.is_refused => Ok(()),
+            Err(_) if self.has_failed => Ok(()),
             Err(error) => {
-                self.is_refused = true;
-                Err(MarkRefused(error))
+                self.has_failed = true;
+                Err(MarkWriteError(error))
             }
         }
     }
@@ -108,10 +108,12 @@ impl Agent for MarkAgent {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        cycle.wake.at(cycle.now.mono_ns.saturating_add(LOOK_NS));
+        cycle
+            .wake
+            .at(cycle.now.mono_ns.saturating_add(POLL_INTERVAL_NS));
         let mut refused = None;
         for relay in &mut self.0 {
-            refused = relay.turn().err().or(refused);
+            refused = relay.poll().err().or(refused);
         }
         match refused {
             Some(refused) => Err(Fault::count(refused)),
@@ -128,7 +130,7 @@ impl Agent for MarkAgent {
     }
 }
 
-impl HeartbeatWriter for Beat {
+impl HeartbeatWriter for MarkHeartbeat {
     fn beat(&mut self, now: Now) -> bool {
         self.0.store_release(now.epoch_ms());
         true
@@ -154,11 +156,11 @@ mod tests {
     #[test]
     fn signs_of_life_reach_the_file_until_its_owner_ends() {
         let (from, to) = (Word64::alone(0), Word64::alone(5));
-        let file = Words::open(Region::heap(64), Kind::Archive).unwrap();
+        let file = MarkFields::open(Region::heap(64), Kind::Archive).unwrap();
         let mut relay = MarkRelay::new(from.clone(), to.clone(), file);
         let mut after = |beat| {
             from.store_release(beat);
-            relay.turn().unwrap();
+            relay.poll().unwrap();
             to.load_acquire()
         };
         assert_eq!((after(0), after(7)), (5, 7));
@@ -190,16 +192,16 @@ mod tests {
         };
         mark.signal_ready(5);
         assert_eq!(active_ms(), 0, "the owner waits for no disk");
-        relay.turn().unwrap();
+        relay.poll().unwrap();
         assert_eq!(active_ms(), 5);
         mark.set_activity_ms(6);
         refusing(libc::SYS_pwrite64, libc::ENOSPC, || {
-            let refused = relay.turn().unwrap_err().to_string();
+            let refused = relay.poll().unwrap_err().to_string();
             assert!(refused.contains("No space left"), "{refused}");
-            relay.turn().unwrap();
+            relay.poll().unwrap();
         });
         assert_eq!(active_ms(), 5);
-        relay.turn().unwrap();
+        relay.poll().unwrap();
         assert_eq!(active_ms(), 6);
         mark.signal_terminated();
         assert_eq!(active_ms(), TERMINATED);

@@ -59,7 +59,7 @@ pub(in crate::sim) struct Device {
     /// Whether the disk is full, as if another process used all free space.
     pub(in crate::sim) is_full: bool,
     /// Whether the disk acknowledges fsyncs without performing them.
-    pub(in crate::sim) lies: bool,
+    pub(in crate::sim) skips_syncs: bool,
 }
 
 /// The current virtual time and the disk's writeback delay, which decide whether a dirty page has

@@ -81,7 +81,7 @@ impl Inode {
     /// Performs a buffered write, which a power failure may undo or tear until it is synced.
     pub(in crate::sim) fn write(&mut self, at: u64, bytes: &[u8], moment: Moment) {
         for (page, _, _) in parts(at, bytes.len()) {
-            self.soil(page, moment);
+            self.mark_dirty(page, moment);
         }
         if at + bytes.len() as u64 > self.seen.len {
             self.grown_ns = moment.now_ns;
@@ -93,7 +93,7 @@ impl Inode {
     pub(in crate::sim) fn write_through(&mut self, at: u64, bytes: &[u8]) {
         self.seen.write(at, bytes);
         for (page, _, _) in parts(at, bytes.len()) {
-            self.settle(page);
+            self.write_back(page);
         }
         self.synced.len = self.synced.len.max(at + bytes.len() as u64);
     }
@@ -105,7 +105,7 @@ impl Inode {
             self.write(at, &vec![0; (next - at) as usize], moment);
         }
         for page in self.seen.pages_from(at.div_ceil(PAGE_BYTES as u64)) {
-            self.soil(page, moment);
+            self.mark_dirty(page, moment);
             self.seen.set_page(page, None);
         }
     }
@@ -117,7 +117,7 @@ impl Inode {
             let written = self.seen.pages_from(first).into_iter();
             for page in written.take_while(|page| *page < end) {
                 self.seen.set_page(page, None);
-                self.settle(page);
+                self.write_back(page);
             }
         }
     }
@@ -130,7 +130,7 @@ impl Inode {
     /// Completes an fsync that started when `pages` were dirty and the length was `len`.
     pub(in crate::sim) fn synced(&mut self, pages: &[u64], len: u64) {
         for page in pages {
-            self.settle(*page);
+            self.write_back(*page);
         }
         self.synced.len = self.synced.len.max(len);
     }
@@ -157,9 +157,9 @@ impl Inode {
             let new = self.seen.page(page).cloned();
             let is_torn = self.synced.page(page).is_some() && happens(rng, torn_ppm);
             match new {
-                _ if moment.has_written(since_ns) => self.settle(page),
+                _ if moment.has_written(since_ns) => self.write_back(page),
                 Some(new) if is_torn => tear(self.synced.page_mut(page), &new, rng),
-                _ if rng.bool() => self.settle(page),
+                _ if rng.bool() => self.write_back(page),
                 _ => {}
             }
         }
@@ -173,16 +173,16 @@ impl Inode {
 
     /// Marks a page dirty before it changes. If it was already due for writeback, its current
     /// content reaches the device first.
-    fn soil(&mut self, page: u64, moment: Moment) {
+    fn mark_dirty(&mut self, page: u64, moment: Moment) {
         let since_ns = self.dirty.get(&page);
         if since_ns.is_some_and(|since_ns| moment.has_written(*since_ns)) {
-            self.settle(page);
+            self.write_back(page);
         }
         self.dirty.entry(page).or_insert(moment.now_ns);
     }
 
     /// Writes a page to the device and marks it clean.
-    fn settle(&mut self, page: u64) {
+    fn write_back(&mut self, page: u64) {
         self.synced.set_page(page, self.seen.page(page).cloned());
         self.dirty.remove(&page);
     }

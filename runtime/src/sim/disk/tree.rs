@@ -183,7 +183,7 @@ impl Tree {
         let keeps_mapped = self.faults.keeps_mapped;
         self.nodes.retain(|path, node| match node {
             Node::Shared(region) if keeps_mapped && !path.starts_with(MEMORY) => {
-                *region = left_of(region, rng);
+                *region = after_power_failure(region, rng);
                 true
             }
             Node::Shared(_) => false,
@@ -269,7 +269,7 @@ impl Node {
 
 /// Returns a mapped on-disk file as it is after a power failure: a new region that is either a full
 /// copy or all zeros.
-fn left_of(region: &Region, rng: &mut Rng) -> Region {
+fn after_power_failure(region: &Region, rng: &mut Rng) -> Region {
     let left = Region::heap(region.len());
     if rng.bool() {
         let mut bytes = vec![0; region.len()];

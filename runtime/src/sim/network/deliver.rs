@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use fastrand::Rng;
 
-use super::{Due, Fate, Leaving, Network, OnWire, Packet, SocketId};
+use super::{Fate, Network, OnWire, OutgoingDatagram, Packet, ScheduledPacket, SocketId};
 use crate::sim::{HostId, random::happens, settings::Link};
 
 /// The result of a datagram's arrival at its destination host.
@@ -25,12 +25,12 @@ impl Network {
     /// a member of the group.
     pub(super) fn launch(
         &mut self,
-        leaving: &Leaving<'_>,
+        leaving: &OutgoingDatagram<'_>,
         now_ns: u64,
         rng: &mut Rng,
-        due: &mut Vec<Due>,
+        due: &mut Vec<ScheduledPacket>,
     ) {
-        let &Leaving {
+        let &OutgoingDatagram {
             sender,
             host,
             from,
@@ -79,7 +79,7 @@ impl Network {
             fits.then_some(((connected, exact, *id), *id))
         });
         let Some((_, id)) = fitting.max() else {
-            return Arrival::NoSocket(self.way_back(&packet));
+            return Arrival::NoSocket(self.return_path(&packet));
         };
         let socket = self.sockets.get_mut(&id);
         let socket = socket.expect("a socket in the port table is in the socket table");
@@ -94,7 +94,7 @@ impl Network {
         let mut queued = 0;
         for socket in self.sockets.values_mut() {
             let fits = socket.host == packet.to_host
-                && socket.hears(packet.to.ip(), (packet.to_host, packet.from.ip()))
+                && socket.receives_group(packet.to.ip(), (packet.to_host, packet.from.ip()))
                 && socket.local.port() == packet.to.port()
                 && (socket.local.ip().is_unspecified() || socket.local.ip() == packet.to.ip());
             if fits && socket.put(packet.clone()) {
@@ -104,7 +104,7 @@ impl Network {
         Arrival::Queued(queued)
     }
 
-    fn way_back(&self, packet: &Packet) -> Option<(SocketId, u64)> {
+    fn return_path(&self, packet: &Packet) -> Option<(SocketId, u64)> {
         let sender = self.sockets.get(&packet.sender)?;
         let back = (packet.to_host, sender.host);
         if sender.peer.is_none() || self.cut.contains(&back) {
@@ -118,7 +118,7 @@ impl Network {
             return self.host_of(host, to.ip()).into_iter().collect();
         }
         let sockets = self.sockets.values();
-        let members = sockets.filter(|socket| socket.hears(to.ip(), (host, from.ip())));
+        let members = sockets.filter(|socket| socket.receives_group(to.ip(), (host, from.ip())));
         let mut hosts: Vec<_> = members.map(|socket| socket.host).collect();
         hosts.sort_unstable();
         hosts.dedup();
@@ -131,7 +131,7 @@ impl Network {
         packet: Packet,
         now_ns: u64,
         rng: &mut Rng,
-        due: &mut Vec<Due>,
+        due: &mut Vec<ScheduledPacket>,
     ) {
         let way = (host, packet.to_host);
         if self.cut.contains(&way) {

@@ -94,7 +94,7 @@ pub(super) struct Packet {
 }
 
 /// A send: some bytes, as one datagram or several.
-pub(super) struct Sending<'a> {
+pub(super) struct SendRequest<'a> {
     pub(super) socket: SocketId,
     pub(super) bytes: &'a [u8],
     pub(super) segment: Option<u16>,
@@ -102,7 +102,7 @@ pub(super) struct Sending<'a> {
 }
 
 /// One datagram of a send.
-struct Leaving<'a> {
+struct OutgoingDatagram<'a> {
     sender: SocketId,
     host: HostId,
     from: SocketAddr,
@@ -111,7 +111,7 @@ struct Leaving<'a> {
 }
 
 /// A datagram with its arrival time.
-pub(super) type Due = (u64, Packet);
+pub(super) type ScheduledPacket = (u64, Packet);
 
 impl Network {
     pub(super) fn new(settings: &Settings) -> Self {
@@ -235,10 +235,10 @@ impl Network {
     /// partial sends match `sendmsg` with `MSG_DONTWAIT`.
     pub(super) fn send(
         &mut self,
-        sending: &Sending<'_>,
+        sending: &SendRequest<'_>,
         now_ns: u64,
         rng: &mut Rng,
-        due: &mut Vec<Due>,
+        due: &mut Vec<ScheduledPacket>,
     ) -> Result<usize, IoFailure> {
         let refused_ppm = self.settings.refused_ppm;
         let byte_ps = self.settings.byte_ps;
@@ -275,7 +275,7 @@ impl Network {
         // An empty datagram is valid, but `chunks` would yield nothing for it.
         let empty = (len == 0).then_some(&[][..]);
         for bytes in empty.into_iter().chain(sending.bytes[..taken].chunks(step)) {
-            let leaving = Leaving {
+            let leaving = OutgoingDatagram {
                 sender: sending.socket,
                 host,
                 from,

@@ -110,7 +110,7 @@ impl SimSocket {
 
     /// Returns whether this socket receives `group` from the given sender. It must have joined the
     /// group on the matching interface, and loopback traffic stays on its host.
-    pub(super) fn hears(&self, group: IpAddr, (host, from): (HostId, IpAddr)) -> bool {
+    pub(super) fn receives_group(&self, group: IpAddr, (host, from): (HostId, IpAddr)) -> bool {
         let is_on_loopback = self.interface.is_some_and(|ip| ip.is_loopback());
         self.group == Some(group)
             && is_on_loopback == from.is_loopback()

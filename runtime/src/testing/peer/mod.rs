@@ -46,10 +46,10 @@ pub use java::Java;
 pub const READY: &str = "READY";
 
 /// How long to wait for a program to exit after its standard output closes.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many lines of standard error are kept.
-const COMPLAINTS_MAX: usize = 200;
+const STDERR_LINES_MAX: usize = 200;
 
 /// A running peer process. Dropping this kills the process and waits for it to exit.
 #[derive(Debug)]
@@ -112,7 +112,7 @@ pub enum PeerError {
 
 enum Event {
     Line(String),
-    Complaint(String),
+    StderrLine(String),
     LinesEnded,
 }
 
@@ -149,7 +149,7 @@ impl Peer {
             });
         }
         if let Some(errors) = child.stderr.take() {
-            thread::spawn(move || forward(errors, &sender, Event::Complaint));
+            thread::spawn(move || forward(errors, &sender, Event::StderrLine));
         }
         Ok(Self {
             name,
@@ -184,7 +184,7 @@ impl Peer {
                     self.last_line.clone_from(&line);
                     return Ok(line);
                 }
-                Ok(Event::Complaint(line)) => self.keep(line),
+                Ok(Event::StderrLine(line)) => self.keep(line),
                 Ok(Event::LinesEnded) | Err(RecvTimeoutError::Disconnected) => {
                     return Err(self.ended());
                 }
@@ -248,15 +248,15 @@ impl Peer {
         // The peer's output has closed, so it is about to exit. Wait for the rest of its standard
         // error and for its exit status.
         let started = Instant::now();
-        while let Ok(event) = self.events.recv_timeout(LAST_WORDS) {
-            if let Event::Complaint(line) = event {
+        while let Ok(event) = self.events.recv_timeout(EXIT_TIMEOUT) {
+            if let Event::StderrLine(line) = event {
                 self.keep(line);
             }
         }
         let status = loop {
             match self.child.try_wait() {
                 Ok(Some(status)) => break status.to_string(),
-                Ok(None) if started.elapsed() < LAST_WORDS => thread::yield_now(),
+                Ok(None) if started.elapsed() < EXIT_TIMEOUT => thread::yield_now(),
                 Ok(None) => break "still running, but its output is closed".to_owned(),
                 Err(error) => break error.to_string(),
             }
@@ -270,7 +270,7 @@ impl Peer {
     }
 
     fn keep(&mut self, complaint: String) {
-        if self.complaints.len() == COMPLAINTS_MAX {
+        if self.complaints.len() == STDERR_LINES_MAX {
             self.complaints.pop_front();
         }
         self.complaints.push_back(complaint);

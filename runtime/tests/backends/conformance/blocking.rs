@@ -12,21 +12,21 @@ use taranis_runtime::{
 };
 
 use super::{Make, directory, run_here};
-use crate::seat::Seats;
+use crate::seat::ScriptedAgents;
 
 pub(crate) fn does_blocking_ops_inline(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     lists_what_was_made(&mut seats);
     lists_the_loopback_interface(&mut seats);
 }
 
 pub(crate) fn a_desk_on_another_thread_does_blocking_ops(make: Make) {
-    let (queues, counter) = BlockingWorker::new();
+    let (worker, counter) = BlockingWorker::new();
     let halt = Halt::new();
     let theirs = halt.clone();
     thread::scope(|scope| {
-        scope.spawn(move || serve(queues, theirs));
-        let mut seats = Seats::new(1, make(Some(counter)));
+        scope.spawn(move || serve(worker, theirs));
+        let mut seats = ScriptedAgents::new(1, make(Some(counter)));
         lists_what_was_made(&mut seats);
         halt.request("test", "done");
     });
@@ -34,14 +34,14 @@ pub(crate) fn a_desk_on_another_thread_does_blocking_ops(make: Make) {
 
 /// A lookup at an unresponsive DNS server takes many seconds, and must not delay file operations.
 pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
-    let (queues, counter) = BlockingWorker::new();
+    let (worker, counter) = BlockingWorker::new();
     // The DNS worker is not run yet, which simulates a slow lookup.
     let (resolver, counter) = counter.with_resolver();
     let halt = Halt::new();
     let [theirs, its] = [halt.clone(), halt.clone()];
     thread::scope(|scope| {
-        scope.spawn(move || serve(queues, theirs));
-        let mut seats = Seats::new(1, make(Some(counter)));
+        scope.spawn(move || serve(worker, theirs));
+        let mut seats = ScriptedAgents::new(1, make(Some(counter)));
         let host = "localhost".to_owned();
         let lookup = seats.turn(0, |cycle| {
             cycle.chores.ask(BlockingOp::Resolve { host }).unwrap()
@@ -57,8 +57,8 @@ pub(crate) fn a_slow_look_up_holds_up_no_other_blocking_op(make: Make) {
 /// Operations that are pending when the worker stops, or requested later, are still performed. This
 /// matters because all threads close at once after an error.
 pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
-    let (queues, counter) = BlockingWorker::new();
-    let mut seats = Seats::new(1, make(Some(counter)));
+    let (worker, counter) = BlockingWorker::new();
+    let mut seats = ScriptedAgents::new(1, make(Some(counter)));
     let directory = directory("closed-desk");
     let (path, file) = (directory.path.clone(), directory.path.join("file"));
     let tickets = seats.turn(0, move |cycle| {
@@ -77,7 +77,7 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
     seats.cycle();
     let halt = Halt::new();
     // The first agent keeps running, so the thread and the closed worker stay alive.
-    let mut theirs = invoker(vec![Box::new(Lingers), Box::new(queues)], halt.clone());
+    let mut theirs = invoker(vec![Box::new(IdleAgent), Box::new(worker)], halt.clone());
     halt.request("test", "the worker closes");
     assert!(matches!(theirs.cycle().unwrap(), CycleStatus::Worked(_)));
     let [made, opened, unlinked] = tickets.map(|ticket| seats.outcome(0, ticket));
@@ -95,31 +95,31 @@ pub(crate) fn no_blocking_op_is_lost_when_the_desk_ends(make: Make) {
 /// Operations that an agent requests in its last duty cycles are performed although no completion
 /// is delivered, even if its thread ends before the worker closes.
 pub(crate) fn does_what_is_asked_for_at_the_end(make: Make) {
-    for has_desk in [false, true] {
+    for has_worker in [false, true] {
         let directory = directory("last-wish");
-        let wishes = ["last-turn", "closing"].map(|name| directory.path.join(name));
-        let agent = Testator {
-            wishes: wishes.clone(),
+        let paths = ["last-turn", "closing"].map(|name| directory.path.join(name));
+        let agent = ClosingAgent {
+            paths: paths.clone(),
         };
-        let (queues, counter) = BlockingWorker::new();
+        let (worker, counter) = BlockingWorker::new();
         let halt = Halt::new();
-        let mut theirs = invoker(vec![Box::new(queues)], halt.clone());
+        let mut theirs = invoker(vec![Box::new(worker)], halt.clone());
         theirs.cycle().unwrap();
-        run_here(vec![Box::new(agent)], make(has_desk.then_some(counter)));
+        run_here(vec![Box::new(agent)], make(has_worker.then_some(counter)));
         halt.request("test", "the worker closes");
         while theirs.cycle().unwrap() != CycleStatus::Ended {}
-        assert!(wishes.iter().all(|path| path.is_dir()), "{has_desk}");
+        assert!(paths.iter().all(|path| path.is_dir()), "{has_worker}");
     }
 }
 
 /// An agent that requests one directory in its only duty cycle, and another when it closes.
-struct Testator {
-    wishes: [PathBuf; 2],
+struct ClosingAgent {
+    paths: [PathBuf; 2],
 }
 
-impl Testator {
+impl ClosingAgent {
     fn ask(&self, which: usize, cycle: &mut Cycle<'_>) {
-        let path = self.wishes[which].clone();
+        let path = self.paths[which].clone();
         cycle
             .chores
             .ask(BlockingOp::CreateDirectory { path })
@@ -127,7 +127,7 @@ impl Testator {
     }
 }
 
-impl Agent for Testator {
+impl Agent for ClosingAgent {
     fn name(&self) -> &str {
         "testator"
     }
@@ -143,9 +143,9 @@ impl Agent for Testator {
 }
 
 /// An agent that stays idle until it is closed.
-struct Lingers;
+struct IdleAgent;
 
-impl Agent for Lingers {
+impl Agent for IdleAgent {
     fn name(&self) -> &str {
         "lingers"
     }
@@ -155,7 +155,7 @@ impl Agent for Lingers {
     }
 }
 
-fn lists_what_was_made(seats: &mut Seats) {
+fn lists_what_was_made(seats: &mut ScriptedAgents) {
     let directory = directory("chores");
     for name in ["b", "a"] {
         let path = directory.path.join(name);
@@ -170,7 +170,7 @@ fn lists_what_was_made(seats: &mut Seats) {
     assert_eq!(names, ["a", "b"]);
 }
 
-fn lists_the_loopback_interface(seats: &mut Seats) {
+fn lists_the_loopback_interface(seats: &mut ScriptedAgents) {
     let Outcome::Interfaces(all) = seats.ask(0, BlockingOp::ListInterfaces) else {
         panic!("every machine has interfaces");
     };
@@ -180,8 +180,8 @@ fn lists_the_loopback_interface(seats: &mut Seats) {
     assert_eq!((&loopback.name[..], loopback.prefix_length), ("lo", 8));
 }
 
-fn serve(queues: BlockingWorker, halt: Halt) {
-    let mut invoker = invoker(vec![Box::new(queues)], halt);
+fn serve(worker: BlockingWorker, halt: Halt) {
+    let mut invoker = invoker(vec![Box::new(worker)], halt);
     while invoker.cycle().unwrap() != CycleStatus::Ended {
         invoker.park(100_000).unwrap();
     }

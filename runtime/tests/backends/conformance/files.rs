@@ -7,16 +7,16 @@ use taranis_runtime::{
     testing::refuse::refusing,
 };
 
-use super::{Ground, Make, SYSTEM, blocking::invoker};
-use crate::seat::Seats;
+use super::{Make, SYSTEM, TestFileSystem, blocking::invoker};
+use crate::seat::ScriptedAgents;
 
 const PAGE: usize = 4096;
 
-pub(crate) fn reads_up_to_the_end_and_nothing_beyond(make: Make, ground: &Ground) {
+pub(crate) fn reads_up_to_the_end_and_nothing_beyond(make: Make, ground: &TestFileSystem) {
     let directory = ground.directory("end");
     let path = directory.path.join("short");
     (ground.write)(&path, &[7; PAGE + 100]);
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     for access in [FileAccess::Buffered, FileAccess::Direct] {
         let file = seats.open(0, &path, access, Opening::Existing);
         let region = Region::heap(2 * PAGE);
@@ -41,8 +41,8 @@ pub(crate) fn reads_up_to_the_end_and_nothing_beyond(make: Make, ground: &Ground
     }
 }
 
-pub(crate) fn a_full_device_is_a_failure_with_its_reason(make: Make, ground: &Ground) {
-    let mut seats = Seats::new(1, make(None));
+pub(crate) fn a_full_device_is_a_failure_with_its_reason(make: Make, ground: &TestFileSystem) {
+    let mut seats = ScriptedAgents::new(1, make(None));
     let full = (ground.full)();
     let file = seats.open(0, full, FileAccess::Buffered, Opening::Existing);
     let span = Region::heap(PAGE).span(0, PAGE).unwrap();
@@ -54,10 +54,10 @@ pub(crate) fn a_full_device_is_a_failure_with_its_reason(make: Make, ground: &Gr
 
 pub(crate) fn refuses_misaligned_direct_access_and_impossible_positions(
     make: Make,
-    ground: &Ground,
+    ground: &TestFileSystem,
 ) {
     let directory = ground.directory("misaligned");
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let opening = Opening::New {
         len: 2 * PAGE as u64,
     };
@@ -88,10 +88,10 @@ pub(crate) fn refuses_misaligned_direct_access_and_impossible_positions(
     }
 }
 
-pub(crate) fn a_hole_is_written_and_a_file_grows(make: Make, ground: &Ground) {
+pub(crate) fn a_hole_is_written_and_a_file_grows(make: Make, ground: &TestFileSystem) {
     let directory = ground.directory("hole");
     let path = directory.path.join("file");
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     for access in [FileAccess::Buffered, FileAccess::Direct] {
         let file = seats.open(0, &path, access, Opening::OrEmpty);
         let region = Region::heap(PAGE);
@@ -112,10 +112,13 @@ pub(crate) fn a_hole_is_written_and_a_file_grows(make: Make, ground: &Ground) {
     }
 }
 
-pub(crate) fn a_released_file_has_ended_everything_staged_before(make: Make, ground: &Ground) {
+pub(crate) fn a_released_file_has_ended_everything_staged_before(
+    make: Make,
+    ground: &TestFileSystem,
+) {
     let directory = ground.directory("release");
     let path = directory.path.join("file");
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let opening = Opening::New {
         len: 64 * PAGE as u64,
     };
@@ -153,17 +156,17 @@ pub(crate) fn a_released_file_has_ended_everything_staged_before(make: Make, gro
 
 /// Returns two agents on one thread, and an fsync worker that is not run yet, which simulates a
 /// slow disk.
-fn with_slow_disk(make: Make) -> (Seats, FsyncWorker) {
+fn with_slow_disk(make: Make) -> (ScriptedAgents, FsyncWorker) {
     let (nobody, counter) = BlockingWorker::new();
     // Without the blocking worker, all other blocking operations are performed inline.
     drop(nobody);
-    let (queues, counter) = counter.with_flushes();
-    (Seats::new(2, make(Some(counter))), queues)
+    let (worker, counter) = counter.with_flushes();
+    (ScriptedAgents::new(2, make(Some(counter))), worker)
 }
 
 /// Queues operations that wait for the disk and others that do not, all on the same bytes, and then
 /// releases the file.
-fn stage_flushes(seats: &mut Seats, file: File, region: &Region) -> Vec<Ticket> {
+fn stage_flushes(seats: &mut ScriptedAgents, file: File, region: &Region) -> Vec<Ticket> {
     let region = region.clone();
     seats.turn(0, move |cycle| {
         let span = |page: usize| region.span(page * PAGE, PAGE).unwrap();
@@ -189,7 +192,7 @@ fn pages() -> Region {
 /// operations.
 pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     let directory = SYSTEM.directory("slow-disk");
-    let (mut seats, queues) = with_slow_disk(make);
+    let (mut seats, worker) = with_slow_disk(make);
     let opening = Opening::New { len: PAGE as u64 };
     let path = directory.path.join("slow");
     let slow = seats.open(0, &path, FileAccess::Buffered, opening);
@@ -207,7 +210,7 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
     assert_eq!(seats.ended(0), []);
     assert_eq!((SYSTEM.read)(&path), [0; PAGE], "nothing overtakes");
 
-    let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
+    let mut theirs = invoker(vec![Box::new(worker)], Halt::new());
     while seats.ended(0).len() < staged.len() {
         theirs.cycle().unwrap();
         seats.cycle();
@@ -223,7 +226,7 @@ pub(crate) fn a_slow_disk_holds_up_only_who_waits_for_it(make: Make) {
 /// agent's thread.
 pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     let directory = SYSTEM.directory("patient");
-    let (mut seats, queues) = with_slow_disk(make);
+    let (mut seats, worker) = with_slow_disk(make);
     let opening = Opening::New { len: PAGE as u64 };
     let path = directory.path.join("file");
     let token = seats.token(0, &path, FileAccess::Buffered, opening);
@@ -236,7 +239,7 @@ pub(crate) fn a_patient_file_is_written_where_disks_are_waited_for(make: Make) {
     assert_eq!(seats.ended(0), []);
     assert_eq!((SYSTEM.read)(&path), [0; PAGE]);
 
-    let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
+    let mut theirs = invoker(vec![Box::new(worker)], Halt::new());
     while seats.ended(0).is_empty() {
         theirs.cycle().unwrap();
         seats.cycle();
@@ -252,7 +255,7 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
     (SYSTEM.write)(&path, &[7; PAGE]);
     // `EAGAIN` is what the kernel returns for a cache miss.
     refusing(libc::SYS_preadv2, libc::EAGAIN, || {
-        let (mut seats, queues) = with_slow_disk(make);
+        let (mut seats, worker) = with_slow_disk(make);
         let file = seats.open(0, &path, FileAccess::Buffered, Opening::Existing);
         let region = Region::heap(2 * PAGE);
         let span = region.span(0, 2 * PAGE).unwrap();
@@ -260,7 +263,7 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
         seats.cycle();
         assert_eq!(seats.ended(0), []);
 
-        let mut theirs = invoker(vec![Box::new(queues)], Halt::new());
+        let mut theirs = invoker(vec![Box::new(worker)], Halt::new());
         while seats.ended(0).is_empty() {
             theirs.cycle().unwrap();
             seats.cycle();
@@ -273,14 +276,14 @@ pub(crate) fn a_read_that_waits_for_the_disk_holds_up_nobody(make: Make) {
 /// queued after the worker has stopped.
 pub(crate) fn no_flush_is_lost_when_a_thread_ends(make: Make) {
     let directory = SYSTEM.directory("ends");
-    for desk_ends_first in [false, true] {
-        let (mut seats, queues) = with_slow_disk(make);
-        let path = directory.path.join(desk_ends_first.to_string());
+    for worker_ends_first in [false, true] {
+        let (mut seats, worker) = with_slow_disk(make);
+        let path = directory.path.join(worker_ends_first.to_string());
         let opening = Opening::New { len: PAGE as u64 };
         let file = seats.open(0, &path, FileAccess::Buffered, opening);
         let staged = stage_flushes(&mut seats, file, &pages());
-        if desk_ends_first {
-            drop(queues);
+        if worker_ends_first {
+            drop(worker);
             for ticket in staged {
                 seats.outcome(0, ticket);
             }
@@ -290,8 +293,8 @@ pub(crate) fn no_flush_is_lost_when_a_thread_ends(make: Make) {
             }
         } else {
             drop(seats);
-            drop(queues);
+            drop(worker);
         }
-        assert_eq!((SYSTEM.read)(&path), [2; PAGE], "{desk_ends_first}");
+        assert_eq!((SYSTEM.read)(&path), [2; PAGE], "{worker_ends_first}");
     }
 }

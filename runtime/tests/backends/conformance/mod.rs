@@ -18,7 +18,7 @@ use taranis_runtime::{
     io::{BlockingOpCounter, FileAccess, IoWork},
 };
 
-use crate::agents::{Datagrams, Seen, Writer};
+use crate::agents::{AgentEvent, Datagrams, Writer};
 
 /// The number of cycles after which a run counts as stuck. Each idle one parks for up to a
 /// millisecond.
@@ -29,7 +29,7 @@ const CYCLES: usize = 20_000;
 pub(crate) type Make = fn(Option<BlockingOpCounter>) -> BackendMaker;
 
 /// Direct access to the file system of the backend under test, bypassing the backend.
-pub(crate) struct Ground {
+pub(crate) struct TestFileSystem {
     /// Prepares a directory that a test is about to use.
     pub(crate) prepare: fn(&Path),
     pub(crate) write: fn(&Path, &[u8]),
@@ -39,7 +39,7 @@ pub(crate) struct Ground {
     pub(crate) full: fn() -> PathBuf,
 }
 
-impl Ground {
+impl TestFileSystem {
     /// Creates a fresh directory on this file system.
     pub(crate) fn directory(&self, test: &str) -> Directory {
         let directory = directory(test);
@@ -49,7 +49,7 @@ impl Ground {
 }
 
 /// The real file system.
-pub(crate) const SYSTEM: Ground = Ground {
+pub(crate) const SYSTEM: TestFileSystem = TestFileSystem {
     prepare: |_| {},
     write: |path, bytes| fs::write(path, bytes).unwrap(),
     read: |path| fs::read(path).unwrap(),
@@ -97,9 +97,12 @@ pub(crate) fn run_here(agents: Vec<Box<dyn Agent>>, backend: BackendMaker) -> Io
 pub(crate) fn carries_datagrams_in_order(backend: BackendMaker) -> IoWork {
     let (agent, seen) = Datagrams::new(1_000);
     let work = run_here(vec![Box::new(agent)], backend);
-    assert!(matches!(seen.recv().unwrap(), Seen::Bound(_)));
-    assert!(matches!(seen.recv().unwrap(), Seen::Bound(_)));
-    assert_eq!(seen.recv().unwrap(), Seen::Numbers((0..1_000).collect()));
+    assert!(matches!(seen.recv().unwrap(), AgentEvent::Bound(_)));
+    assert!(matches!(seen.recv().unwrap(), AgentEvent::Bound(_)));
+    assert_eq!(
+        seen.recv().unwrap(),
+        AgentEvent::Numbers((0..1_000).collect())
+    );
     work
 }
 
@@ -112,7 +115,7 @@ pub(crate) fn writes_and_reads_back(
     let work = run_here(vec![Box::new(agent)], backend);
     assert_eq!(
         seen.recv().unwrap(),
-        Seen::Written {
+        AgentEvent::Written {
             bytes: 16 * 4096,
             read_back: true
         }

@@ -9,10 +9,10 @@ use taranis_runtime::{
 };
 
 use super::Make;
-use crate::seat::Seats;
+use crate::seat::ScriptedAgents;
 
 pub(crate) fn keeps_the_order_of_what_a_turn_sends_on_two_sockets(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (one, from_one) = seats.bind(0, Interest::SendOnly);
     let (two, _) = seats.bind(0, Interest::SendOnly);
     let (_, to) = seats.bind(0, Interest::Receive);
@@ -40,7 +40,7 @@ pub(crate) fn keeps_the_order_of_what_a_turn_sends_on_two_sockets(make: Make) {
 }
 
 pub(crate) fn a_send_that_fails_fails_alone(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let (_, to) = seats.bind(0, Interest::Receive);
     let nowhere = "127.0.0.1:0".parse().unwrap();
@@ -61,7 +61,7 @@ pub(crate) fn a_send_that_fails_fails_alone(make: Make) {
 }
 
 pub(crate) fn sends_segments_and_splits_joined_ones(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let (_, to) = seats.bind(0, Interest::Receive);
     let region = Region::heap(10_500);
@@ -92,7 +92,7 @@ pub(crate) fn sends_segments_and_splits_joined_ones(make: Make) {
 /// Multicast over loopback reaches two group members that share their port with a member of another
 /// group.
 pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let group = |last| IpAddr::from([224, 20, 30, last]);
     let options = |join| SocketOptions {
         reuse_address: true,
@@ -133,7 +133,7 @@ pub(crate) fn brings_a_group_to_its_members_alone(make: Make) {
 }
 
 pub(crate) fn carries_empty_datagrams_and_both_families(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     for local in ["127.0.0.1:0", "[::1]:0"] {
         let local: SocketAddr = local.parse().unwrap();
         let (from, address) = match seats.bind_to(0, local, Interest::SendOnly) {
@@ -161,7 +161,7 @@ pub(crate) fn carries_empty_datagrams_and_both_families(make: Make) {
 }
 
 pub(crate) fn receives_on_more_sockets_than_a_turn_takes(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let bound: Vec<_> = (0..150).map(|_| seats.bind(0, Interest::Receive)).collect();
     let addresses: Vec<_> = bound.iter().map(|(_, address)| *address).collect();
@@ -183,7 +183,7 @@ pub(crate) fn receives_on_more_sockets_than_a_turn_takes(make: Make) {
 }
 
 pub(crate) fn takes_a_long_run_of_datagrams_without_loss(make: Make) {
-    let mut seats = Seats::new(2, make(None));
+    let mut seats = ScriptedAgents::new(2, make(None));
     let (from, _) = seats.bind(0, Interest::SendOnly);
     let (_, to) = seats.bind(1, Interest::Receive);
     let mut came = Vec::new();
@@ -205,7 +205,7 @@ pub(crate) fn takes_a_long_run_of_datagrams_without_loss(make: Make) {
 }
 
 pub(crate) fn a_released_socket_sends_what_was_staged_and_frees_its_port(make: Make) {
-    let mut seats = Seats::new(1, make(None));
+    let mut seats = ScriptedAgents::new(1, make(None));
     let (at, to) = seats.bind(0, Interest::Receive);
     for _ in 0..10 {
         let (socket, address) = seats.bind(0, Interest::Receive);
@@ -228,7 +228,7 @@ pub(crate) fn a_released_socket_sends_what_was_staged_and_frees_its_port(make: M
 }
 
 pub(crate) fn an_agent_that_is_gone_holds_nothing_and_disturbs_nobody(make: Make) {
-    let mut seats = Seats::new(2, make(None));
+    let mut seats = ScriptedAgents::new(2, make(None));
     let (socket, address) = seats.bind(1, Interest::Receive);
     let (_, gone) = seats.bind(0, Interest::Receive);
     seats.park();
@@ -243,7 +243,7 @@ pub(crate) fn an_agent_that_is_gone_holds_nothing_and_disturbs_nobody(make: Make
 
 /// Four agents finish with full completion queues, and their receive buffers must be reclaimed.
 pub(crate) fn agents_that_are_gone_leave_room_for_others_mail(make: Make) {
-    let mut seats = Seats::new(5, make(None));
+    let mut seats = ScriptedAgents::new(5, make(None));
     let (own, address) = seats.bind(4, Interest::Receive);
     for gone in 0..4 {
         let bound: Vec<_> = (0..64)

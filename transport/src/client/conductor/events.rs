@@ -6,9 +6,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use taranis_runtime::mem::Word64;
 
 use super::{
-    Core,
+    ConductorState,
     logs::Mapper,
-    pending::{Awaited, Leftover},
+    pending::{CommandState, Leftover},
     resources::{CounterEntry, Feed, PublicationEntry, SubscriptionEntry},
 };
 use crate::{
@@ -17,8 +17,8 @@ use crate::{
         error::ClientError,
         exclusive::ExclusivePublication,
         image::{Image, ImageFacts, ImageHandlers, ImageInfo},
-        lifeline::Lifeline,
-        link::{Ask, Stream},
+        lifeline::HandleState,
+        link::{Operation, Stream},
         pending::Reply,
         publication::Publication,
         publication_facts::{IPC, PublicationFacts, PublicationIds},
@@ -28,7 +28,7 @@ use crate::{
     log::{LogBuffer, LogError},
 };
 
-impl Core {
+impl ConductorState {
     /// Handles one event from the driver's broadcast. The event is deferred while a log buffer that
     /// it or an earlier event needs is still being mapped.
     ///
@@ -45,10 +45,10 @@ impl Core {
                 // Start mapping even if earlier events are deferred, so that log buffers are mapped
                 // concurrently.
                 let has_log = self.has_log_for(&event, mapper);
-                if has_log && self.put_off.is_empty() {
+                if has_log && self.deferred.is_empty() {
                     return self.apply(event);
                 }
-                self.put_off.push_back((type_id, message.into()));
+                self.deferred.push_back((type_id, message.into()));
                 Ok(())
             }
             // Ignore unknown event types, which come from a later protocol version.
@@ -68,12 +68,12 @@ impl Core {
     ///
     /// # Errors
     /// As [`Self::on_event`].
-    pub(super) fn catch_up(&mut self, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
+    pub(super) fn apply_deferred(&mut self, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
         let mut done = 0;
-        while let Some((type_id, message)) = self.put_off.pop_front() {
+        while let Some((type_id, message)) = self.deferred.pop_front() {
             if let Ok(Some(event)) = Event::decode(type_id, &message) {
                 if !self.has_log_for(&event, mapper) {
-                    self.put_off.push_front((type_id, message));
+                    self.deferred.push_front((type_id, message));
                     return Ok(done);
                 }
                 self.apply(event)?;
@@ -120,7 +120,7 @@ impl Core {
                 code,
                 text,
             } => {
-                if let Some(Awaited::Request(request)) = self.awaited.take(correlation_id) {
+                if let Some(CommandState::Request(request)) = self.awaited.take(correlation_id) {
                     let error = ClientError::registration(correlation_id, code, text);
                     self.refusals.refuse(request, error, self.now_ns);
                 }
@@ -155,10 +155,10 @@ impl Core {
                 counter_id,
             } => {
                 if correlation_id == self.link.client_id {
-                    self.heartbeat.introduce(&self.link.counters);
+                    self.heartbeat.find_and_label(&self.link.counters);
                 }
                 self.on_counter_ready(correlation_id, counter_id);
-                self.tell_of_counter(CounterEvent::Available {
+                self.notify_counter_listeners(CounterEvent::Available {
                     registration_id: correlation_id,
                     counter_id,
                 });
@@ -171,7 +171,7 @@ impl Core {
                 registration_id,
                 counter_id,
             } => {
-                self.tell_of_counter(CounterEvent::Unavailable {
+                self.notify_counter_listeners(CounterEvent::Unavailable {
                     registration_id,
                     counter_id,
                 });
@@ -192,7 +192,7 @@ impl Core {
                 correlation_id,
                 session_id,
             } => match self.take_request(correlation_id) {
-                Some(Ask::NextSessionId { reply, .. }) => reply.done(session_id),
+                Some(Operation::NextSessionId { reply, .. }) => reply.done(session_id),
                 Some(other) => self.wrong_answer(correlation_id, other),
                 None => {}
             },
@@ -203,13 +203,13 @@ impl Core {
     fn on_publication_ready(&mut self, ready: &PublicationReady<'_>) {
         let id = ready.correlation_id;
         let made = match self.awaited.take(id) {
-            Some(Awaited::Request(request)) => match request.ask {
-                Ask::AddPublication { stream, reply } => {
+            Some(CommandState::Request(request)) => match request.ask {
+                Operation::AddPublication { stream, reply } => {
                     let made =
                         self.open_publication(ready, stream, |log| log.concurrent_appender());
                     answer(reply, made.map(Publication::new))
                 }
-                Ask::AddExclusivePublication { stream, reply } => {
+                Operation::AddExclusivePublication { stream, reply } => {
                     answer(reply, self.open_exclusive(ready, stream))
                 }
                 other => {
@@ -217,11 +217,11 @@ impl Core {
                     return;
                 }
             },
-            Some(Awaited::Late(Leftover::Publication)) => false,
-            Some(Awaited::Late(_)) | None => return,
+            Some(CommandState::Late(Leftover::Publication)) => false,
+            Some(CommandState::Late(_)) | None => return,
         };
         if !made {
-            self.remove(Ask::RemovePublication {
+            self.remove(Operation::RemovePublication {
                 registration_id: id,
                 revoke: false,
             });
@@ -262,7 +262,7 @@ impl Core {
                 source,
             }
         })?;
-        let lifeline = Lifeline::new();
+        let lifeline = HandleState::new();
         let entry = PublicationEntry {
             lifeline: lifeline.clone(),
             original_registration_id: ready.registration_id,
@@ -278,8 +278,8 @@ impl Core {
 
     fn on_subscription_ready(&mut self, registration_id: i64, channel_status_id: i32) {
         match self.awaited.take(registration_id) {
-            Some(Awaited::Request(request)) => match request.ask {
-                Ask::AddSubscription {
+            Some(CommandState::Request(request)) => match request.ask {
+                Operation::AddSubscription {
                     stream,
                     handlers,
                     reply,
@@ -294,10 +294,10 @@ impl Core {
                 }
                 other => self.wrong_answer(registration_id, other),
             },
-            Some(Awaited::Late(Leftover::Subscription)) => {
-                self.remove(Ask::RemoveSubscription { registration_id });
+            Some(CommandState::Late(Leftover::Subscription)) => {
+                self.remove(Operation::RemoveSubscription { registration_id });
             }
-            Some(Awaited::Late(_)) | None => {}
+            Some(CommandState::Late(_)) | None => {}
         }
     }
 
@@ -308,7 +308,7 @@ impl Core {
         stream: Stream,
         handlers: ImageHandlers,
     ) -> Subscription {
-        let (lifeline, (feed, poller)) = (Lifeline::new(), Feed::new());
+        let (lifeline, (feed, poller)) = (HandleState::new(), Feed::new());
         let entry = SubscriptionEntry {
             lifeline: lifeline.clone(),
             channel: Arc::clone(&stream.channel),
@@ -378,7 +378,7 @@ impl Core {
             self.now_ns,
         );
         let info = image.info().clone();
-        let held = image.info().clone_holding();
+        let held = image.info().clone_strong();
         entry.images.insert(event.correlation_id, held);
         entry.feed.push(image);
         self.handlers.available_image(&mut entry.handlers, &info);
@@ -386,13 +386,13 @@ impl Core {
 
     fn on_success(&mut self, correlation_id: i64) {
         match self.take_request(correlation_id) {
-            Some(Ask::ChangeDestination { reply, .. } | Ask::RejectImage { reply, .. }) => {
-                reply.done(())
-            }
             Some(
-                Ask::RemovePublication { .. }
-                | Ask::RemoveSubscription { .. }
-                | Ask::RemoveCounter { .. },
+                Operation::ChangeDestination { reply, .. } | Operation::RejectImage { reply, .. },
+            ) => reply.done(()),
+            Some(
+                Operation::RemovePublication { .. }
+                | Operation::RemoveSubscription { .. }
+                | Operation::RemoveCounter { .. },
             )
             | None => {}
             Some(other) => self.wrong_answer(correlation_id, other),
@@ -401,9 +401,9 @@ impl Core {
 
     fn on_counter_ready(&mut self, correlation_id: i64, counter_id: i32) {
         let (reply, registration_id, is_static) = match self.awaited.take(correlation_id) {
-            Some(Awaited::Request(request)) => match request.ask {
-                Ask::AddCounter { reply, .. } => (reply, correlation_id, false),
-                Ask::AddStaticCounter {
+            Some(CommandState::Request(request)) => match request.ask {
+                Operation::AddCounter { reply, .. } => (reply, correlation_id, false),
+                Operation::AddStaticCounter {
                     registration_id,
                     reply,
                     ..
@@ -413,19 +413,19 @@ impl Core {
                     return;
                 }
             },
-            Some(Awaited::Late(Leftover::Counter)) => {
-                self.remove(Ask::RemoveCounter {
+            Some(CommandState::Late(Leftover::Counter)) => {
+                self.remove(Operation::RemoveCounter {
                     registration_id: correlation_id,
                 });
                 return;
             }
-            Some(Awaited::Late(_)) | None => return,
+            Some(CommandState::Late(_)) | None => return,
         };
         let Some(value) = self.link.counters.atomic(counter_id) else {
             reply.fail(self.no_such_counter(counter_id));
             return;
         };
-        let lifeline = Lifeline::new();
+        let lifeline = HandleState::new();
         if is_static {
             self.resources
                 .static_counters
@@ -469,15 +469,15 @@ impl Core {
         }
     }
 
-    fn take_request(&mut self, correlation_id: i64) -> Option<Ask> {
+    fn take_request(&mut self, correlation_id: i64) -> Option<Operation> {
         match self.awaited.take(correlation_id)? {
-            Awaited::Request(request) => Some(request.ask),
-            Awaited::Late(_) => None,
+            CommandState::Request(request) => Some(request.ask),
+            CommandState::Late(_) => None,
         }
     }
 
     /// Fails a request to which the driver sent the wrong type of response.
-    fn wrong_answer(&mut self, correlation_id: i64, ask: Ask) {
+    fn wrong_answer(&mut self, correlation_id: i64, ask: Operation) {
         let why = format!(
             "the response to command {correlation_id} ({ask:?}) has the wrong type for that command"
         );

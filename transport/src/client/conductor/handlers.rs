@@ -71,10 +71,14 @@ pub struct Handlers {
 impl Handlers {
     /// Passes `error` to the error handler. Without a handler the error is logged, and repeats are
     /// rate-limited.
-    pub(super) fn error(&mut self, error: &ClientError, (said, now_ns): (&mut LogLimiter, i64)) {
+    pub(super) fn error(
+        &mut self,
+        error: &ClientError,
+        (error_limiter, now_ns): (&mut LogLimiter, i64),
+    ) {
         if let Some(handler) = &mut self.error {
             handler(error);
-        } else if let Some(again) = said.admit(&error.to_string(), now_ns) {
+        } else if let Some(again) = error_limiter.admit(&error.to_string(), now_ns) {
             tracing::error!("aeron client: {error}{again}");
         }
     }
@@ -133,7 +137,7 @@ impl CounterListeners {
         self.0.retain(|(other, _)| *other != id);
     }
 
-    pub(super) fn tell(&mut self, event: CounterEvent) {
+    pub(super) fn notify(&mut self, event: CounterEvent) {
         for (_, listener) in &mut self.0 {
             listener(event);
         }

@@ -35,7 +35,7 @@ impl Heartbeat {
         counters: &CountersReader,
         epoch_ms: i64,
     ) -> Result<bool, ClientError> {
-        self.introduce(counters);
+        self.find_and_label(counters);
         let Some(counter) = &self.counter else {
             return Ok(false);
         };
@@ -49,7 +49,7 @@ impl Heartbeat {
 
     /// Looks up the heartbeat counter unless it is already known, and appends the client's name and
     /// version to its label. A Taranis driver uses the label to choose IPC window lengths.
-    pub(super) fn introduce(&mut self, counters: &CountersReader) {
+    pub(super) fn find_and_label(&mut self, counters: &CountersReader) {
         if self.counter.is_some() {
             return;
         }

@@ -32,7 +32,7 @@ pub(super) enum Due {
 
 /// The liveness failure that forces the client to close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Death {
+pub(super) enum LivenessFailure {
     /// The conductor ran no duty cycle for `interval_ns`.
     NotServiced { interval_ns: i64 },
     /// The driver has marked its heartbeat as closed.
@@ -66,9 +66,9 @@ impl Liveness {
     }
 
     /// Returns how long the conductor was stalled before this duty cycle, if a stand-in heartbeat
-    /// (last written at `kept_ns`) covered the stall. Otherwise returns 0.
-    pub(super) fn held_up_ns(&self, now_ns: i64, kept_ns: i64) -> i64 {
-        if kept_ns > self.last_service_ns {
+    /// (last written at `stand_in_ns`) covered the stall. Otherwise returns 0.
+    pub(super) fn stalled_ns(&self, now_ns: i64, stand_in_ns: i64) -> i64 {
+        if stand_in_ns > self.last_service_ns {
             now_ns.saturating_sub(self.last_service_ns)
         } else {
             0
@@ -78,17 +78,17 @@ impl Liveness {
     /// Checks liveness and returns the work that is due. Call it once per duty cycle.
     pub(super) fn turn(
         &mut self,
-        (now_ns, kept_ns): (i64, i64),
+        (now_ns, stand_in_ns): (i64, i64),
         heartbeat_ms: impl FnOnce() -> i64,
-    ) -> Result<Due, Death> {
+    ) -> Result<Due, LivenessFailure> {
         let interval_ns = now_ns.saturating_sub(self.last_service_ns);
         if interval_ns <= self.limits.idle_sleep_ns {
             return Ok(Due::Nothing);
         }
-        if now_ns.saturating_sub(kept_ns.max(self.last_service_ns))
+        if now_ns.saturating_sub(stand_in_ns.max(self.last_service_ns))
             > self.limits.inter_service_timeout_ns
         {
-            return Err(Death::NotServiced { interval_ns });
+            return Err(LivenessFailure::NotServiced { interval_ns });
         }
         self.last_service_ns = now_ns;
         self.watch_driver(now_ns, heartbeat_ms())?;
@@ -111,9 +111,9 @@ impl Liveness {
             .saturating_add(1)
     }
 
-    fn watch_driver(&mut self, now_ns: i64, heartbeat_ms: i64) -> Result<(), Death> {
+    fn watch_driver(&mut self, now_ns: i64, heartbeat_ms: i64) -> Result<(), LivenessFailure> {
         if heartbeat_ms == HEARTBEAT_CLOSED {
-            return Err(Death::DriverShutdown);
+            return Err(LivenessFailure::DriverShutdown);
         }
         if heartbeat_ms != self.heartbeat_ms {
             self.heartbeat_ms = heartbeat_ms;
@@ -122,7 +122,7 @@ impl Liveness {
         }
         let age_ns = now_ns.saturating_sub(self.heartbeat_changed_ns);
         if age_ns > self.limits.driver_timeout_ns {
-            return Err(Death::DriverSilent {
+            return Err(LivenessFailure::DriverSilent {
                 age_ms: age_ns / NS_PER_MS,
             });
         }
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(liveness.turn((10_000, NEVER), || 1), Ok(Due::KeepAlive));
         assert_eq!(
             liveness.turn((20_001, NEVER), || panic!("not looked at")),
-            Err(Death::NotServiced {
+            Err(LivenessFailure::NotServiced {
                 interval_ns: 10_001
             })
         );
@@ -183,12 +183,12 @@ mod tests {
         assert_eq!(liveness.turn((19_000, NEVER), || 5), Ok(Due::KeepAlive));
         assert_eq!(
             liveness.turn((19_017, NEVER), || 5),
-            Err(Death::DriverSilent { age_ms: 0 })
+            Err(LivenessFailure::DriverSilent { age_ms: 0 })
         );
         let mut liveness = Liveness::new(LIMITS, 5, 0);
         assert_eq!(
             liveness.turn((17, NEVER), || -1),
-            Err(Death::DriverShutdown)
+            Err(LivenessFailure::DriverShutdown)
         );
     }
 
@@ -197,12 +197,12 @@ mod tests {
     #[test]
     fn a_client_whose_thread_was_held_up_goes_on_if_somebody_gave_its_heartbeat() {
         let mut liveness = Liveness::new(LIMITS, 1, 0);
-        assert_eq!(liveness.held_up_ns(60_000, 55_000), 60_000);
+        assert_eq!(liveness.stalled_ns(60_000, 55_000), 60_000);
         assert_eq!(liveness.turn((60_000, 55_000), || 2), Ok(Due::KeepAlive));
-        assert_eq!(liveness.held_up_ns(60_017, 55_000), 0, "that is over");
+        assert_eq!(liveness.stalled_ns(60_017, 55_000), 0, "that is over");
         assert_eq!(
             liveness.turn((70_001, 55_000), || 2),
-            Err(Death::NotServiced {
+            Err(LivenessFailure::NotServiced {
                 interval_ns: 10_001
             })
         );

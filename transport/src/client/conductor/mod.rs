@@ -8,7 +8,7 @@
 //! | `pending.rs`, `refusals.rs` | commands that await a response; backoff for retryable errors |
 //! | `resources.rs` | the publications, subscriptions and counters that this client has registered |
 //! | `logs.rs` | mapped log buffers |
-//! | `liveness.rs`, `heartbeat.rs`, `kept.rs` | driver and client liveness, including while the conductor's thread is stalled |
+//! | `liveness.rs`, `heartbeat.rs`, `stand_in.rs` | driver and client liveness, including while the conductor's thread is stalled |
 //! | `handlers.rs` | application callbacks |
 //!
 //! Handles submit requests through a bounded queue, which the conductor reads only while the
@@ -18,13 +18,13 @@
 mod events;
 mod handlers;
 mod heartbeat;
-mod kept;
 mod liveness;
 mod logs;
 mod outbox;
 mod pending;
 mod refusals;
 mod resources;
+mod stand_in;
 
 use std::{cell::Cell, collections::VecDeque, sync::Arc, thread};
 
@@ -45,22 +45,22 @@ use taranis_runtime::{
 use self::{
     handlers::CounterListeners,
     heartbeat::Heartbeat,
-    kept::Kept,
-    liveness::{Death, Due, Limits, Liveness},
+    liveness::{Due, Limits, Liveness, LivenessFailure},
     logs::{Logs, Mapper},
     outbox::Outbox,
-    pending::Table,
-    refusals::Refusals,
+    pending::PendingCommands,
+    refusals::ErrorBackoff,
     resources::Resources,
+    stand_in::StandInTimestamp,
 };
 use super::{
-    alarm::Alarm,
+    alarm::ConductorWaker,
     context::Context,
     counter::CounterEvent,
     error::ClientError,
     image::ImageHandlers,
-    lifeline::Outstanding,
-    link::{Ask, Link, Request},
+    lifeline::OutstandingGuard,
+    link::{Link, Operation, Request},
 };
 use crate::{
     cnc::Cnc,
@@ -70,11 +70,11 @@ use crate::{
 pub use handlers::{ErrorHandler, Handlers, PublicationErrorFrame, PublicationErrorHandler};
 
 /// The maximum number of driver events read per duty cycle.
-const EVENTS_PER_TURN: usize = 16;
+const EVENTS_PER_CYCLE: usize = 16;
 /// The maximum number of commands written per duty cycle.
-const COMMANDS_PER_TURN: usize = 16;
+const COMMANDS_PER_CYCLE: usize = 16;
 /// The number of duty cycles for which a closing client tries to notify the driver.
-const CLOSE_TURNS: u32 = 10;
+const CLOSE_CYCLES: u32 = 10;
 
 /// The agent that serves a client's handles. It must run at least once per client liveness timeout
 /// of the driver (10 s by default). How often it runs determines the latency of commands and of
@@ -85,30 +85,30 @@ const CLOSE_TURNS: u32 = 10;
 #[derive(Debug)]
 pub struct ClientConductor {
     events: broadcast::Receiver,
-    core: Core,
+    core: ConductorState,
 }
 
 #[derive(Debug)]
-struct Core {
+struct ConductorState {
     context: Context,
     link: Arc<Link>,
     ring: mpsc::Producer,
     outbox: Outbox,
-    awaited: Table,
-    refusals: Refusals,
+    awaited: PendingCommands,
+    refusals: ErrorBackoff,
     resources: Resources,
-    given_back: i64,
+    released: i64,
     logs: Logs,
     /// Events that wait for a log buffer to be mapped, and all events received after them.
-    put_off: VecDeque<(i32, Box<[u8]>)>,
+    deferred: VecDeque<(i32, Box<[u8]>)>,
     handlers: Handlers,
-    said: LogLimiter,
+    error_limiter: LogLimiter,
     listeners: CounterListeners,
     liveness: Liveness,
     heartbeat: Heartbeat,
     /// The time of the last stand-in heartbeat, which another thread writes while this one is
     /// stalled. `None` until a stand-in is registered.
-    kept: Option<Kept>,
+    stand_in: Option<StandInTimestamp>,
     now_ns: i64,
     scratch: Vec<u8>,
     phase: Phase,
@@ -117,10 +117,10 @@ struct Core {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// All handles are closed. The conductor has `turns_left` more duty cycles to notify the
+    /// All handles are closed. The conductor has `cycles_left` more duty cycles to notify the
     /// driver.
     Closing {
-        turns_left: u32,
+        cycles_left: u32,
     },
     Ended,
 }
@@ -157,22 +157,22 @@ impl ClientConductor {
         if let Some(listener) = handlers.counters.take() {
             listeners.add(NULL_ID, listener);
         }
-        let core = Core {
+        let core = ConductorState {
             link: Arc::clone(&link),
             ring,
             outbox: Outbox::new(requests),
-            awaited: Table::default(),
-            refusals: Refusals::new(),
+            awaited: PendingCommands::default(),
+            refusals: ErrorBackoff::new(),
             resources: Resources::default(),
-            given_back: 0,
+            released: 0,
             logs: Logs::new(context.resource_linger.0, context.pre_touch_mapped_memory),
-            put_off: VecDeque::new(),
+            deferred: VecDeque::new(),
             handlers,
-            said: LogLimiter::default(),
+            error_limiter: LogLimiter::default(),
             listeners,
             liveness,
             heartbeat: Heartbeat::new(client_id, context.client_name.clone()),
-            kept: None,
+            stand_in: None,
             now_ns: now.mono_ns,
             scratch: Vec::new(),
             phase: Phase::Running,
@@ -186,7 +186,7 @@ impl ClientConductor {
     pub(super) fn register_wakers(&self) -> Wakers {
         let wakers = Wakers::new();
         wakers.waker_registry().expect_strangers(false);
-        let alarm = || Arc::new(Alarm::new(wakers.clone(), self.events.tail()));
+        let alarm = || Arc::new(ConductorWaker::new(wakers.clone(), self.events.tail()));
         self.core.link.alarm.get_or_init(alarm);
         wakers
     }
@@ -199,28 +199,28 @@ impl ClientConductor {
     }
 
     fn turn_in(&mut self, cycle: &mut Cycle<'_>) -> WorkStatus {
-        if self.core.kept.is_none() {
-            self.core.settle(cycle.waker_registry);
-            let kept = Kept::never();
-            cycle.heartbeats.keep(kept.keeper(&self.core.link));
-            self.core.kept = Some(kept);
+        if self.core.stand_in.is_none() {
+            self.core.register_client(cycle.waker_registry);
+            let stand_in = StandInTimestamp::never();
+            cycle.heartbeats.keep(stand_in.writer(&self.core.link));
+            self.core.stand_in = Some(stand_in);
         }
         self.core.logs.take_arrivals(cycle.mail, cycle.chores);
         self.turn_with(cycle.now, Mapper::Later(cycle.chores))
     }
 
     fn turn_with(&mut self, now: Now, mut mapper: Mapper<'_>) -> WorkStatus {
-        let turn = UnderWay::begin(self);
-        turn.conductor.take_turn(now, &mut mapper)
+        let turn = CycleGuard::begin(self);
+        turn.conductor.run_cycle(now, &mut mapper)
     }
 
-    fn take_turn(&mut self, now: Now, mapper: &mut Mapper<'_>) -> WorkStatus {
+    fn run_cycle(&mut self, now: Now, mapper: &mut Mapper<'_>) -> WorkStatus {
         self.core.now_ns = now.mono_ns;
         match self.core.phase {
             Phase::Running => {}
-            Phase::Closing { turns_left } => {
+            Phase::Closing { cycles_left } => {
                 self.core.logs.expire(now.mono_ns, mapper);
-                return self.core.tell_driver(turns_left);
+                return self.core.notify_driver(cycles_left);
             }
             Phase::Ended => return WorkStatus::Finished,
         }
@@ -240,10 +240,10 @@ impl ClientConductor {
     /// running them until one returns [`WorkStatus::Finished`].
     pub fn close(&mut self) -> WorkStatus {
         if self.core.phase == Phase::Running {
-            let closing = UnderWay::begin(self);
+            let closing = CycleGuard::begin(self);
             closing.conductor.core.close_all();
             closing.conductor.core.phase = Phase::Closing {
-                turns_left: CLOSE_TURNS,
+                cycles_left: CLOSE_CYCLES,
             };
         }
         WorkStatus::Worked(1)
@@ -255,18 +255,18 @@ impl ClientConductor {
     }
 
     fn work(&mut self, now: Now, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
-        let mut work = self.core.look_after_liveness(now, mapper)?;
+        let mut work = self.core.check_liveness(now, mapper)?;
         work += self.core.forward_requests();
-        work += self.core.catch_up(mapper)?;
+        work += self.core.apply_deferred(mapper)?;
         work += self.read_events(mapper)?;
-        work += self.core.refusals.hand_over(now.mono_ns);
+        work += self.core.refusals.deliver_due(now.mono_ns);
         work += self.core.resources.feed_pollers();
         Ok(work)
     }
 
     fn read_events(&mut self, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
         let Self { events, core } = self;
-        for read in 0..EVENTS_PER_TURN {
+        for read in 0..EVENTS_PER_CYCLE {
             let mut outcome = Ok(());
             match events
                 .receive(|type_id, message| outcome = core.on_event(type_id, message, mapper))
@@ -277,7 +277,7 @@ impl ClientConductor {
                 Err(corrupt) => return Err(ClientError::BroadcastCorrupt(corrupt)),
             }
         }
-        Ok(EVENTS_PER_TURN)
+        Ok(EVENTS_PER_CYCLE)
     }
 }
 
@@ -313,36 +313,36 @@ impl Agent for ClientConductor {
 thread_local! {
     /// Whether this thread is inside a conductor's duty cycle. A handler that blocked for a
     /// response there would deadlock.
-    static IN_TURN: Cell<bool> = const { Cell::new(false) };
+    static IN_DUTY_CYCLE: Cell<bool> = const { Cell::new(false) };
 }
 
-pub(super) fn is_in_turn() -> bool {
-    IN_TURN.get()
+pub(super) fn is_in_duty_cycle() -> bool {
+    IN_DUTY_CYCLE.get()
 }
 
 /// A guard for a duty cycle or a close in progress. If a handler panics, the guard removes all
 /// handlers and closes the client.
-struct UnderWay<'a> {
+struct CycleGuard<'a> {
     conductor: &'a mut ClientConductor,
     /// Whether this runs inside another duty cycle. A handler may invoke another client's
     /// conductor.
     is_nested: bool,
 }
 
-impl<'a> UnderWay<'a> {
+impl<'a> CycleGuard<'a> {
     fn begin(conductor: &'a mut ClientConductor) -> Self {
         Self {
             conductor,
-            is_nested: IN_TURN.replace(true),
+            is_nested: IN_DUTY_CYCLE.replace(true),
         }
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for CycleGuard<'_> {
     fn drop(&mut self) {
-        IN_TURN.set(self.is_nested);
+        IN_DUTY_CYCLE.set(self.is_nested);
         if thread::panicking() {
-            self.conductor.core.silence();
+            self.conductor.core.clear_handlers();
             self.conductor.close();
         }
     }
@@ -356,21 +356,20 @@ impl Drop for ClientConductor {
     }
 }
 
-impl Core {
-    fn look_after_liveness(
-        &mut self,
-        now: Now,
-        mapper: &mut Mapper<'_>,
-    ) -> Result<usize, ClientError> {
+impl ConductorState {
+    fn check_liveness(&mut self, now: Now, mapper: &mut Mapper<'_>) -> Result<usize, ClientError> {
         let cnc = &self.link.cnc;
-        let kept_ns = self.kept.as_ref().map_or(i64::MIN, Kept::last_ns);
+        let stand_in_ns = self
+            .stand_in
+            .as_ref()
+            .map_or(i64::MIN, StandInTimestamp::last_ns);
         // No responses were read during a stall, so extend the deadlines by its length.
         self.awaited
-            .postpone(self.liveness.held_up_ns(now.mono_ns, kept_ns));
+            .postpone(self.liveness.stalled_ns(now.mono_ns, stand_in_ns));
         let due = self
             .liveness
-            .turn((now.mono_ns, kept_ns), || cnc.driver_heartbeat_ms());
-        let due = due.map_err(|death| self.obituary(death))?;
+            .turn((now.mono_ns, stand_in_ns), || cnc.driver_heartbeat_ms());
+        let due = due.map_err(|failure| self.liveness_error(failure))?;
         if due == Due::Nothing {
             return Ok(0);
         }
@@ -392,15 +391,15 @@ impl Core {
         Ok(1)
     }
 
-    fn obituary(&self, death: Death) -> ClientError {
+    fn liveness_error(&self, failure: LivenessFailure) -> ClientError {
         let dir = || self.context.aeron_dir.clone();
-        match death {
-            Death::NotServiced { interval_ns } => ClientError::ServiceTimeout {
+        match failure {
+            LivenessFailure::NotServiced { interval_ns } => ClientError::ServiceTimeout {
                 timeout_ns: self.link.cnc.client_liveness_timeout_ns(),
                 interval_ns,
             },
-            Death::DriverShutdown => ClientError::DriverShutdown { dir: dir() },
-            Death::DriverSilent { age_ms } => ClientError::DriverTimeout {
+            LivenessFailure::DriverShutdown => ClientError::DriverShutdown { dir: dir() },
+            LivenessFailure::DriverSilent { age_ms } => ClientError::DriverTimeout {
                 dir: dir(),
                 age_ms,
                 timeout_ms: self.context.driver_timeout.0,
@@ -408,35 +407,35 @@ impl Core {
         }
     }
 
-    fn take_given_back(&mut self) {
-        let given_back = self.link.signals.given_back();
-        if given_back == self.given_back {
+    fn take_released(&mut self) {
+        let released = self.link.signals.released();
+        if released == self.released {
             return;
         }
-        self.given_back = given_back;
+        self.released = released;
         let asks = self
             .resources
-            .take_given_back(&mut self.logs, &mut self.handlers, self.now_ns);
+            .take_released(&mut self.logs, &mut self.handlers, self.now_ns);
         for (correlation_id, ask) in asks {
             self.outbox.push(Request {
                 correlation_id,
                 ask,
-                _outstanding: Outstanding::adopt(&self.link.signals),
+                _outstanding: OutstandingGuard::adopt(&self.link.signals),
             });
         }
     }
 
     /// Queues a command that removes a resource for which no handle exists.
-    fn remove(&mut self, ask: Ask) {
+    fn remove(&mut self, ask: Operation) {
         self.outbox.push(Request {
             correlation_id: self.link.cnc.next_correlation_id(),
             ask,
-            _outstanding: Outstanding::begin(&self.link.signals),
+            _outstanding: OutstandingGuard::begin(&self.link.signals),
         });
     }
 
     fn forward_requests(&mut self) -> usize {
-        for forwarded in 0..COMMANDS_PER_TURN {
+        for forwarded in 0..COMMANDS_PER_CYCLE {
             let Some(request) = self.next_request() else {
                 return forwarded;
             };
@@ -445,16 +444,16 @@ impl Core {
                 return forwarded;
             }
         }
-        COMMANDS_PER_TURN
+        COMMANDS_PER_CYCLE
     }
 
     /// Returns the oldest request. Once a request or a released handle is visible, every earlier
     /// one must be visible too. The queue is therefore read after the released handles, and those
     /// are read again after a request is dequeued.
     fn next_request(&mut self) -> Option<Request> {
-        self.take_given_back();
-        if self.outbox.look_at_queue() {
-            self.take_given_back();
+        self.take_released();
+        if self.outbox.fill_head() {
+            self.take_released();
         }
         self.outbox.pop()
     }
@@ -463,11 +462,11 @@ impl Core {
     /// request as an error if the to-driver ring buffer is full.
     fn forward(&mut self, request: Request) -> Result<(), Request> {
         match request.ask {
-            Ask::AddCounterListener { id, listener } => {
+            Operation::AddCounterListener { id, listener } => {
                 self.listeners.add(id, listener);
                 return Ok(());
             }
-            Ask::RemoveCounterListener { id } => {
+            Operation::RemoveCounterListener { id } => {
                 self.listeners.remove(id);
                 return Ok(());
             }
@@ -493,15 +492,16 @@ impl Core {
 
     /// Reports an error that no call returns to the application's error handler.
     fn report(&mut self, error: &ClientError) {
-        self.handlers.error(error, (&mut self.said, self.now_ns));
+        self.handlers
+            .error(error, (&mut self.error_limiter, self.now_ns));
     }
 
-    fn tell_of_counter(&mut self, event: CounterEvent) {
-        self.listeners.tell(event);
+    fn notify_counter_listeners(&mut self, event: CounterEvent) {
+        self.listeners.notify(event);
     }
 
     /// Removes all handlers, so that none is called again.
-    fn silence(&mut self) {
+    fn clear_handlers(&mut self) {
         self.handlers = Handlers::default();
         self.listeners = CounterListeners::default();
         for entry in self.resources.subscriptions.values_mut() {
@@ -513,12 +513,12 @@ impl Core {
     /// the next call does the remaining work.
     fn close_all(&mut self) {
         self.link.signals.set_closed();
-        self.take_given_back();
+        self.take_released();
         let counters = self
             .resources
             .force_close(&mut self.logs, &mut self.handlers, self.now_ns);
         for (registration_id, counter_id) in counters {
-            self.listeners.tell(CounterEvent::Unavailable {
+            self.listeners.notify(CounterEvent::Unavailable {
                 registration_id,
                 counter_id,
             });
@@ -535,14 +535,15 @@ impl Core {
         self.handlers.close();
     }
 
-    fn tell_driver(&mut self, turns_left: u32) -> WorkStatus {
-        let told = self.forward_the_rest() && self.write(NULL_ID, CommandBody::ClientClose).is_ok();
-        if told || turns_left <= 1 {
+    fn notify_driver(&mut self, cycles_left: u32) -> WorkStatus {
+        let is_notified =
+            self.forward_the_rest() && self.write(NULL_ID, CommandBody::ClientClose).is_ok();
+        if is_notified || cycles_left <= 1 {
             self.phase = Phase::Ended;
             return WorkStatus::Finished;
         }
         self.phase = Phase::Closing {
-            turns_left: turns_left - 1,
+            cycles_left: cycles_left - 1,
         };
         WorkStatus::Worked(0)
     }
@@ -581,7 +582,7 @@ impl Core {
 
     /// Records in the waker registry that this client runs on one of the node's threads. If its
     /// driver is in the same node, the client then needs no cross-process wake-ups.
-    fn settle(&self, waker_registry: &WakerRegistry) {
+    fn register_client(&self, waker_registry: &WakerRegistry) {
         waker_registry.welcome(self.link.client_id);
         if let Some(remote_waker) = &self.link.remote_waker {
             waker_registry.take_in(remote_waker);

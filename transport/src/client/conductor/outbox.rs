@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crossbeam_channel::Receiver;
 
-use crate::client::link::{Ask, Request};
+use crate::client::link::{Operation, Request};
 
 /// Merges requests from the queue with the removals of released handles, in order of correlation
 /// id. The id is allocated when the request is made, so this preserves the application's order. An
@@ -37,7 +37,7 @@ impl Outbox {
     }
 
     /// Dequeues the first request into `head` if that is empty. Returns whether it dequeued one.
-    pub(super) fn look_at_queue(&mut self) -> bool {
+    pub(super) fn fill_head(&mut self) -> bool {
         if self.head.is_some() {
             return false;
         }
@@ -56,8 +56,12 @@ impl Outbox {
     /// Removes and returns the requests that a closing client need not send, which is all except
     /// revocations. Closing a client removes its resources but does not revoke published data.
     pub(super) fn take_obsolete(&mut self) -> Vec<Request> {
-        let is_revocation =
-            |request: &Request| matches!(request.ask, Ask::RemovePublication { revoke: true, .. });
+        let is_revocation = |request: &Request| {
+            matches!(
+                request.ask,
+                Operation::RemovePublication { revoke: true, .. }
+            )
+        };
         let (revocations, others): (_, BTreeMap<_, _>) = std::mem::take(&mut self.others)
             .into_iter()
             .partition(|(_, request)| is_revocation(request));

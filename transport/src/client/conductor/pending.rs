@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use crate::client::link::{Ask, Request};
+use crate::client::link::{Operation, Request};
 
 /// The commands that await a response, by correlation id. The id is unique within a driver, so it
 /// alone identifies the command that a response belongs to.
 #[derive(Debug, Default)]
-pub(super) struct Table(BTreeMap<i64, Entry>);
+pub(super) struct PendingCommands(BTreeMap<i64, Entry>);
 
 #[derive(Debug)]
 struct Entry {
     deadline_ns: i64,
-    awaited: Awaited,
+    awaited: CommandState,
 }
 
 /// The state of a command that has not received its response.
 #[derive(Debug)]
-pub(super) enum Awaited {
+pub(super) enum CommandState {
     /// The request is still waiting.
     Request(Request),
     /// The request has timed out. Any resource that a late response creates is removed immediately.
@@ -33,27 +33,27 @@ pub(super) enum Leftover {
     Nothing,
 }
 
-impl Table {
+impl PendingCommands {
     pub(super) fn insert(&mut self, request: Request, deadline_ns: i64) {
         let correlation_id = request.correlation_id;
         self.0.insert(
             correlation_id,
             Entry {
                 deadline_ns,
-                awaited: Awaited::Request(request),
+                awaited: CommandState::Request(request),
             },
         );
     }
 
     /// Removes and returns the entry for a response that has arrived.
-    pub(super) fn take(&mut self, correlation_id: i64) -> Option<Awaited> {
+    pub(super) fn take(&mut self, correlation_id: i64) -> Option<CommandState> {
         self.0.remove(&correlation_id).map(|entry| entry.awaited)
     }
 
     /// Returns whether a request that has not timed out awaits this response.
     pub(super) fn is_wanted(&self, correlation_id: i64) -> bool {
         let entry = self.0.get(&correlation_id);
-        entry.is_some_and(|entry| matches!(entry.awaited, Awaited::Request(_)))
+        entry.is_some_and(|entry| matches!(entry.awaited, CommandState::Request(_)))
     }
 
     /// Extends every deadline by `by_ns`.
@@ -73,12 +73,12 @@ impl Table {
             if now_ns < entry.deadline_ns {
                 return true;
             }
-            let Awaited::Request(request) = &entry.awaited else {
+            let CommandState::Request(request) = &entry.awaited else {
                 return true;
             };
             let leftover = Leftover::of(&request.ask);
-            if let Awaited::Request(request) =
-                std::mem::replace(&mut entry.awaited, Awaited::Late(leftover))
+            if let CommandState::Request(request) =
+                std::mem::replace(&mut entry.awaited, CommandState::Late(leftover))
             {
                 overdue.push(request);
             }
@@ -92,27 +92,29 @@ impl Table {
         std::mem::take(&mut self.0)
             .into_values()
             .filter_map(|entry| match entry.awaited {
-                Awaited::Request(request) => Some(request),
-                Awaited::Late(_) => None,
+                CommandState::Request(request) => Some(request),
+                CommandState::Late(_) => None,
             })
     }
 }
 
 impl Leftover {
-    fn of(ask: &Ask) -> Self {
+    fn of(ask: &Operation) -> Self {
         match ask {
-            Ask::AddPublication { .. } | Ask::AddExclusivePublication { .. } => Self::Publication,
-            Ask::AddSubscription { .. } => Self::Subscription,
-            Ask::AddCounter { .. } => Self::Counter,
-            Ask::AddStaticCounter { .. }
-            | Ask::ChangeDestination { .. }
-            | Ask::RejectImage { .. }
-            | Ask::NextSessionId { .. }
-            | Ask::RemovePublication { .. }
-            | Ask::RemoveSubscription { .. }
-            | Ask::RemoveCounter { .. }
-            | Ask::AddCounterListener { .. }
-            | Ask::RemoveCounterListener { .. } => Self::Nothing,
+            Operation::AddPublication { .. } | Operation::AddExclusivePublication { .. } => {
+                Self::Publication
+            }
+            Operation::AddSubscription { .. } => Self::Subscription,
+            Operation::AddCounter { .. } => Self::Counter,
+            Operation::AddStaticCounter { .. }
+            | Operation::ChangeDestination { .. }
+            | Operation::RejectImage { .. }
+            | Operation::NextSessionId { .. }
+            | Operation::RemovePublication { .. }
+            | Operation::RemoveSubscription { .. }
+            | Operation::RemoveCounter { .. }
+            | Operation::AddCounterListener { .. }
+            | Operation::RemoveCounterListener { .. } => Self::Nothing,
         }
     }
 }

@@ -16,23 +16,23 @@ const LONGEST_PAUSE_NS: i64 = 500_000_000;
 
 /// Temporary errors whose delivery to the requester is being delayed.
 #[derive(Debug)]
-pub(super) struct Refusals {
+pub(super) struct ErrorBackoff {
     backoff: RetryBackoff,
-    held: VecDeque<Held>,
+    delayed: VecDeque<DelayedError>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct DelayedError {
     until_ns: i64,
     request: Request,
     error: ClientError,
 }
 
-impl Refusals {
+impl ErrorBackoff {
     pub(super) const fn new() -> Self {
         Self {
             backoff: RetryBackoff::new(FIRST_PAUSE_NS, LONGEST_PAUSE_NS),
-            held: VecDeque::new(),
+            delayed: VecDeque::new(),
         }
     }
 
@@ -46,7 +46,7 @@ impl Refusals {
         if self.backoff.is_due(now_ns) {
             self.backoff.failed(now_ns);
         }
-        self.held.push_back(Held {
+        self.delayed.push_back(DelayedError {
             until_ns: self.backoff.again_ns(),
             request,
             error,
@@ -54,25 +54,25 @@ impl Refusals {
     }
 
     /// Delivers the errors whose delay has elapsed, and returns their number.
-    pub(super) fn hand_over(&mut self, now_ns: i64) -> usize {
-        let mut told = 0;
+    pub(super) fn deliver_due(&mut self, now_ns: i64) -> usize {
+        let mut delivered = 0;
         while self
-            .held
+            .delayed
             .front()
-            .is_some_and(|held| now_ns >= held.until_ns)
-            && let Some(held) = self.held.pop_front()
+            .is_some_and(|delayed| now_ns >= delayed.until_ns)
+            && let Some(delayed) = self.delayed.pop_front()
         {
-            held.request.ask.fail(held.error);
-            told += 1;
+            delayed.request.ask.fail(delayed.error);
+            delivered += 1;
         }
-        told
+        delivered
     }
 
     /// Removes and returns all requests whose error has not been delivered yet.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Request> {
-        std::mem::take(&mut self.held)
+        std::mem::take(&mut self.delayed)
             .into_iter()
-            .map(|held| held.request)
+            .map(|delayed| delayed.request)
     }
 }
 
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
     use crate::{
         client::{
-            lifeline::{Outstanding, Signals},
-            link::Ask,
+            lifeline::{OutstandingGuard, Signals},
+            link::Operation,
             pending::Pending,
         },
         command::ErrorCode,
@@ -92,14 +92,14 @@ mod tests {
 
     fn request() -> (Request, Pending<i32>) {
         let (reply, pending) = Pending::new(7, None);
-        let ask = Ask::NextSessionId {
+        let ask = Operation::NextSessionId {
             stream_id: 1,
             reply,
         };
         let request = Request {
             correlation_id: 7,
             ask,
-            _outstanding: Outstanding::begin(&Signals::new()),
+            _outstanding: OutstandingGuard::begin(&Signals::new()),
         };
         (request, pending)
     }
@@ -107,10 +107,10 @@ mod tests {
     /// Simulates ten seconds of 1 ms duty cycles in which the caller retries as soon as it gets the
     /// error. Returns the number of requests made.
     fn asks(code: ErrorCode) -> usize {
-        let mut refusals = Refusals::new();
+        let mut refusals = ErrorBackoff::new();
         let (mut count, mut asked) = (0, None);
         for now_ns in (0..10_000 * MS).step_by(MS as usize) {
-            refusals.hand_over(now_ns);
+            refusals.deliver_due(now_ns);
             if asked
                 .as_mut()
                 .is_none_or(|one: &mut Pending<_>| one.poll().is_err())

@@ -12,8 +12,8 @@ use taranis_runtime::mem::Word64;
 use super::{handlers::Handlers, logs::Logs};
 use crate::client::{
     image::{Image, ImageHandlers, ImageInfo},
-    lifeline::{GivenBack, Lifeline},
-    link::Ask,
+    lifeline::{HandleState, Removal},
+    link::Operation,
     subscription::ImageFeed,
 };
 
@@ -29,19 +29,19 @@ pub(super) struct Resources {
     pub(super) counters: BTreeMap<i64, CounterEntry>,
     /// Static counters are never removed from the driver. Their handles only need to be closed with
     /// the client.
-    pub(super) static_counters: Vec<Lifeline>,
+    pub(super) static_counters: Vec<HandleState>,
 }
 
 #[derive(Debug)]
 pub(super) struct PublicationEntry {
-    pub(super) lifeline: Lifeline,
+    pub(super) lifeline: HandleState,
     pub(super) original_registration_id: i64,
     pub(super) channel_status_id: i32,
 }
 
 #[derive(Debug)]
 pub(super) struct SubscriptionEntry {
-    pub(super) lifeline: Lifeline,
+    pub(super) lifeline: HandleState,
     pub(super) channel: Arc<str>,
     pub(super) channel_status_id: i32,
     pub(super) handlers: ImageHandlers,
@@ -52,30 +52,30 @@ pub(super) struct SubscriptionEntry {
 
 #[derive(Debug)]
 pub(super) struct CounterEntry {
-    pub(super) lifeline: Lifeline,
+    pub(super) lifeline: HandleState,
     pub(super) counter_id: i32,
 }
 
 impl Resources {
     /// Removes the resources whose handles were released. Returns the removal commands to send to
     /// the driver, each with its correlation id.
-    pub(super) fn take_given_back(
+    pub(super) fn take_released(
         &mut self,
         logs: &mut Logs,
         handlers: &mut Handlers,
         now_ns: i64,
-    ) -> Vec<(i64, Ask)> {
+    ) -> Vec<(i64, Operation)> {
         let mut asks = Vec::new();
-        let publications = take_given_back(&mut self.publications, |entry| &entry.lifeline);
+        let publications = take_released(&mut self.publications, |entry| &entry.lifeline);
         for (registration_id, entry, how) in publications {
             logs.release(entry.original_registration_id, now_ns);
-            let ask = Ask::RemovePublication {
+            let ask = Operation::RemovePublication {
                 registration_id,
                 revoke: how.revoke,
             };
             asks.push((how.removal_id, ask));
         }
-        let subscriptions = take_given_back(&mut self.subscriptions, |entry| &entry.lifeline);
+        let subscriptions = take_released(&mut self.subscriptions, |entry| &entry.lifeline);
         // Close the images before calling any handler. They are no longer in a table, so nothing
         // would close them if a handler panicked.
         for (_, entry, _) in &subscriptions {
@@ -83,11 +83,14 @@ impl Resources {
         }
         for (registration_id, mut entry, how) in subscriptions {
             entry.close_images(logs, handlers, now_ns);
-            asks.push((how.removal_id, Ask::RemoveSubscription { registration_id }));
+            asks.push((
+                how.removal_id,
+                Operation::RemoveSubscription { registration_id },
+            ));
         }
-        let counters = take_given_back(&mut self.counters, |entry| &entry.lifeline);
+        let counters = take_released(&mut self.counters, |entry| &entry.lifeline);
         for (registration_id, _, how) in counters {
-            asks.push((how.removal_id, Ask::RemoveCounter { registration_id }));
+            asks.push((how.removal_id, Operation::RemoveCounter { registration_id }));
         }
         self.static_counters
             .retain(|lifeline| !lifeline.is_closed());
@@ -221,15 +224,15 @@ impl Feed {
     }
 }
 
-fn take_given_back<V>(
+fn take_released<V>(
     table: &mut BTreeMap<i64, V>,
-    lifeline: impl Fn(&V) -> &Lifeline,
-) -> Vec<(i64, V, GivenBack)> {
-    let given_back: Vec<(i64, GivenBack)> = table
+    lifeline: impl Fn(&V) -> &HandleState,
+) -> Vec<(i64, V, Removal)> {
+    let released: Vec<(i64, Removal)> = table
         .iter()
-        .filter_map(|(id, entry)| Some((*id, lifeline(entry).given_back()?)))
+        .filter_map(|(id, entry)| Some((*id, lifeline(entry).released()?)))
         .collect();
-    given_back
+    released
         .into_iter()
         .filter_map(|(id, how)| Some((id, table.remove(&id)?, how)))
         .collect()

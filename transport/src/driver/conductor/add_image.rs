@@ -4,7 +4,7 @@
 use taranis_runtime::mem::Region;
 
 use super::{
-    core::Core,
+    core::ConductorTables,
     counters::{Batch, Ids},
     images::{ImageCounters, PublicationImage},
     links::Source,
@@ -16,7 +16,8 @@ use crate::{
     driver::{
         context::length,
         delegates::{
-            Forgotten, ImageRequest, ReceiveEndpointId, ReceiverSeed, ReceiverSettings, ToReceiver,
+            ImageRequest, ReceiveEndpointId, ReceiverSeed, ReceiverSettings, SessionStateKind,
+            ToReceiver,
         },
         image_state::image_state,
         receiver::{
@@ -32,7 +33,7 @@ use crate::{
 /// The minimum unicast NAK delay. Shorter delays are raised to this value (03 §4.8).
 const NAK_DELAY_MIN_NS: i64 = 1_000;
 
-impl Core {
+impl ConductorTables {
     /// Validates a SETUP frame before any resource is created for it. Returns the length of the log
     /// buffer and whether it may be sparse.
     ///
@@ -64,7 +65,7 @@ impl Core {
         let params = &self.subscriptions[oldest].params;
         let buffer = endpoint.receive_buffer.unwrap_or(i32::MAX);
         let sizes = (params.initial_window_length, buffer);
-        if let Some(fault) = fault_of_mtu(request.mtu, sizes) {
+        if let Some(fault) = mtu_error(request.mtu, sizes) {
             let (stream_id, session_id) = (request.stream_id, request.session_id);
             let text = format!("{fault} stream_id={stream_id} session_id={session_id}");
             return Err(Refusal::invalid(text));
@@ -87,7 +88,7 @@ impl Core {
             self.free_log(self.image_path(correlation_id), region);
             return Ok(());
         };
-        let laid_out = self.lay_out_image(request, correlation_id, &region, first);
+        let laid_out = self.init_image(request, correlation_id, &region, first);
         let (image, seed) =
             laid_out.inspect_err(|_| self.free_log(self.image_path(correlation_id), region))?;
         self.images.insert(correlation_id, image);
@@ -99,7 +100,7 @@ impl Core {
         Ok(())
     }
 
-    fn lay_out_image(
+    fn init_image(
         &mut self,
         request: &ImageRequest,
         correlation_id: i64,
@@ -126,7 +127,7 @@ impl Core {
         let settings = RebuildSettings {
             join_position: join,
             congestion,
-            promises_per_window: self.settings.status_messages_per_window,
+            updates_per_window: self.settings.status_messages_per_window,
             cleaner: (!self.settings.clean_ahead)
                 .then(|| log.take_cleaner(join))
                 .transpose()?,
@@ -295,7 +296,7 @@ impl Core {
             endpoint: request.endpoint,
             stream_id: request.stream_id,
             session_id: request.session_id,
-            what: Forgotten::InitInProgress,
+            what: SessionStateKind::InitInProgress,
         });
     }
 }
@@ -335,7 +336,7 @@ fn image_counters(
 
 /// Returns an error message if a SETUP's MTU is invalid, or if the MTU, the receiver window and the
 /// socket buffer do not fit each other.
-fn fault_of_mtu(mtu: i32, (window, buffer): (i32, i32)) -> Option<String> {
+fn mtu_error(mtu: i32, (window, buffer): (i32, i32)) -> Option<String> {
     if mtu < 32 {
         Some(format!("mtuLength={mtu} < DATA_HEADER_LENGTH=32"))
     } else if mtu > 65_504 {

@@ -8,7 +8,7 @@ use taranis_runtime::{io::Outcome, mem::Region};
 
 use super::{
     add_subscription::{check_supported, confirm_timestamp},
-    core::Core,
+    core::ConductorTables,
     endpoints::closing,
     ipc::IpcPublication,
     links::Source,
@@ -19,7 +19,7 @@ use super::{
     resolve::Purpose,
     responses::{check_sharing, shrink_prototype},
     traffic_class,
-    work::{Asked, Progress, Step, unexpected},
+    work::{CommandIds, CommandStep, Progress, unexpected},
 };
 use crate::{
     command::ErrorCode,
@@ -72,10 +72,10 @@ pub(crate) struct AddAgain {
     channel: Option<UdpChannel>,
 }
 
-impl Core {
+impl ConductorTables {
     pub(super) fn add_publication(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         (stream_id, channel): (i32, &str),
         is_exclusive: bool,
     ) -> Result<Progress, Refusal> {
@@ -95,9 +95,9 @@ impl Core {
             channel: channel.to_owned(),
         };
         if uri.is_ipc() {
-            return self.add_ipc(asked, add);
+            return self.add_ipc(request, add);
         }
-        self.with_channel(asked, &uri, Purpose::AddPublication(add))
+        self.with_channel(request, &uri, Purpose::AddPublication(add))
     }
 
     /// Rejects a correlation id that a publication already has. Publications are indexed by that
@@ -105,7 +105,7 @@ impl Core {
     fn check_unused(&self, correlation_id: i64) -> Result<(), Refusal> {
         if !self.ipc.contains_key(correlation_id)
             && !self.network.contains_key(correlation_id)
-            && !self.promised.contains_key(correlation_id)
+            && !self.pending_publications.contains_key(correlation_id)
         {
             return Ok(());
         }
@@ -125,16 +125,20 @@ impl Core {
         })
     }
 
-    pub(super) fn add_again(&mut self, asked: Asked, step: AddAgain) -> Result<Progress, Refusal> {
+    pub(super) fn add_again(
+        &mut self,
+        request: CommandIds,
+        step: AddAgain,
+    ) -> Result<Progress, Refusal> {
         match step.channel {
-            Some(channel) => self.add_network_publication(asked, step.add, channel),
-            None => self.add_ipc(asked, step.add),
+            Some(channel) => self.add_network_publication(request, step.add, channel),
+            None => self.add_ipc(request, step.add),
         }
     }
 
-    fn add_ipc(&mut self, asked: Asked, add: AddPublication) -> Result<Progress, Refusal> {
-        self.check_unused(asked.correlation_id)?;
-        if let Some(id) = self.promise_before(&add, None) {
+    fn add_ipc(&mut self, request: CommandIds, add: AddPublication) -> Result<Progress, Refusal> {
+        self.check_unused(request.correlation_id)?;
+        if let Some(id) = self.pending_dependency(&add, None) {
             return Ok(follow(id, add, None));
         }
         let of_stream = |publication: &&IpcPublication| publication.stream_id == add.stream_id;
@@ -153,7 +157,7 @@ impl Core {
                     &existing.log,
                     &add.params,
                 )?;
-                self.announce_ipc(id, asked.ids())?;
+                self.announce_ipc(id, request.ids())?;
                 return Ok(Progress::Done);
             }
         }
@@ -167,28 +171,28 @@ impl Core {
             Some(id) => id,
             None => self.take_session_id(is_used),
         };
-        self.check_ipc_response(asked, &add, session_id)?;
-        self.promise(asked.correlation_id, &add, None, Some(session_id));
-        let log = self.log_to_map(asked.correlation_id, &add.params);
-        let step = Step::MapIpc(Box::new(MapIpc { add, session_id }));
+        self.check_ipc_response(request, &add, session_id)?;
+        self.register_pending(request.correlation_id, &add, None, Some(session_id));
+        let log = self.log_to_map(request.correlation_id, &add.params);
+        let step = CommandStep::MapIpc(Box::new(MapIpc { add, session_id }));
         Ok(Progress::Maps(step, log))
     }
 
     pub(super) fn on_ipc_log(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: MapIpc,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
         let region = self.mapped_log(outcome)?;
         let MapIpc { add, session_id } = step;
-        let id = asked.correlation_id;
+        let id = request.correlation_id;
         let new = NewPublication {
-            asked,
+            request,
             add: &add,
             session_id,
         };
-        let made = self.lay_out_ipc(new, region.clone());
+        let made = self.init_ipc_log(new, region.clone());
         let log = made.inspect_err(|_| self.free_log(self.publication_path(id), region))?;
         let publication = IpcPublication::new(
             id,
@@ -198,19 +202,19 @@ impl Core {
             log,
         );
         self.ipc.insert(id, publication);
-        self.announce_ipc(id, asked.ids())?;
+        self.announce_ipc(id, request.ids())?;
         self.direct_ipc_response(&add.params, session_id);
         self.link_all(Source::Ipc(id));
         Ok(Progress::Done)
     }
 
-    fn lay_out_ipc(
+    fn init_ipc_log(
         &mut self,
         new: NewPublication<'_>,
         region: Region,
     ) -> Result<PublicationLog, Refusal> {
-        let (log, start) = self.lay_out_log(new, region, false)?;
-        let path = self.publication_path(new.asked.correlation_id);
+        let (log, start) = self.init_log(new, region, false)?;
+        let path = self.publication_path(new.request.correlation_id);
         let mut batch = self.counters.batch(self.now.epoch_ms());
         let shown = new.log_counters(&mut batch, start)?;
         let begin = (start, new.add.is_exclusive);
@@ -222,11 +226,11 @@ impl Core {
 
     pub(super) fn add_network_publication(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: AddPublication,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
-        self.check_unused(asked.correlation_id)?;
+        self.check_unused(request.correlation_id)?;
         check_publication(&channel)?;
         self.check_correlation(&add.params)?;
         check_supported(&channel.uri)?;
@@ -234,11 +238,11 @@ impl Core {
             check_original_publication(&channel)?;
             let blocking_op = self.bind_send(&channel)?;
             return Ok(Progress::Waits(
-                Step::OpenSend(Box::new(OpenSend { add, channel })),
+                CommandStep::OpenSend(Box::new(OpenSend { add, channel })),
                 blocking_op,
             ));
         };
-        if let Some(id) = self.promise_before(&add, Some(endpoint)) {
+        if let Some(id) = self.pending_dependency(&add, Some(endpoint)) {
             return Ok(follow(id, add, Some(channel)));
         }
         if let Some(existing) = self.send_endpoints.get(endpoint.0) {
@@ -273,30 +277,30 @@ impl Core {
                     &add.params,
                 )?;
                 confirm_spies(&existing.params, &add.params)?;
-                self.announce_network(id, asked.ids())?;
+                self.announce_network(id, request.ids())?;
                 return Ok(Progress::Done);
             }
         }
         self.check_session(endpoint, &add)?;
-        Ok(self.map_network(asked, add, endpoint))
+        Ok(self.map_network(request, add, endpoint))
     }
 
     fn map_network(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: AddPublication,
         endpoint: SendEndpointId,
     ) -> Progress {
-        let id = asked.correlation_id;
-        self.promise(id, &add, Some(endpoint), add.params.session_id);
+        let id = request.correlation_id;
+        self.register_pending(id, &add, Some(endpoint), add.params.session_id);
         let log = self.log_to_map(id, &add.params);
         let step = MapNetwork { add, endpoint };
-        Progress::Maps(Step::MapNetwork(Box::new(step)), log)
+        Progress::Maps(CommandStep::MapNetwork(Box::new(step)), log)
     }
 
     pub(super) fn on_send_socket(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: OpenSend,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
@@ -311,22 +315,22 @@ impl Core {
             ("channel", &channel.uri),
             socket.granted().send_buffer_bytes,
         )?;
-        self.check_unused(asked.correlation_id)?;
-        let endpoint = self.create_send_endpoint(asked, &add, channel, socket)?;
-        Ok(self.map_network(asked, add, endpoint))
+        self.check_unused(request.correlation_id)?;
+        let endpoint = self.create_send_endpoint(request, &add, channel, socket)?;
+        Ok(self.map_network(request, add, endpoint))
     }
 
     pub(super) fn on_network_log(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: MapNetwork,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
         let region = self.mapped_log(outcome)?;
-        let id = asked.correlation_id;
-        let created = self.create_network(asked, step, region.clone());
+        let id = request.correlation_id;
+        let created = self.create_network(request, step, region.clone());
         created.inspect_err(|_| self.free_log(self.publication_path(id), region))?;
-        self.announce_network(id, asked.ids())?;
+        self.announce_network(id, request.ids())?;
         self.link_all(Source::Spied(id));
         self.begin_response_setup(id);
         Ok(Progress::Done)
@@ -334,13 +338,13 @@ impl Core {
 
     fn create_network(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: MapNetwork,
         region: Region,
     ) -> Result<(), Refusal> {
         let MapNetwork { add, endpoint } = step;
-        let id = asked.correlation_id;
-        let (publication, seed) = self.lay_out_network(asked, &add, endpoint, region)?;
+        let id = request.correlation_id;
+        let (publication, seed) = self.init_network_publication(request, &add, endpoint, region)?;
         if let Some(endpoint) = self.send_endpoints.get_mut(endpoint.0) {
             endpoint.users += 1;
         }
@@ -350,14 +354,14 @@ impl Core {
         Ok(())
     }
 
-    fn lay_out_network(
+    fn init_network_publication(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: &AddPublication,
         endpoint: SendEndpointId,
         region: Region,
     ) -> Result<(NetworkPublication, SenderSeed), Refusal> {
-        let id = asked.correlation_id;
+        let id = request.correlation_id;
         let Some(existing) = self.send_endpoints.get(endpoint.0) else {
             return Err(closing("send_channel_endpoint"));
         };
@@ -371,11 +375,11 @@ impl Core {
             None => self.take_session_id(is_used),
         };
         let new = NewPublication {
-            asked,
+            request,
             add,
             session_id,
         };
-        let (log, start) = self.lay_out_log(new, region.clone(), group)?;
+        let (log, start) = self.init_log(new, region.clone(), group)?;
         let (shared, state) =
             stream_state(start).map_err(|error| Refusal::invalid(error.to_string()))?;
         let path = self.publication_path(id);
@@ -449,7 +453,10 @@ impl Core {
 }
 
 fn follow(id: i64, add: AddPublication, channel: Option<UdpChannel>) -> Progress {
-    Progress::Follows(Step::AddAgain(Box::new(AddAgain { add, channel })), id)
+    Progress::Follows(
+        CommandStep::AddAgain(Box::new(AddAgain { add, channel })),
+        id,
+    )
 }
 
 fn clash(session_id: i32, add: &AddPublication) -> Refusal {

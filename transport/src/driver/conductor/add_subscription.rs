@@ -6,15 +6,15 @@
 use taranis_runtime::io::{Outcome, SocketToken};
 
 use super::{
-    core::Core,
+    core::ConductorTables,
     endpoints::{Destination, ReceiveEndpoint},
-    names::{Place, is_name},
+    names::{PeerAddress, is_name},
     reply::Refusal,
     resolve::{Key, Purpose},
     responses::Handshake,
     subscriptions::{Subscription, SubscriptionKind},
     traffic_class,
-    work::{Asked, Progress, Step, unexpected},
+    work::{CommandIds, CommandStep, Progress, unexpected},
 };
 use crate::{
     command::ErrorCode,
@@ -66,17 +66,17 @@ impl AddSubscription {
     }
 }
 
-impl Core {
+impl ConductorTables {
     pub(super) fn add_subscription(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         (stream_id, channel): (i32, &str),
     ) -> Result<Progress, Refusal> {
         let uri = self.read_channel(channel)?;
         let params = SubscriptionParams::evaluate(&uri, &self.settings.subscription_defaults())?;
         let add = AddSubscription {
-            client_id: asked.client_id,
-            registration_id: asked.correlation_id,
+            client_id: request.client_id,
+            registration_id: request.correlation_id,
             stream_id,
             params,
             channel: channel.to_owned(),
@@ -94,7 +94,7 @@ impl Core {
         } else {
             Purpose::AddSubscription(add)
         };
-        self.with_channel(asked, &uri, purpose)
+        self.with_channel(request, &uri, purpose)
     }
 
     pub(super) fn add_spy(
@@ -109,7 +109,7 @@ impl Core {
 
     pub(super) fn add_network_subscription(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: AddSubscription,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
@@ -132,20 +132,20 @@ impl Core {
             return Ok(Progress::Done);
         }
         if channel.control_mode == Some(ControlMode::Manual) && !channel.has_explicit_endpoint() {
-            let endpoint = self.create_receive_endpoint(asked, &add, channel, None)?;
+            let endpoint = self.create_receive_endpoint(request, &add, channel, None)?;
             self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
             return Ok(Progress::Done);
         }
         let blocking_op = self.bind_receive(&channel, &channel.uri)?;
         Ok(Progress::Waits(
-            Step::OpenReceive(Box::new(OpenReceive { add, channel })),
+            CommandStep::OpenReceive(Box::new(OpenReceive { add, channel })),
             blocking_op,
         ))
     }
 
     pub(super) fn on_receive_socket(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: OpenReceive,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
@@ -155,14 +155,14 @@ impl Core {
             other => return Err(unexpected(&format!("bind: uri = {}", add.channel), &other)),
         };
         traffic_class::apply(&mut socket, &channel.uri)?;
-        let endpoint = self.create_receive_endpoint(asked, &add, channel, Some(socket))?;
+        let endpoint = self.create_receive_endpoint(request, &add, channel, Some(socket))?;
         self.register_subscription(add.into_subscription(SubscriptionKind::Network(endpoint)))?;
         Ok(Progress::Done)
     }
 
     fn create_receive_endpoint(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: &AddSubscription,
         channel: UdpChannel,
         socket: Option<SocketToken>,
@@ -174,10 +174,11 @@ impl Core {
         let granted = socket.as_ref().map(buffer_of);
         let buffer = self.asked_receive_buffer(&channel.uri)?.or(granted);
         check_window(add, buffer)?;
-        if let (Some(asked), Some(granted)) = (buffer, granted) {
-            self.reply.note_buffer(self.now.epoch_ms(), asked, granted);
+        if let (Some(request), Some(granted)) = (buffer, granted) {
+            self.reply
+                .note_buffer(self.now.epoch_ms(), request, granted);
         }
-        let (uri, asked_id) = (&add.channel, asked.correlation_id);
+        let (uri, asked_id) = (&add.channel, request.correlation_id);
         let bound = socket
             .as_ref()
             .map_or_else(String::new, |socket| socket.local_address().to_string());
@@ -263,11 +264,11 @@ impl Core {
 }
 
 /// Returns the channel's explicit control address, to which the receiver announces itself.
-pub(super) fn control_of(channel: &UdpChannel, now_ns: i64) -> Option<Place> {
+pub(super) fn control_of(channel: &UdpChannel, now_ns: i64) -> Option<PeerAddress> {
     let address = channel
         .has_explicit_control()
         .then_some(channel.local_control)?;
-    Place::of(&channel.uri, Key::Control, Some(address), now_ns)
+    PeerAddress::of(&channel.uri, Key::Control, Some(address), now_ns)
 }
 
 pub(super) fn new_destination(

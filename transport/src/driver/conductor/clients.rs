@@ -2,8 +2,8 @@
 //! when they close or time out (spec 04 §2.4).
 
 use super::{
-    core::Core,
-    counters::{Allocated, DriverCounters, Ids},
+    core::ConductorTables,
+    counters::{AllocatedCounter, DriverCounters, Ids},
     reply::Refusal,
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 /// A client, tracked from its first command that creates a resource.
 #[derive(Debug)]
 pub(crate) struct Client {
-    heartbeat: Allocated,
+    heartbeat: AllocatedCounter,
     /// The last value of the client's heartbeat, and the monotonic time at which it changed.
     last_beat: (i64, i64),
     publications: Vec<PublicationLink>,
@@ -71,7 +71,7 @@ impl Client {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Returns the client, registering it if it is new. A new client's heartbeat counter is
     /// announced before any response to its command.
     pub(super) fn client(&mut self, client_id: i64) -> Result<&mut Client, Refusal> {
@@ -125,7 +125,7 @@ impl Core {
     }
 
     /// Removes a client's reference to a publication, and returns that publication.
-    pub(super) fn let_go(
+    pub(super) fn unlink_publication(
         &mut self,
         client_id: i64,
         registration_id: i64,

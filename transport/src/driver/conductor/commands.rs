@@ -7,9 +7,9 @@ use taranis_runtime::{cycle::Cycle, mem::ring::Action};
 
 use super::{
     DriverConductor, TerminationValidator,
-    core::Core,
+    core::ConductorTables,
     reply::Refusal,
-    work::{Asked, Progress},
+    work::{CommandIds, Progress},
 };
 use crate::command::{Command, CommandBody, CommandRefused, ErrorCode, Event};
 use crate::counters::SystemCounter;
@@ -36,8 +36,8 @@ impl DriverConductor {
             return self.read_command(cycle);
         };
         if let Ok(command) = Command::decode(held.type_id, &held.message) {
-            let (asked, progress) = self.core.begin(&command, &mut self.on_terminate);
-            self.on_progress(asked, progress, cycle);
+            let (request, progress) = self.core.begin(&command, &mut self.on_terminate);
+            self.on_progress(request, progress, cycle);
         }
         1
     }
@@ -60,28 +60,28 @@ impl DriverConductor {
             let refusal = Refusal::new(ErrorCode::MalformedCommand, corrupt.to_string());
             self.core.reply.record(now_ms, &refusal);
         }
-        if let Some((asked, progress)) = taken {
-            self.on_progress(asked, progress, cycle);
+        if let Some((request, progress)) = taken {
+            self.on_progress(request, progress, cycle);
         }
         read.unwrap_or(1)
     }
 }
 
-impl Core {
+impl ConductorTables {
     fn begin(
         &mut self,
         command: &Command<'_>,
         on_terminate: &mut TerminationValidator,
-    ) -> (Asked, Result<Progress, Refusal>) {
+    ) -> (CommandIds, Result<Progress, Refusal>) {
         self.reply.events.command(command);
         if let CommandBody::TerminateDriver { token } = command.body {
-            self.wants_end |= on_terminate(token);
+            self.is_termination_requested |= on_terminate(token);
         }
-        let asked = Asked {
+        let request = CommandIds {
             client_id: command.client_id,
             correlation_id: command.correlation_id,
         };
-        (asked, self.execute(asked, command.body))
+        (request, self.execute(request, command.body))
     }
 
     fn refuse_malformed(&mut self, refused: &CommandRefused) {
@@ -101,64 +101,64 @@ impl Core {
         }
     }
 
-    fn execute(&mut self, asked: Asked, body: CommandBody<'_>) -> Result<Progress, Refusal> {
+    fn execute(&mut self, request: CommandIds, body: CommandBody<'_>) -> Result<Progress, Refusal> {
         match body {
             CommandBody::AddPublication { stream_id, channel } => {
-                return self.add_publication(asked, (stream_id, channel), false);
+                return self.add_publication(request, (stream_id, channel), false);
             }
             CommandBody::AddExclusivePublication { stream_id, channel } => {
-                return self.add_publication(asked, (stream_id, channel), true);
+                return self.add_publication(request, (stream_id, channel), true);
             }
             CommandBody::AddSubscription { stream_id, channel } => {
-                return self.add_subscription(asked, (stream_id, channel));
+                return self.add_subscription(request, (stream_id, channel));
             }
             CommandBody::AddDestination {
                 registration_id,
                 channel,
             } => {
-                return self.begin_add_destination(asked, registration_id, channel);
+                return self.begin_add_destination(request, registration_id, channel);
             }
             CommandBody::RemoveDestination {
                 registration_id,
                 channel,
             } => {
-                return self.begin_remove_destination(asked, registration_id, channel);
+                return self.begin_remove_destination(request, registration_id, channel);
             }
             CommandBody::RemoveDestinationById {
                 registration_id,
                 destination_id,
             } => {
-                return self.remove_destination_by_id(asked, registration_id, destination_id);
+                return self.remove_destination_by_id(request, registration_id, destination_id);
             }
             CommandBody::AddRcvDestination {
                 registration_id,
                 channel,
             } => {
-                return self.begin_add_receive_destination(asked, registration_id, channel);
+                return self.begin_add_receive_destination(request, registration_id, channel);
             }
             CommandBody::RemoveRcvDestination {
                 registration_id,
                 channel,
             } => {
-                return self.begin_remove_receive_destination(asked, registration_id, channel);
+                return self.begin_remove_receive_destination(request, registration_id, channel);
             }
             CommandBody::RemovePublication {
                 registration_id,
                 revoke,
             } => {
-                let publication = self.let_go(asked.client_id, registration_id)?;
+                let publication = self.unlink_publication(request.client_id, registration_id)?;
                 self.release_publication(publication, revoke);
-                self.reply.success(asked.correlation_id);
+                self.reply.success(request.correlation_id);
             }
             CommandBody::RemoveSubscription { registration_id } => {
-                self.remove_subscription(asked.ids(), registration_id)?;
+                self.remove_subscription(request.ids(), registration_id)?;
             }
             CommandBody::AddCounter {
                 type_id,
                 key,
                 label,
             } => {
-                self.add_counter(asked.ids(), type_id, key, label)?;
+                self.add_counter(request.ids(), type_id, key, label)?;
             }
             CommandBody::AddStaticCounter {
                 registration_id,
@@ -166,23 +166,23 @@ impl Core {
                 key,
                 label,
             } => {
-                self.add_static_counter(asked.ids(), registration_id, (type_id, key, label))?;
+                self.add_static_counter(request.ids(), registration_id, (type_id, key, label))?;
             }
             CommandBody::RemoveCounter { registration_id } => {
-                self.remove_counter(asked.ids(), registration_id)?;
+                self.remove_counter(request.ids(), registration_id)?;
             }
-            CommandBody::ClientKeepalive => self.keepalive(asked.client_id),
-            CommandBody::ClientClose => self.close_client(asked.client_id),
+            CommandBody::ClientKeepalive => self.keepalive(request.client_id),
+            CommandBody::ClientClose => self.close_client(request.client_id),
             CommandBody::RejectImage {
                 image_correlation_id,
                 reason,
                 ..
             } => {
-                self.reject_image(asked, image_correlation_id, reason)?;
+                self.reject_image(request, image_correlation_id, reason)?;
             }
             CommandBody::GetNextAvailableSessionId { stream_id } => {
                 let session_id = self.next_session_id_of(stream_id);
-                let correlation_id = asked.correlation_id;
+                let correlation_id = request.correlation_id;
                 self.reply.send(&Event::NextAvailableSessionId {
                     correlation_id,
                     session_id,
@@ -194,7 +194,7 @@ impl Core {
         Ok(Progress::Done)
     }
 
-    fn reject_image(&mut self, asked: Asked, id: i64, reason: &[u8]) -> Result<(), Refusal> {
+    fn reject_image(&mut self, request: CommandIds, id: i64, reason: &[u8]) -> Result<(), Refusal> {
         if reason.len() > REASON_MAX {
             let text = format!("Invalidation reason_text must be {REASON_MAX} bytes or less");
             return Err(Refusal::new(ErrorCode::GenericError, text));
@@ -221,7 +221,7 @@ impl Core {
         self.counters
             .system(SystemCounter::ImagesRejected)
             .increment();
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(())
     }
 }

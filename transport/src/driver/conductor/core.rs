@@ -1,4 +1,4 @@
-//! The driver conductor's state (`Core`): its tables of resources, and the helpers that all of its
+//! The driver conductor's state (`ConductorTables`): its tables of resources, and the helpers that all of its
 //! operations share.
 
 use std::{
@@ -24,8 +24,8 @@ use super::{
     ipc::IpcPublication,
     look_ups::LookUps,
     network::NetworkPublication,
+    pending_publications::PendingPublication,
     ports::Ports,
-    promised::Promised,
     reply::{Refusal, Reply},
     subscriptions::Subscription,
     work::unexpected,
@@ -46,7 +46,7 @@ use crate::{
 ///
 /// The operations on each kind of resource are in that resource's file (`ipc.rs`, `network.rs`,
 /// `images.rs`, …). Each file accesses its own table directly and the others through methods.
-pub(crate) struct Core {
+pub(crate) struct ConductorTables {
     pub(in crate::driver) settings: DriverSettings,
     pub(in crate::driver) directory: PathBuf,
     pub(in crate::driver) cnc: NewCnc,
@@ -59,7 +59,7 @@ pub(crate) struct Core {
     pub(in crate::driver) clients: IdMap<Client>,
     pub(in crate::driver) ipc: IdMap<IpcPublication>,
     pub(in crate::driver) network: IdMap<NetworkPublication>,
-    pub(in crate::driver) promised: IdMap<Promised>,
+    pub(in crate::driver) pending_publications: IdMap<PendingPublication>,
     pub(in crate::driver) images: IdMap<PublicationImage>,
     pub(in crate::driver) subscriptions: Vec<Subscription>,
     pub(in crate::driver) send_endpoints: IdMap<SendEndpoint>,
@@ -78,13 +78,13 @@ pub(crate) struct Core {
     pub(in crate::driver) to_sender: Outbox<ToSender>,
     pub(in crate::driver) to_receiver: Outbox<ToReceiver>,
     /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
-    pub(in crate::driver) loose_blocking_ops: VecDeque<BlockingOp>,
+    pub(in crate::driver) unawaited_blocking_ops: VecDeque<BlockingOp>,
     pub(in crate::driver) is_storage_low: bool,
     /// Whether a client has requested termination and the validator has accepted it.
-    pub(in crate::driver) wants_end: bool,
+    pub(in crate::driver) is_termination_requested: bool,
 }
 
-impl Core {
+impl ConductorTables {
     pub(super) fn now_ns(&self) -> i64 {
         self.now.mono_ns
     }
@@ -133,9 +133,9 @@ impl Core {
             Code::PublicationCleanup
         };
         self.note(code, &path.display());
-        self.loose_blocking_ops
+        self.unawaited_blocking_ops
             .push_back(BlockingOp::Unlink { path });
-        self.loose_blocking_ops
+        self.unawaited_blocking_ops
             .push_back(BlockingOp::Free { region });
     }
 
@@ -144,14 +144,18 @@ impl Core {
     pub(super) fn has_room(&self) -> bool {
         self.to_sender.has_room()
             && self.to_receiver.has_room()
-            && self.loose_blocking_ops.len() < 64
+            && self.unawaited_blocking_ops.len() < 64
     }
 
     /// Allocates a session id for a new publication: the next one in sequence that is not reserved,
     /// not held by a pending publication and not rejected by `is_used` (04 §2.5).
     pub(super) fn take_session_id(&mut self, is_used: impl Fn(&Self, i32) -> bool) -> i32 {
         let mut id = self.unreserved(self.next_session_id);
-        let is_promised = |id| self.promised.values().any(|one| one.session_id == Some(id));
+        let is_promised = |id| {
+            self.pending_publications
+                .values()
+                .any(|one| one.session_id == Some(id))
+        };
         while is_used(self, id) || is_promised(id) {
             id = self.unreserved(id.wrapping_add(1));
         }

@@ -36,7 +36,7 @@ pub(crate) struct Batch<'a> {
 
 /// An allocated counter: its id, and a handle to its value for the agent that writes it.
 #[derive(Clone, Debug)]
-pub(crate) struct Allocated {
+pub(crate) struct AllocatedCounter {
     pub(crate) id: i32,
     pub(crate) word: Word64,
 }
@@ -125,7 +125,7 @@ impl DriverCounters {
         (key, label): (&[u8], &str),
         ids: Ids,
         value: i64,
-    ) -> Result<Allocated, Refusal> {
+    ) -> Result<AllocatedCounter, Refusal> {
         let full = |error: taranis_runtime::mem::counters::CountersFull| {
             Refusal::new(ErrorCode::GenericError, error.to_string())
         };
@@ -143,7 +143,7 @@ impl DriverCounters {
             self.manager.set_registration_id(id, ids.registration_id)
         });
         debug_assert!(set.is_ok(), "it was allocated above");
-        Ok(Allocated { id, word })
+        Ok(AllocatedCounter { id, word })
     }
 
     /// Allocates a counter that describes one stream.
@@ -154,7 +154,7 @@ impl DriverCounters {
         key: &StreamKey<'_>,
         ids: Ids,
         value: i64,
-    ) -> Result<Allocated, Refusal> {
+    ) -> Result<AllocatedCounter, Refusal> {
         let join = (type_id == type_id::SUBSCRIBER_POSITION).then_some(value);
         self.allocate(
             now_ms,
@@ -173,7 +173,7 @@ impl DriverCounters {
         channel: &str,
         bound: &str,
         registration_id: i64,
-    ) -> Result<Allocated, Refusal> {
+    ) -> Result<AllocatedCounter, Refusal> {
         let key = ChannelKey {
             channel: channel.as_bytes(),
         };
@@ -199,7 +199,7 @@ impl DriverCounters {
         channel_status_id: i32,
         address: &str,
         registration_id: i64,
-    ) -> Result<Allocated, Refusal> {
+    ) -> Result<AllocatedCounter, Refusal> {
         let key = LocalSocketAddressKey {
             channel_status_id,
             address: address.as_bytes(),
@@ -253,8 +253,8 @@ impl Batch<'_> {
     /// Adds a counter to the batch. `allocate` receives the allocator and the current time.
     pub(crate) fn add(
         &mut self,
-        allocate: impl FnOnce(&mut DriverCounters, i64) -> Result<Allocated, Refusal>,
-    ) -> Result<Allocated, Refusal> {
+        allocate: impl FnOnce(&mut DriverCounters, i64) -> Result<AllocatedCounter, Refusal>,
+    ) -> Result<AllocatedCounter, Refusal> {
         let allocated = allocate(self.counters, self.now_ms)?;
         self.given.push(allocated.id);
         Ok(allocated)

@@ -7,14 +7,14 @@ use taranis_runtime::io::Outcome;
 
 use super::{
     add_subscription::{AddSubscription, buffer_of, control_of, new_destination},
-    core::Core,
+    core::ConductorTables,
     endpoints::{Destination, SendDestination, SendEndpoint, check_destinations, closing},
-    names::Place,
+    names::PeerAddress,
     reply::Refusal,
     resolve::{Key, Purpose},
     subscriptions::SubscriptionKind,
     traffic_class,
-    work::{Asked, Progress, Step, unexpected},
+    work::{CommandIds, CommandStep, Progress, unexpected},
 };
 use crate::{
     command::ErrorCode,
@@ -32,23 +32,23 @@ pub(crate) struct OpenDestination {
     channel: UdpChannel,
 }
 
-impl Core {
+impl ConductorTables {
     /// Validates a send destination that is to be added, and starts to resolve its hostnames.
     pub(super) fn begin_add_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         publication_id: i64,
         channel: &str,
     ) -> Result<Progress, Refusal> {
         let uri = self.checked_destination(publication_id, channel)?;
-        self.with_channel(asked, &uri, Purpose::AddDestination { publication_id })
+        self.with_channel(request, &uri, Purpose::AddDestination { publication_id })
     }
 
     /// Starts to remove a send destination. A destination that was added by hostname is matched by
     /// that name, whatever the name resolves to now.
     pub(super) fn begin_remove_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         publication_id: i64,
         channel: &str,
     ) -> Result<Progress, Refusal> {
@@ -56,10 +56,10 @@ impl Core {
         let name = uri.get(keys::ENDPOINT).unwrap_or_default();
         let is_it = |one: &SendDestination| one.place.is_named(name);
         if self.remove_destinations(publication_id, is_it)? > 0 {
-            self.reply.success(asked.correlation_id);
+            self.reply.success(request.correlation_id);
             return Ok(Progress::Done);
         }
-        self.with_channel(asked, &uri, Purpose::RemoveDestination { publication_id })
+        self.with_channel(request, &uri, Purpose::RemoveDestination { publication_id })
     }
 
     fn checked_destination(
@@ -76,16 +76,16 @@ impl Core {
     /// Adds a send destination. `address` is `None` if its hostname could not be resolved yet.
     pub(super) fn add_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         publication_id: i64,
         channel: &UdpChannel,
         address: Option<SocketAddr>,
     ) -> Result<Progress, Refusal> {
         let now_ns = self.now_ns();
         let (endpoint, existing) = self.manual_send_endpoint(publication_id)?;
-        let registration_id = asked.correlation_id;
+        let registration_id = request.correlation_id;
         check_destinations(existing.destinations.len(), &existing.channel)?;
-        let Some(place) = Place::of(&channel.uri, Key::Endpoint, address, now_ns) else {
+        let Some(place) = PeerAddress::of(&channel.uri, Key::Endpoint, address, now_ns) else {
             let text = format!("a destination needs an endpoint: channel={}", channel.uri);
             return Err(Refusal::invalid(text));
         };
@@ -100,30 +100,30 @@ impl Core {
             address,
             is_named,
         });
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(Progress::Done)
     }
 
     pub(super) fn remove_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         publication_id: i64,
         channel: &UdpChannel,
     ) -> Result<Progress, Refusal> {
         let address = Some(channel.remote_data);
         self.remove_destinations(publication_id, |one| one.place.address() == address)?;
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(Progress::Done)
     }
 
     pub(super) fn remove_destination_by_id(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         publication_id: i64,
         destination_id: i64,
     ) -> Result<Progress, Refusal> {
         self.remove_destinations(publication_id, |one| one.registration_id == destination_id)?;
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(Progress::Done)
     }
 
@@ -174,18 +174,18 @@ impl Core {
 
     pub(super) fn begin_add_receive_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         subscription_id: i64,
         channel: &str,
     ) -> Result<Progress, Refusal> {
         self.manual_endpoint_of(subscription_id)?;
         let uri = self.read_channel(channel)?;
         if uri.is_ipc() || uri.is_spy() {
-            return self.add_local_destination(asked, subscription_id, channel, &uri);
+            return self.add_local_destination(request, subscription_id, channel, &uri);
         }
         check_destination(&uri)?;
         self.with_channel(
-            asked,
+            request,
             &uri,
             Purpose::AddReceiveDestination { subscription_id },
         )
@@ -195,7 +195,7 @@ impl Core {
     /// its own channel and the registration id of the parent subscription.
     fn add_local_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         subscription_id: i64,
         channel: &str,
         uri: &ChannelUri,
@@ -213,9 +213,9 @@ impl Core {
             channel: channel.to_owned(),
         };
         if uri.is_spy() {
-            return self.with_channel(asked, uri, Purpose::AddSpyDestination(add));
+            return self.with_channel(request, uri, Purpose::AddSpyDestination(add));
         }
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         self.subscriptions
             .push(add.into_subscription(SubscriptionKind::Ipc));
         self.link_subscription(self.subscriptions.len() - 1);
@@ -224,11 +224,11 @@ impl Core {
 
     pub(super) fn add_spy_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: AddSubscription,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         self.subscriptions
             .push(add.into_subscription(SubscriptionKind::Spy(Box::new(channel))));
         self.link_subscription(self.subscriptions.len() - 1);
@@ -248,7 +248,7 @@ impl Core {
         check_destinations(open.count(), &existing.channel)?;
         let blocking_op = self.bind_receive(&channel, &existing.channel.uri)?;
         Ok(Progress::Waits(
-            Step::OpenDestination(Box::new(OpenDestination {
+            CommandStep::OpenDestination(Box::new(OpenDestination {
                 endpoint,
                 subscription_id,
                 channel,
@@ -259,7 +259,7 @@ impl Core {
 
     pub(super) fn on_destination_socket(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: OpenDestination,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
@@ -279,7 +279,7 @@ impl Core {
         let control = control_of(&channel, self.now_ns());
         let port = socket.local_address().port();
         let granted = buffer_of(&socket);
-        let destination = new_destination(&channel, asked.correlation_id, socket);
+        let destination = new_destination(&channel, request.correlation_id, socket);
         let Some(endpoint) = self
             .receive_endpoints
             .get_mut(id.0)
@@ -298,7 +298,7 @@ impl Core {
         let wanted = *endpoint.receive_buffer.get_or_insert(granted);
         self.reply.note_buffer(now_ms, wanted, granted);
         endpoint.destinations.push(Destination {
-            registration_id: asked.correlation_id,
+            registration_id: request.correlation_id,
             canonical_form: channel.canonical_form,
             control,
             local_address,
@@ -309,13 +309,13 @@ impl Core {
             endpoint: id,
             destination: Box::new(destination),
         });
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(Progress::Done)
     }
 
     pub(super) fn begin_remove_receive_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         subscription_id: i64,
         channel: &str,
     ) -> Result<Progress, Refusal> {
@@ -325,12 +325,12 @@ impl Core {
                 let text = format!("unknown subscription registration_id={subscription_id}");
                 return Err(Refusal::new(ErrorCode::UnknownSubscription, text));
             }
-            self.reply.success(asked.correlation_id);
+            self.reply.success(request.correlation_id);
             self.remove_local_destination(subscription_id, channel);
             return Ok(Progress::Done);
         }
         self.with_channel(
-            asked,
+            request,
             &uri,
             Purpose::RemoveReceiveDestination { subscription_id },
         )
@@ -338,7 +338,7 @@ impl Core {
 
     pub(super) fn remove_receive_destination(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         subscription_id: i64,
         channel: &UdpChannel,
     ) -> Result<Progress, Refusal> {
@@ -355,7 +355,7 @@ impl Core {
                 destination: destination.registration_id,
             });
         }
-        self.reply.success(asked.correlation_id);
+        self.reply.success(request.correlation_id);
         Ok(Progress::Done)
     }
 }

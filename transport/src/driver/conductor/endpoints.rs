@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use super::{
-    core::Core,
-    counters::Allocated,
-    names::Place,
+    core::ConductorTables,
+    counters::AllocatedCounter,
+    names::PeerAddress,
     reply::Refusal,
     subscriptions::{Subscription, SubscriptionKind},
 };
@@ -23,13 +23,13 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct SendEndpoint {
     pub(crate) channel: UdpChannel,
-    pub(crate) status: Allocated,
-    pub(crate) local_address: Allocated,
+    pub(crate) status: AllocatedCounter,
+    pub(crate) local_address: AllocatedCounter,
     /// The local port of the endpoint's socket.
     pub(crate) port: u16,
-    pub(crate) destination_count: Option<Allocated>,
+    pub(crate) destination_count: Option<AllocatedCounter>,
     /// The single remote address of a unicast endpoint, tracked for re-resolution.
-    pub(crate) target: Option<Place>,
+    pub(crate) target: Option<PeerAddress>,
     /// The destinations that clients have added, with `control-mode=manual`.
     pub(crate) destinations: Vec<SendDestination>,
     /// The send buffer size that the OS granted to the socket, in bytes.
@@ -46,14 +46,14 @@ pub(crate) struct SendEndpoint {
 #[derive(Debug)]
 pub(crate) struct SendDestination {
     pub(crate) registration_id: i64,
-    pub(crate) place: Place,
+    pub(crate) place: PeerAddress,
 }
 
 /// The conductor's state for a receive endpoint.
 #[derive(Debug)]
 pub(crate) struct ReceiveEndpoint {
     pub(crate) channel: UdpChannel,
-    pub(crate) status: Allocated,
+    pub(crate) status: AllocatedCounter,
     /// The endpoint's destinations, each with its own socket.
     pub(crate) destinations: Vec<Destination>,
     interests: BTreeMap<(i32, Option<i32>), usize>,
@@ -71,8 +71,8 @@ pub(crate) struct Destination {
     pub(crate) registration_id: i64,
     pub(crate) canonical_form: String,
     /// The explicit control address, if any, to which the receiver announces itself.
-    pub(crate) control: Option<Place>,
-    pub(crate) local_address: Allocated,
+    pub(crate) control: Option<PeerAddress>,
+    pub(crate) local_address: AllocatedCounter,
     /// The local port of the destination's socket.
     pub(crate) port: u16,
     /// Whether the conductor has asked the receiver to close the destination.
@@ -96,7 +96,11 @@ impl SendEndpoint {
 }
 
 impl ReceiveEndpoint {
-    pub(crate) fn new(channel: UdpChannel, status: Allocated, receive_buffer: Option<i32>) -> Self {
+    pub(crate) fn new(
+        channel: UdpChannel,
+        status: AllocatedCounter,
+        receive_buffer: Option<i32>,
+    ) -> Self {
         Self {
             channel,
             status,
@@ -131,7 +135,7 @@ impl ReceiveEndpoint {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Returns the existing send endpoint that `channel` refers to, if any.
     pub(super) fn find_send_endpoint(
         &self,

@@ -7,7 +7,8 @@ use taranis_runtime::{
 };
 
 use super::{
-    DriverConductor, EVENTS_PER_CYCLE, core::Core, names::Whose, reply::Refusal, storage::NewLog,
+    DriverConductor, EVENTS_PER_CYCLE, core::ConductorTables, names::PeerOwner, reply::Refusal,
+    storage::NewLog,
 };
 use crate::{
     command::{ErrorCode, Event, PublicationError},
@@ -108,8 +109,8 @@ impl DriverConductor {
 
     /// Discards completions that nothing waits for, and counts the failed ones as log buffers that
     /// could not be freed.
-    pub(super) fn note_loose_outcomes(&mut self) {
-        let looked_up = self.core.look_ups.under_way.as_ref();
+    pub(super) fn discard_unawaited_completions(&mut self) {
+        let looked_up = self.core.look_ups.in_progress.as_ref();
         let looked_up = looked_up.map(|name| name.ticket);
         let core = &mut self.core;
         self.completions.retain(|completion| {
@@ -130,7 +131,7 @@ impl DriverConductor {
     }
 }
 
-impl Core {
+impl ConductorTables {
     fn fail_image(&mut self, request: &ImageRequest, refusal: &Refusal) {
         let now_ms = self.now_ms();
         self.reply.record(now_ms, refusal);
@@ -154,11 +155,11 @@ impl Core {
             FromSender::Silent {
                 endpoint,
                 destination: None,
-            } => self.on_silent(Whose::Publications(endpoint)),
+            } => self.on_silent(PeerOwner::Publications(endpoint)),
             FromSender::Silent {
                 endpoint,
                 destination: Some(id),
-            } => self.on_silent(Whose::Destination(endpoint, id)),
+            } => self.on_silent(PeerOwner::Destination(endpoint, id)),
             FromSender::Problem(text) => self.record_problem(&text),
         }
     }
@@ -178,7 +179,7 @@ impl Core {
             FromReceiver::Silent {
                 endpoint,
                 destination,
-            } => self.on_silent(Whose::Control(endpoint, destination)),
+            } => self.on_silent(PeerOwner::Control(endpoint, destination)),
             FromReceiver::Problem(text) => self.record_problem(&text),
             // `take_events` handles this event itself, because it needs the `Cycle`.
             FromReceiver::CreateImage(_) => {}

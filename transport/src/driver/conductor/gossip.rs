@@ -13,9 +13,9 @@ use taranis_runtime::{
 
 use super::{
     DriverConductor,
-    counters::{Allocated, DriverCounters, Ids},
+    counters::{AllocatedCounter, DriverCounters, Ids},
     gossip_cache::GossipCache,
-    names::{Place, Whose},
+    names::{PeerAddress, PeerOwner},
     reply::Refusal,
     resolve::Key,
 };
@@ -24,7 +24,7 @@ use crate::{
     counters::{SystemCounter, bootstrap_key, type_id},
     driver::{
         event_log::Code, name_settings::GossipSettings, send_failures::SendFailures,
-        silence::Rounds,
+        silence::IntervalTimer,
     },
     frame::{EntryFault, Resolution},
     uri::HostPort,
@@ -43,11 +43,11 @@ pub(crate) struct Gossip {
     socket: State,
     pub(super) gossip_cache: GossipCache,
     pub(super) bootstrap: Vec<Bootstrap>,
-    own_rounds: Rounds,
-    names_rounds: Rounds,
-    bootstrap_rounds: Rounds,
-    neighbors: Allocated,
-    cache_entries: Allocated,
+    own_rounds: IntervalTimer,
+    names_rounds: IntervalTimer,
+    bootstrap_rounds: IntervalTimer,
+    neighbors: AllocatedCounter,
+    cache_entries: AllocatedCounter,
     /// The tickets of sends that have not completed yet.
     sent: Vec<Ticket>,
     failures: SendFailures,
@@ -67,13 +67,13 @@ pub(super) struct Bootstrap {
     /// The neighbour's host and port as configured.
     text: String,
     /// The parsed address, or `None` if `text` is malformed.
-    pub(super) place: Option<Place>,
-    counter: Allocated,
+    pub(super) place: Option<PeerAddress>,
+    counter: AllocatedCounter,
 }
 
 impl Bootstrap {
     fn address(&self) -> Option<SocketAddr> {
-        self.place.as_ref().and_then(Place::address)
+        self.place.as_ref().and_then(PeerAddress::address)
     }
 
     /// Updates the counter's label with the neighbour's current address.
@@ -117,7 +117,7 @@ impl Gossip {
             let name = HostPort::parse(Key::Endpoint.text(), &text).ok();
             bootstrap.push(Bootstrap {
                 text,
-                place: name.map(Place::to),
+                place: name.map(PeerAddress::to),
                 counter,
             });
         }
@@ -129,9 +129,9 @@ impl Gossip {
             socket: State::ToBind,
             gossip_cache: GossipCache::new(settings.name, interface, settings.neighbor_timeout_ns),
             bootstrap,
-            own_rounds: Rounds::every(settings.own_interval_ns),
-            names_rounds: Rounds::every(settings.names_interval_ns),
-            bootstrap_rounds: Rounds::every(settings.bootstrap_interval_ns),
+            own_rounds: IntervalTimer::every(settings.own_interval_ns),
+            names_rounds: IntervalTimer::every(settings.names_interval_ns),
+            bootstrap_rounds: IntervalTimer::every(settings.bootstrap_interval_ns),
             neighbors,
             cache_entries,
             sent: Vec::new(),
@@ -151,7 +151,7 @@ impl Gossip {
     }
 
     /// Sends this driver's name to the bootstrap neighbours and to all other known neighbours.
-    fn tell_own_name(&mut self, socket: Socket, net: &mut NetOut) {
+    fn announce_own_name(&mut self, socket: Socket, net: &mut NetOut) {
         let mut frame = [0; FRAME_MAX];
         let len = self.gossip_cache.write_own(&mut frame);
         let bootstrap = self.bootstrap.iter().filter_map(Bootstrap::address);
@@ -171,7 +171,7 @@ impl Gossip {
     }
 
     /// Sends the cached names of other drivers to all neighbours.
-    fn tell_names(&mut self, socket: Socket, net: &mut NetOut, now_ns: i64) {
+    fn forward_names(&mut self, socket: Socket, net: &mut NetOut, now_ns: i64) {
         let Self {
             gossip_cache, sent, ..
         } = self;
@@ -213,7 +213,7 @@ impl DriverConductor {
         let State::Open(socket) = state else {
             return self.open_gossip(state, cycle);
         };
-        let heard = self.hear(cycle);
+        let heard = self.receive_gossip(cycle);
         self.note_sends(cycle.now.mono_ns);
         let now_ns = cycle.now.mono_ns;
         let Some(gossip) = &mut self.core.gossip else {
@@ -225,10 +225,10 @@ impl DriverConductor {
             gossip.gossip_cache.expire(now_ns, |gone| {
                 events.note(Code::NeighborRemoved, || gone.to_string())
             });
-            gossip.tell_own_name(socket, cycle.net);
+            gossip.announce_own_name(socket, cycle.net);
         }
         if gossip.names_rounds.is_due(now_ns) {
-            gossip.tell_names(socket, cycle.net, now_ns);
+            gossip.forward_names(socket, cycle.net, now_ns);
         }
         if is_time || heard > 0 {
             gossip.show();
@@ -238,7 +238,7 @@ impl DriverConductor {
         if gossip.bootstrap_rounds.is_due(now_ns) {
             let missing: Vec<_> = gossip.missing().collect();
             for at in missing {
-                self.core.on_silent(Whose::Bootstrap(at));
+                self.core.on_silent(PeerOwner::Bootstrap(at));
             }
         }
         Ok(heard)
@@ -279,7 +279,7 @@ impl DriverConductor {
     }
 
     /// Processes the resolution frames received from other drivers, and returns their number.
-    fn hear(&mut self, cycle: &Cycle<'_>) -> usize {
+    fn receive_gossip(&mut self, cycle: &Cycle<'_>) -> usize {
         let core = &mut self.core;
         let (now_ns, now_ms) = (cycle.now.mono_ns, cycle.now.epoch_ms());
         let mut heard = 0;

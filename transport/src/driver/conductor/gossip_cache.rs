@@ -22,21 +22,21 @@ pub(crate) struct GossipCache {
     own_name: String,
     own_address: SocketAddr,
     timeout_ns: i64,
-    names: Vec<Known>,
+    names: Vec<CachedName>,
     neighbors: Vec<Neighbor>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct CachedName {
     name: Box<[u8]>,
     address: SocketAddr,
-    heard_ns: i64,
+    last_activity_ns: i64,
 }
 
 #[derive(Debug)]
 struct Neighbor {
     address: SocketAddr,
-    heard_ns: i64,
+    last_activity_ns: i64,
 }
 
 impl GossipCache {
@@ -103,20 +103,25 @@ impl GossipCache {
         let ip = address.ip();
         let is_named = (1..=NAME_LENGTH_MAX).contains(&entry.name.len());
         let is_nowhere = ip.is_unspecified() || ip.is_multicast() || address.port() == 0;
-        let heard_ns = now_ns - i64::from(entry.age_in_ms.max(0)) * MS;
-        if is_own || !is_named || is_nowhere || self.is_over(heard_ns, now_ns) {
+        let last_activity_ns = now_ns - i64::from(entry.age_in_ms.max(0)) * MS;
+        if is_own || !is_named || is_nowhere || self.is_over(last_activity_ns, now_ns) {
             return;
         }
-        self.learn_name(entry.name, address, heard_ns);
+        self.learn_name(entry.name, address, last_activity_ns);
         let has_room = self.neighbors.len() < NEIGHBORS_MAX;
         let mut neighbors = self.neighbors.iter_mut();
         match neighbors.find(|one| one.address == address) {
             // Only a neighbour's own entry refreshes it. Forwarded entries may describe a dead
             // driver.
-            Some(known) if entry.is_self => known.heard_ns = known.heard_ns.max(heard_ns),
+            Some(known) if entry.is_self => {
+                known.last_activity_ns = known.last_activity_ns.max(last_activity_ns)
+            }
             Some(_) => {}
             None if has_room => {
-                self.neighbors.push(Neighbor { address, heard_ns });
+                self.neighbors.push(Neighbor {
+                    address,
+                    last_activity_ns,
+                });
             }
             None => {}
         }
@@ -124,20 +129,20 @@ impl GossipCache {
 
     /// Caches an address for `name`. The most recent entry wins, because drivers also forward stale
     /// entries for a driver that has since moved.
-    fn learn_name(&mut self, name: &[u8], address: SocketAddr, heard_ns: i64) {
-        let is_it = |known: &&mut Known| {
+    fn learn_name(&mut self, name: &[u8], address: SocketAddr, last_activity_ns: i64) {
+        let is_it = |known: &&mut CachedName| {
             *known.name == *name && known.address.is_ipv4() == address.is_ipv4()
         };
         let has_room = self.names.len() < NAMES_MAX;
         match self.names.iter_mut().find(is_it) {
-            Some(known) if heard_ns >= known.heard_ns => {
-                (known.address, known.heard_ns) = (address, heard_ns);
+            Some(known) if last_activity_ns >= known.last_activity_ns => {
+                (known.address, known.last_activity_ns) = (address, last_activity_ns);
             }
             Some(_) => {}
-            None if has_room => self.names.push(Known {
+            None if has_room => self.names.push(CachedName {
                 name: name.into(),
                 address,
-                heard_ns,
+                last_activity_ns,
             }),
             None => {}
         }
@@ -147,14 +152,16 @@ impl GossipCache {
     /// neighbour.
     pub(crate) fn expire(&mut self, now_ns: i64, on_gone: impl FnMut(SocketAddr)) {
         let timeout_ns = self.timeout_ns;
-        let is_alive = |heard_ns: i64| now_ns < heard_ns.saturating_add(timeout_ns);
-        self.names.retain(|known| is_alive(known.heard_ns));
-        let gone = self.neighbors.extract_if(.., |one| !is_alive(one.heard_ns));
+        let is_alive = |last_activity_ns: i64| now_ns < last_activity_ns.saturating_add(timeout_ns);
+        self.names.retain(|known| is_alive(known.last_activity_ns));
+        let gone = self
+            .neighbors
+            .extract_if(.., |one| !is_alive(one.last_activity_ns));
         gone.map(|one| one.address).for_each(on_gone);
     }
 
-    fn is_over(&self, heard_ns: i64, now_ns: i64) -> bool {
-        now_ns >= heard_ns.saturating_add(self.timeout_ns)
+    fn is_over(&self, last_activity_ns: i64, now_ns: i64) -> bool {
+        now_ns >= last_activity_ns.saturating_add(self.timeout_ns)
     }
 
     /// Writes the frame that announces this driver's own name, and returns its length.
@@ -177,7 +184,7 @@ impl GossipCache {
         while left.peek().is_some() {
             let mut writer = ResolutionWriter::new(buffer);
             while let Some(known) = left.peek() {
-                let age_ms = (now_ns - known.heard_ns) / MS;
+                let age_ms = (now_ns - known.last_activity_ns) / MS;
                 let entry = ResolutionEntry {
                     is_self: false,
                     udp_port: known.address.port(),
@@ -214,7 +221,7 @@ mod tests {
     }
 
     /// Delivers the name and the cached entries of the driver `from` to the driver `to`.
-    fn tell(from: &GossipCache, to: &mut GossipCache, now_ns: i64) {
+    fn gossip_to(from: &GossipCache, to: &mut GossipCache, now_ns: i64) {
         let mut buffer = [0; 1408];
         let len = from.write_own(&mut buffer);
         let mut frames = vec![buffer[..len].to_vec()];
@@ -228,17 +235,17 @@ mod tests {
     #[test]
     fn names_go_from_driver_to_driver_and_end_with_their_owner() {
         let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
-        tell(&one, &mut two, 0);
-        tell(&two, &mut three, SECOND);
-        tell(&three, &mut one, SECOND);
+        gossip_to(&one, &mut two, 0);
+        gossip_to(&two, &mut three, SECOND);
+        gossip_to(&three, &mut one, SECOND);
         assert_eq!(three.address_of("driver1"), Some(at(1).ip()));
         assert_eq!(one.neighbors().collect::<Vec<_>>(), [at(3), at(2)]);
         assert_eq!(one.address_of("driver1"), Some(at(1).ip()), "its own");
 
         // The first driver has died. The entries that the others forward do not keep it alive.
         for now_ns in (2..12).map(|now| now * SECOND) {
-            tell(&two, &mut three, now_ns);
-            tell(&three, &mut two, now_ns);
+            gossip_to(&two, &mut three, now_ns);
+            gossip_to(&three, &mut two, now_ns);
             two.expire(now_ns, drop);
             three.expire(now_ns, drop);
         }
@@ -250,10 +257,10 @@ mod tests {
     #[test]
     fn a_driver_that_moved_is_not_taken_back_by_old_news() {
         let [mut one, mut two, mut three] = [1, 2, 3].map(driver);
-        tell(&one, &mut two, 0);
+        gossip_to(&one, &mut two, 0);
         one.set_own_address(at(9));
-        tell(&one, &mut three, SECOND);
-        tell(&two, &mut three, 2 * SECOND);
+        gossip_to(&one, &mut three, SECOND);
+        gossip_to(&two, &mut three, 2 * SECOND);
         assert_eq!(three.address_of("driver1"), Some(at(9).ip()));
     }
 
@@ -277,7 +284,7 @@ mod tests {
             let [high, low] = name.to_be_bytes();
             let address = SocketAddr::from(([10, 1, high, low], 8050));
             let other = GossipCache::new(format!("stranger{name}"), address, TIMEOUT);
-            tell(&other, &mut one, 0);
+            gossip_to(&other, &mut one, 0);
         }
         assert_eq!(one.names(), NAMES_MAX);
         assert_eq!(one.neighbors().count(), NEIGHBORS_MAX);

@@ -6,14 +6,15 @@ use std::path::PathBuf;
 use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
-    core::Core, counters::Allocated, links::Source, responses::Responses, subscribers::Subscribers,
+    core::ConductorTables, counters::AllocatedCounter, links::Source, responses::Responses,
+    subscribers::Subscribers,
 };
 use crate::{
     driver::{
-        delegates::{Forgotten, ImageRequest, ReceiveEndpointId, ToReceiver},
+        delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
         event_log::Code,
         image_state::ConductorImageState,
-        receiver::{congestion::Seen, loss::LossDetector, rebuild::Rebuild},
+        receiver::{congestion::CongestionInputs, loss::LossDetector, rebuild::Rebuild},
     },
     frame::limits::EOS_STATUS_MESSAGE_MULTIPLE,
     log::LogBuffer,
@@ -50,11 +51,11 @@ pub(crate) struct PublicationImage {
 /// An image's counters. The receiver writes `high_water_mark` and `naks_sent`.
 #[derive(Debug)]
 pub(super) struct ImageCounters {
-    pub(super) high_water_mark: Allocated,
-    pub(super) position: Allocated,
-    pub(super) naks_sent: Allocated,
+    pub(super) high_water_mark: AllocatedCounter,
+    pub(super) position: AllocatedCounter,
+    pub(super) naks_sent: AllocatedCounter,
     /// The round-trip time and window counters, present with CUBIC congestion control.
-    pub(super) congestion: Option<[Allocated; 2]>,
+    pub(super) congestion: Option<[AllocatedCounter; 2]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +158,7 @@ impl PublicationImage {
         let slowest = self.join_position();
         if let Some([round_trip, window]) = &self.counters.congestion {
             let rtt_ns = self.shared.round_trip_ns();
-            let seen = Seen {
+            let seen = CongestionInputs {
                 now_ns,
                 is_lossy: self.loss.has_found_loss(),
                 has_moved: false,
@@ -167,8 +168,8 @@ impl PublicationImage {
             round_trip.word.store_release(rtt_ns);
             window.word.store_release(self.rebuild.window().into());
         }
-        if let Some(promise) = self.rebuild.promise(slowest) {
-            self.shared.promise(promise);
+        if let Some(window_update) = self.rebuild.window_update(slowest) {
+            self.shared.window_update(window_update);
             work += 1;
         }
         work
@@ -183,7 +184,7 @@ impl PublicationImage {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Runs `track` on every image. Called in each duty cycle.
     pub(super) fn track_images(&mut self) -> usize {
         let (now, rng, report) = (self.now, &mut self.rng, &mut self.loss_report);
@@ -218,7 +219,7 @@ impl Core {
         let revoked = image.log.status().is_publication_revoked();
         match image.state {
             State::Active if image.is_at_end(now_ns, liveness_ns) => {
-                image.shared.say_end();
+                image.shared.signal_eos();
                 image.state = State::Draining;
                 image.since_ns = now_ns;
             }
@@ -264,10 +265,10 @@ impl Core {
             .send(ToReceiver::RemoveImage { correlation_id: id });
         let readers: Vec<i64> = image.subscribers.subscription_ids().collect();
         for subscription_id in readers {
-            self.tell_unavailable(Source::Image(id), subscription_id);
+            self.notify_unavailable(Source::Image(id), subscription_id);
         }
         if is_rejoin {
-            let what = Forgotten::CoolDown;
+            let what = SessionStateKind::CoolDown;
             self.to_receiver.send(ToReceiver::Forget {
                 endpoint,
                 stream_id,

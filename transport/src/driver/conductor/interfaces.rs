@@ -4,10 +4,10 @@
 use taranis_runtime::io::{BlockingOp, Outcome};
 
 use super::{
-    core::Core,
+    core::ConductorTables,
     reply::Refusal,
     resolve::Purpose,
-    work::{Asked, Progress, Step, unexpected},
+    work::{CommandIds, CommandStep, Progress, unexpected},
 };
 use crate::uri::{InterfaceQuery, LocalInterface, Resolved, UdpNames};
 
@@ -20,12 +20,12 @@ pub(crate) struct ChooseInterface {
     query: InterfaceQuery,
 }
 
-impl Core {
+impl ConductorTables {
     /// Selects the local interface for a resolved channel. If any interface will do, the command
     /// continues without listing the interfaces.
     pub(super) fn choose_interface(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         purpose: Purpose,
         names: UdpNames,
         resolved: Resolved,
@@ -39,15 +39,15 @@ impl Core {
         };
         if let InterfaceQuery::Any(_) = step.query {
             let any = step.query.choose(&[])?;
-            return self.with_interface(asked, step, any);
+            return self.with_interface(request, step, any);
         }
-        let step = Step::ChooseInterface(Box::new(step));
+        let step = CommandStep::ChooseInterface(Box::new(step));
         Ok(Progress::Waits(step, BlockingOp::ListInterfaces))
     }
 
     pub(super) fn on_interfaces(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: ChooseInterface,
         outcome: &Outcome,
     ) -> Result<Progress, Refusal> {
@@ -55,18 +55,18 @@ impl Core {
             return Err(unexpected("list of interfaces", outcome));
         };
         let chosen = step.query.choose(up)?;
-        self.with_interface(asked, step, chosen)
+        self.with_interface(request, step, chosen)
     }
 
     fn with_interface(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         step: ChooseInterface,
         interface: LocalInterface,
     ) -> Result<Progress, Refusal> {
         let (resolved, role) = (step.resolved, step.purpose.role());
         let suffixes = &mut self.suffixes;
         let channel = step.names.channel(&resolved, interface, role, suffixes)?;
-        self.on_channel(asked, step.purpose, channel)
+        self.on_channel(request, step.purpose, channel)
     }
 }

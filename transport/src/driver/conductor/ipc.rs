@@ -3,7 +3,7 @@
 
 use super::{
     clients::PublicationRef,
-    core::Core,
+    core::ConductorTables,
     links::Source,
     publication_log::{PublicationLog, window},
     reply::Refusal,
@@ -120,7 +120,7 @@ impl IpcPublication {
         if self.state != State::Active {
             return 0;
         }
-        let position = self.log.show_position();
+        let position = self.log.publish_position();
         let window = self.window;
         let (slowest, is_raised) = match (
             self.subscribers.min_working(position),
@@ -186,7 +186,7 @@ fn own_window(params: &PublicationParams) -> i64 {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Runs `update` on every IPC publication. Called in each duty cycle.
     pub(super) fn update_ipc(&mut self) -> usize {
         let mut work = 0;

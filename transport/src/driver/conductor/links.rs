@@ -4,7 +4,7 @@
 use std::fmt::Arguments;
 
 use super::{
-    core::Core,
+    core::ConductorTables,
     counters::Ids,
     reply::Refusal,
     subscribers::{Subscriber, Subscribers, Untethered},
@@ -38,7 +38,7 @@ struct Stream<'a> {
 /// The channel and source identity that events give for IPC streams.
 const IPC_CHANNEL: &[u8] = b"aeron:ipc";
 
-impl Core {
+impl ConductorTables {
     /// Links a source to all matching subscriptions, when it is new or its cool-down has ended.
     pub(super) fn link_all(&mut self, source: Source) {
         for at in 0..self.subscriptions.len() {
@@ -86,7 +86,7 @@ impl Core {
                 subscribers.subscription_ids().collect()
             });
         for subscription_id in readers {
-            self.tell_unavailable(source, subscription_id);
+            self.notify_unavailable(source, subscription_id);
             self.drop_subscriber(source, subscription_id);
         }
     }
@@ -97,7 +97,7 @@ impl Core {
             .subscribers(source)
             .is_some_and(|subscribers| subscribers.contains(subscription_id))
         {
-            self.tell_unavailable(source, subscription_id);
+            self.notify_unavailable(source, subscription_id);
             self.drop_subscriber(source, subscription_id);
         }
     }
@@ -159,7 +159,9 @@ impl Core {
             );
             match event {
                 Untethered::Rests { .. } => {}
-                Untethered::Lost { subscription_id } => self.tell_lost(source, subscription_id),
+                Untethered::Lost { subscription_id } => {
+                    self.send_unavailable(source, subscription_id)
+                }
                 Untethered::Closed { counter_id, .. } => {
                     self.counters.free(self.now.epoch_ms(), counter_id)
                 }
@@ -169,7 +171,7 @@ impl Core {
                         subscribers.and_then(|subscribers| subscribers.get(subscription_id));
                     if let Some(position) = entry.map(|entry| entry.position.clone()) {
                         position.word.store_release(join);
-                        self.tell_available(source, subscription_id, position.id);
+                        self.notify_available(source, subscription_id, position.id);
                     }
                 }
             }
@@ -187,14 +189,14 @@ impl Core {
     }
 
     /// Notifies a subscriber that its image is unavailable, unless it was already notified.
-    pub(super) fn tell_unavailable(&mut self, source: Source, subscription_id: i64) {
+    pub(super) fn notify_unavailable(&mut self, source: Source, subscription_id: i64) {
         let subscribers = self.subscribers(source);
         if subscribers.is_some_and(|all| all.is_reading(subscription_id)) {
-            self.tell_lost(source, subscription_id);
+            self.send_unavailable(source, subscription_id);
         }
     }
 
-    fn tell_lost(&mut self, source: Source, subscription_id: i64) {
+    fn send_unavailable(&mut self, source: Source, subscription_id: i64) {
         let Some(stream) = self.stream_of(source) else {
             return;
         };
@@ -218,7 +220,7 @@ impl Core {
         self.reply.send(&event);
     }
 
-    fn tell_available(
+    fn notify_available(
         &mut self,
         source: Source,
         subscription_id: i64,
@@ -301,7 +303,7 @@ impl Core {
             subscribers.add(subscriber);
         }
         self.mark_connected(source);
-        self.tell_available(source, subscription_id, position_id);
+        self.notify_available(source, subscription_id, position_id);
         Ok(())
     }
 

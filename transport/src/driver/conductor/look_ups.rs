@@ -9,7 +9,7 @@ use super::name_table::NameTable;
 use crate::driver::stall::StallTracker;
 
 /// The longest time that the conductor sleeps between duty cycles during a re-resolution.
-pub(super) const TURN_NS: i64 = 10_000_000;
+pub(super) const MAX_SLEEP_NS: i64 = 10_000_000;
 /// After a lookup has stalled the conductor, the next one is delayed by this multiple of the stall.
 const FREE_SHARE: i64 = 100;
 
@@ -18,7 +18,7 @@ const FREE_SHARE: i64 = 100;
 pub(crate) struct LookUps {
     table: Option<NameTable>,
     hosts: VecDeque<String>,
-    pub(super) under_way: Option<UnderWay>,
+    pub(super) in_progress: Option<PendingLookup>,
     next_ns: i64,
     /// The tickets of abandoned lookups, whose results are no longer awaited.
     given_up: Vec<Ticket>,
@@ -28,7 +28,7 @@ pub(crate) struct LookUps {
 
 /// A re-resolution in progress.
 #[derive(Debug)]
-pub(super) struct UnderWay {
+pub(super) struct PendingLookup {
     pub(super) host: String,
     pub(super) ticket: Ticket,
     asked_ns: i64,
@@ -37,7 +37,7 @@ pub(super) struct UnderWay {
     stall_ns: i64,
 }
 
-impl UnderWay {
+impl PendingLookup {
     pub(super) fn new(host: String, ticket: Ticket, now_ns: i64) -> Self {
         Self {
             host,
@@ -49,7 +49,7 @@ impl UnderWay {
     }
 
     fn stall_by(&self, now_ns: i64) -> i64 {
-        self.stall_ns.max(now_ns - self.turn_ns - TURN_NS)
+        self.stall_ns.max(now_ns - self.turn_ns - MAX_SLEEP_NS)
     }
 
     /// Returns the earliest time for the next re-resolution.
@@ -68,7 +68,7 @@ impl LookUps {
         Self {
             table,
             hosts: VecDeque::new(),
-            under_way: None,
+            in_progress: None,
             next_ns: i64::MIN,
             given_up: Vec::new(),
             time,
@@ -83,7 +83,10 @@ impl LookUps {
 
     /// Queues `host` for re-resolution, unless it is already queued or in progress.
     pub(super) fn want(&mut self, host: String) {
-        let is_under_way = self.under_way.as_ref().is_some_and(|one| one.host == host);
+        let is_under_way = self
+            .in_progress
+            .as_ref()
+            .is_some_and(|one| one.host == host);
         if !is_under_way && !self.hosts.contains(&host) {
             self.hosts.push_back(host);
         }
@@ -97,15 +100,15 @@ impl LookUps {
         self.hosts.pop_front()
     }
 
-    pub(super) fn go_on(&mut self, mut under_way: UnderWay, now_ns: i64) {
-        under_way.stall_ns = under_way.stall_by(now_ns);
-        under_way.turn_ns = now_ns;
-        self.under_way = Some(under_way);
+    pub(super) fn keep_waiting(&mut self, mut in_progress: PendingLookup, now_ns: i64) {
+        in_progress.stall_ns = in_progress.stall_by(now_ns);
+        in_progress.turn_ns = now_ns;
+        self.in_progress = Some(in_progress);
     }
 
-    pub(super) fn end(&mut self, under_way: &UnderWay, now_ns: i64) {
-        self.next_ns = under_way.next_after(now_ns);
-        self.took(under_way.asked_ns, now_ns);
+    pub(super) fn end(&mut self, in_progress: &PendingLookup, now_ns: i64) {
+        self.next_ns = in_progress.next_after(now_ns);
+        self.took(in_progress.asked_ns, now_ns);
     }
 
     /// Records the duration of a finished lookup.
@@ -134,22 +137,22 @@ mod tests {
 
     const MS: i64 = 1_000_000;
 
-    fn begun() -> UnderWay {
-        let mut desk = HeldQueues::new();
+    fn begun() -> PendingLookup {
+        let mut held_io = HeldQueues::new();
         let host = "peer.test".to_owned();
-        let ticket = desk.chores.ask(BlockingOp::Resolve { host }).unwrap();
-        UnderWay::new("peer.test".to_owned(), ticket, 0)
+        let ticket = held_io.chores.ask(BlockingOp::Resolve { host }).unwrap();
+        PendingLookup::new("peer.test".to_owned(), ticket, 0)
     }
 
     #[test]
     fn a_slow_name_server_is_left_to_others_for_as_long_as_it_took() {
-        let mut under_way = begun();
+        let mut in_progress = begun();
         for turn in 1..500 {
-            let now_ns = turn * TURN_NS;
-            under_way.stall_ns = under_way.stall_by(now_ns);
-            under_way.turn_ns = now_ns;
+            let now_ns = turn * MAX_SLEEP_NS;
+            in_progress.stall_ns = in_progress.stall_by(now_ns);
+            in_progress.turn_ns = now_ns;
         }
-        assert_eq!(under_way.next_after(5_000 * MS), 10_000 * MS);
+        assert_eq!(in_progress.next_after(5_000 * MS), 10_000 * MS);
     }
 
     /// If the driver runs on a single thread, a lookup stalls the driver and all of its clients.

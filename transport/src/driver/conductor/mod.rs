@@ -1,7 +1,7 @@
 //! The driver conductor, the agent that executes client commands, announces images, updates
 //! publisher limits and manages the lifecycle of streams and clients (spec 04 §2).
 //!
-//! [`Core`](core::Core) owns the tables, and each kind of resource has a file with its operations.
+//! [`ConductorTables`](core::ConductorTables) owns the tables, and each kind of resource has a file with its operations.
 //! [`DriverConductor::do_work`] is the complete duty cycle.
 
 mod add_image;
@@ -19,17 +19,17 @@ mod gossip_cache;
 mod images;
 mod interfaces;
 mod ipc;
-mod lay_out;
 mod links;
 pub(crate) mod look_ups;
 pub(crate) mod name_table;
 mod names;
 mod network;
 mod order;
+mod pending_publications;
 pub(crate) mod ports;
-mod promised;
 mod publication_counters;
 mod publication_log;
+mod publication_setup;
 pub(crate) mod reply;
 mod resolve;
 mod responses;
@@ -50,11 +50,11 @@ use taranis_runtime::{
 };
 
 use self::{
-    core::Core,
+    core::ConductorTables,
     events::ImageWork,
-    order::Order,
+    order::CommandScheduler,
     wake_slots::WakeSlots,
-    work::{Asked, Progress, Step, Waiting, Work},
+    work::{CommandIds, CommandStep, PendingCommand, Progress, WaitReason},
 };
 use super::{
     delegates::{FromReceiver, FromSender, ImageRequest},
@@ -73,11 +73,11 @@ const CLOCK_STEP_NS: i64 = 10_000_000;
 /// The driver's conductor agent, which executes client commands and manages the lifecycle of
 /// publications, subscriptions and images.
 pub struct DriverConductor {
-    core: Core,
+    core: ConductorTables,
     commands: Consumer,
     from_sender: crossbeam_channel::Receiver<FromSender>,
     from_receiver: crossbeam_channel::Receiver<FromReceiver>,
-    order: Order,
+    order: CommandScheduler,
     wake_slots: WakeSlots,
     event_log: Option<EventLogReader>,
     image_work: Vec<ImageWork>,
@@ -95,7 +95,7 @@ pub struct DriverConductor {
 pub type TerminationValidator = Box<dyn FnMut(&[u8]) -> bool + Send>;
 
 /// The conductor's queues and other parts, apart from its resource tables.
-pub(crate) struct Ends {
+pub(crate) struct ConductorParts {
     pub(crate) commands: Consumer,
     pub(crate) event_log: Option<EventLogReader>,
     pub(crate) from_sender: crossbeam_channel::Receiver<FromSender>,
@@ -128,7 +128,7 @@ struct BlockedCommand {
 }
 
 impl DriverConductor {
-    pub(crate) fn new(core: Core, ends: Ends) -> Self {
+    pub(crate) fn new(core: ConductorTables, ends: ConductorParts) -> Self {
         Self {
             blocked: BlockedCommand {
                 position: 0,
@@ -139,7 +139,7 @@ impl DriverConductor {
             commands: ends.commands,
             from_sender: ends.from_sender,
             from_receiver: ends.from_receiver,
-            order: Order::default(),
+            order: CommandScheduler::default(),
             wake_slots: WakeSlots::default(),
             event_log: ends.event_log,
             image_work: Vec::new(),
@@ -237,43 +237,48 @@ impl DriverConductor {
     /// Advances the client commands in progress, and returns how many of them moved on.
     fn work_on_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut done = 0;
-        for _ in 0..self.order.under_way.len() {
-            if let Some(work) = self.order.under_way.pop_front() {
+        for _ in 0..self.order.in_progress.len() {
+            if let Some(work) = self.order.in_progress.pop_front() {
                 done += self.work_on_command(work, cycle);
             }
         }
         done
     }
 
-    fn work_on_command(&mut self, mut work: Work, cycle: &mut Cycle<'_>) -> usize {
+    fn work_on_command(&mut self, mut work: PendingCommand, cycle: &mut Cycle<'_>) -> usize {
         let outcome = match &work.waiting {
-            Waiting::Room(blocking_op) => {
+            WaitReason::Room(blocking_op) => {
                 if let Ok(ticket) = cycle.chores.ask(blocking_op.clone()) {
-                    work.waiting = Waiting::Outcome(ticket);
+                    work.waiting = WaitReason::Outcome(ticket);
                 }
                 None
             }
             _ if work.step.may_bind_next() && self.order.is_binding() => None,
-            Waiting::Promise(id) => {
-                (!self.core.promised.contains_key(*id)).then_some(Outcome::Done)
+            WaitReason::Promise(id) => {
+                (!self.core.pending_publications.contains_key(*id)).then_some(Outcome::Done)
             }
-            Waiting::Outcome(ticket) => {
+            WaitReason::Outcome(ticket) => {
                 let outcome = self.outcome_of(*ticket).map(|done| done.outcome);
-                outcome.or_else(|| self.stand_in(&work.step, *ticket, cycle))
+                outcome.or_else(|| self.fallback_outcome(&work.step, *ticket, cycle))
             }
         };
         let Some(outcome) = outcome else {
-            self.order.under_way.push_back(work);
+            self.order.in_progress.push_back(work);
             return 0;
         };
-        let progress = self.core.advance(work.asked, work.step, outcome);
-        self.on_progress(work.asked, progress, cycle);
+        let progress = self.core.advance(work.request, work.step, outcome);
+        self.on_progress(work.request, progress, cycle);
         1
     }
 
     /// Returns the last known address as a substitute result for a lookup that takes too long.
-    fn stand_in(&mut self, step: &Step, ticket: Ticket, cycle: &mut Cycle<'_>) -> Option<Outcome> {
-        let Step::Resolve(step) = step else {
+    fn fallback_outcome(
+        &mut self,
+        step: &CommandStep,
+        ticket: Ticket,
+        cycle: &mut Cycle<'_>,
+    ) -> Option<Outcome> {
+        let CommandStep::Resolve(step) = step else {
             return None;
         };
         let late_ns = step.late_ns()?;
@@ -281,37 +286,37 @@ impl DriverConductor {
             cycle.wake.at(late_ns);
             return None;
         }
-        let outcome = self.core.stand_in(step)?;
+        let outcome = self.core.fallback_outcome(step)?;
         self.core.look_ups.give_up(ticket);
         Some(outcome)
     }
 
     fn on_progress(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         progress: Result<Progress, reply::Refusal>,
         cycle: &mut Cycle<'_>,
     ) {
         let mut ask = |blocking_op: BlockingOp| match cycle.chores.ask(blocking_op.clone()) {
-            Ok(ticket) => Waiting::Outcome(ticket),
-            Err(_) => Waiting::Room(blocking_op),
+            Ok(ticket) => WaitReason::Outcome(ticket),
+            Err(_) => WaitReason::Room(blocking_op),
         };
         let next = match progress {
             Ok(Progress::Done) => return,
             Ok(Progress::Waits(step, blocking_op)) => Ok((step, ask(blocking_op))),
-            Ok(Progress::Follows(step, id)) => Ok((step, Waiting::Promise(id))),
+            Ok(Progress::Follows(step, id)) => Ok((step, WaitReason::Promise(id))),
             Ok(Progress::Maps(step, log)) => {
                 let blocking_op = self.core.make_log(log, cycle.names);
                 let blocking_op =
-                    blocking_op.inspect_err(|_| self.core.end_promise(asked.correlation_id));
+                    blocking_op.inspect_err(|_| self.core.remove_pending(request.correlation_id));
                 blocking_op.map(|blocking_op| (step, ask(blocking_op)))
             }
             Err(refusal) => Err(refusal),
         };
         match next {
-            Ok((step, waiting)) => self.order.under_way.push_back(Work {
+            Ok((step, waiting)) => self.order.in_progress.push_back(PendingCommand {
                 since_ns: cycle.now.mono_ns,
-                asked,
+                request,
                 step,
                 waiting,
             }),
@@ -319,7 +324,7 @@ impl DriverConductor {
                 let now_ms = self.core.now.epoch_ms();
                 self.core
                     .reply
-                    .refuse(now_ms, asked.correlation_id, &refusal);
+                    .refuse(now_ms, request.correlation_id, &refusal);
             }
         }
     }
@@ -328,9 +333,9 @@ impl DriverConductor {
     fn flush(&mut self, cycle: &mut Cycle<'_>) {
         self.core.to_sender.flush();
         self.core.to_receiver.flush();
-        while let Some(blocking_op) = self.core.loose_blocking_ops.pop_front() {
+        while let Some(blocking_op) = self.core.unawaited_blocking_ops.pop_front() {
             if cycle.chores.ask(blocking_op.clone()).is_err() {
-                self.core.loose_blocking_ops.push_front(blocking_op);
+                self.core.unawaited_blocking_ops.push_front(blocking_op);
                 return;
             }
         }
@@ -360,7 +365,7 @@ impl Agent for DriverConductor {
         // After a command has finished, the commands that waited for it run before a new one
         // starts.
         work += match self.work_on_commands(cycle) {
-            done if done > 0 && !self.order.under_way.is_empty() => done,
+            done if done > 0 && !self.order.in_progress.is_empty() => done,
             done => done + self.take_command(cycle),
         };
         work += self.take_events(cycle);
@@ -371,7 +376,7 @@ impl Agent for DriverConductor {
         work += self.core.update_ipc();
         self.flush(cycle);
         // Discard the completions that nothing waits for.
-        self.note_loose_outcomes();
+        self.discard_unawaited_completions();
         if work > 0 {
             let mut clients = self.core.clients.keys();
             let are_there = clients.any(|client_id| !cycle.waker_registry.knows(client_id));
@@ -381,7 +386,7 @@ impl Agent for DriverConductor {
         if let Some(gap_ns) = self.core.next_gap_ns() {
             cycle.wake.at(gap_ns);
         }
-        if self.core.wants_end {
+        if self.core.is_termination_requested {
             return Err(Fault::stop("a client requested termination of the driver"));
         }
         Ok(WorkStatus::Worked(work))

@@ -2,7 +2,7 @@
 //! different address is found again (spec 03 §8.5).
 //!
 //! The sender or receiver reports a silent peer (`Silent`). The conductor finds the peer's name and
-//! address (`Place`) and queues a lookup. Lookups run one host at a time. If the address has
+//! address (`PeerAddress`) and queues a lookup. Lookups run one host at a time. If the address has
 //! changed, the conductor redirects the sender or receiver to the new one.
 
 use std::net::{IpAddr, SocketAddr};
@@ -11,8 +11,8 @@ use taranis_runtime::{cycle::Cycle, io::BlockingOp};
 
 use super::{
     DriverConductor,
-    core::Core,
-    look_ups::{TURN_NS, UnderWay},
+    core::ConductorTables,
+    look_ups::{MAX_SLEEP_NS, PendingLookup},
     resolve::{Key, UNANSWERED, address_of, unknown_host},
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 
 /// A peer's host and port as given in a channel, with the address that they resolve to.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct PeerAddress {
     key: Key,
     name: HostPort,
     /// The resolved address, or `None` if the hostname has not been resolved yet.
@@ -41,7 +41,7 @@ pub(crate) struct Place {
 
 /// The resource that a peer address belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Whose {
+pub(crate) enum PeerOwner {
     /// A send endpoint, whose publications all go to one address.
     Publications(SendEndpointId),
     /// A manual destination of a send endpoint, by registration id.
@@ -53,15 +53,15 @@ pub(crate) enum Whose {
 }
 
 /// The way in which a hostname is to be resolved.
-pub(super) enum Way {
+pub(super) enum ResolutionMethod {
     /// The address is known from gossip, so no lookup is needed.
     Known(IpAddr),
     Ask(BlockingOp),
     /// The name cannot be resolved, for the given reason.
-    Nowhere(&'static str),
+    Unresolvable(&'static str),
 }
 
-impl Place {
+impl PeerAddress {
     /// Returns the host and port that `uri` has under `key`, if any, paired with `address`.
     pub(super) fn of(
         uri: &ChannelUri,
@@ -123,32 +123,32 @@ impl Place {
 
 /// Returns whether the value of `key` in `uri` is a hostname rather than an IP address.
 pub(super) fn is_name(uri: &ChannelUri, key: Key) -> bool {
-    Place::of(uri, key, None, 0).is_some_and(|place| place.host().is_some())
+    PeerAddress::of(uri, key, None, 0).is_some_and(|place| place.host().is_some())
 }
 
-impl Core {
+impl ConductorTables {
     /// Decides how to resolve `host`. The gossip cache is consulted first, then the name table.
-    pub(super) fn way_to(&self, host: &str) -> Way {
+    pub(super) fn resolution_method(&self, host: &str) -> ResolutionMethod {
         let gossip = self.gossip.as_ref();
         if let Some(ip) = gossip.and_then(|gossip| gossip.gossip_cache.address_of(host)) {
             self.note(
                 Code::Resolve,
                 &format_args!("{host}: {ip}, a driver's name"),
             );
-            return Way::Known(ip);
+            return ResolutionMethod::Known(ip);
         }
         let found = self.look_ups.host_for(host);
         let (Ok(text) | Err(text)) = found;
         self.note(Code::Lookup, &format_args!("{host}: {text}"));
         match found.map(str::to_owned) {
-            Ok(host) => Way::Ask(BlockingOp::Resolve { host }),
-            Err(why) => Way::Nowhere(why),
+            Ok(host) => ResolutionMethod::Ask(BlockingOp::Resolve { host }),
+            Err(why) => ResolutionMethod::Unresolvable(why),
         }
     }
 
     /// Marks a peer as silent, and queues its hostname for re-resolution.
-    pub(super) fn on_silent(&mut self, whose: Whose) {
-        let Some(place) = self.place_of(whose) else {
+    pub(super) fn on_silent(&mut self, owner: PeerOwner) {
+        let Some(place) = self.place_of(owner) else {
             return;
         };
         place.is_silent = true;
@@ -157,19 +157,19 @@ impl Core {
         }
     }
 
-    fn place_of(&mut self, whose: Whose) -> Option<&mut Place> {
-        match whose {
-            Whose::Publications(id) => self.send_endpoints.get_mut(id.0)?.target.as_mut(),
-            Whose::Destination(id, destination) => {
+    fn place_of(&mut self, owner: PeerOwner) -> Option<&mut PeerAddress> {
+        match owner {
+            PeerOwner::Publications(id) => self.send_endpoints.get_mut(id.0)?.target.as_mut(),
+            PeerOwner::Destination(id, destination) => {
                 let mut all = self.send_endpoints.get_mut(id.0)?.destinations.iter_mut();
                 let found = all.find(|one| one.registration_id == destination)?;
                 Some(&mut found.place)
             }
-            Whose::Bootstrap(at) => {
+            PeerOwner::Bootstrap(at) => {
                 let all = &mut self.gossip.as_mut()?.bootstrap;
                 all.get_mut(at)?.place.as_mut()
             }
-            Whose::Control(id, destination) => {
+            PeerOwner::Control(id, destination) => {
                 let mut all = self
                     .receive_endpoints
                     .get_mut(id.0)?
@@ -184,18 +184,18 @@ impl Core {
     /// Applies a successful re-resolution of `host`, and redirects the peers whose address changed.
     fn on_found(&mut self, host: &str, ip: IpAddr) {
         let (now_ns, mut moved) = (self.now_ns(), Vec::new());
-        self.each_place(|whose, place| {
+        self.each_place(|owner, place| {
             if place.host() == Some(host)
                 && let Some(address) = place.found(ip, now_ns)
             {
-                moved.push((whose, address));
+                moved.push((owner, address));
             }
         });
         if !moved.is_empty() {
             tracing::info!("{host} now resolves to {ip}; redirecting its traffic");
         }
-        for (whose, address) in moved {
-            self.redirect(whose, address);
+        for (owner, address) in moved {
+            self.redirect(owner, address);
         }
     }
 
@@ -216,19 +216,19 @@ impl Core {
         }
     }
 
-    fn redirect(&mut self, whose: Whose, address: SocketAddr) {
-        if !matches!(whose, Whose::Bootstrap(_)) {
+    fn redirect(&mut self, owner: PeerOwner, address: SocketAddr) {
+        if !matches!(owner, PeerOwner::Bootstrap(_)) {
             let changes = self.counters.system(SystemCounter::ResolutionChanges);
             changes.increment();
         }
-        match whose {
-            Whose::Bootstrap(at) => {
+        match owner {
+            PeerOwner::Bootstrap(at) => {
                 let gossip = self.gossip.as_ref();
                 if let Some(moved) = gossip.and_then(|gossip| gossip.bootstrap.get(at)) {
                     moved.show_address(&self.counters);
                 }
             }
-            Whose::Publications(endpoint) => {
+            PeerOwner::Publications(endpoint) => {
                 if let Some(moved) = self.send_endpoints.get_mut(endpoint.0) {
                     // A later channel that refers to the endpoint by tag is compared with the new
                     // address.
@@ -241,12 +241,12 @@ impl Core {
                     address,
                 });
             }
-            Whose::Destination(endpoint, id) => self.to_sender.send(ToSender::Redirect {
+            PeerOwner::Destination(endpoint, id) => self.to_sender.send(ToSender::Redirect {
                 endpoint,
                 destination: Some(id),
                 address,
             }),
-            Whose::Control(endpoint, destination) => {
+            PeerOwner::Control(endpoint, destination) => {
                 if let Some(moved) = self.receive_endpoints.get_mut(endpoint.0) {
                     moved.redirect(destination, address);
                 }
@@ -272,27 +272,30 @@ impl Core {
         last.map(|(_, ip)| ip)
     }
 
-    fn each_place(&mut self, mut visit: impl FnMut(Whose, &mut Place)) {
+    fn each_place(&mut self, mut visit: impl FnMut(PeerOwner, &mut PeerAddress)) {
         self.send_endpoints.for_each_mut(|id, endpoint| {
             let id = SendEndpointId(id);
             if let Some(place) = &mut endpoint.target {
-                visit(Whose::Publications(id), place);
+                visit(PeerOwner::Publications(id), place);
             }
             for one in &mut endpoint.destinations {
-                visit(Whose::Destination(id, one.registration_id), &mut one.place);
+                visit(
+                    PeerOwner::Destination(id, one.registration_id),
+                    &mut one.place,
+                );
             }
         });
         let bootstrap = self.gossip.iter_mut().flat_map(|one| &mut one.bootstrap);
         for (at, one) in bootstrap.enumerate() {
             if let Some(place) = &mut one.place {
-                visit(Whose::Bootstrap(at), place);
+                visit(PeerOwner::Bootstrap(at), place);
             }
         }
         self.receive_endpoints.for_each_mut(|id, endpoint| {
             for one in &mut endpoint.destinations {
                 if let Some(place) = &mut one.control {
                     let id = ReceiveEndpointId(id);
-                    visit(Whose::Control(id, one.registration_id), place);
+                    visit(PeerOwner::Control(id, one.registration_id), place);
                 }
             }
         });
@@ -304,14 +307,14 @@ impl DriverConductor {
     /// commands can run in between.
     pub(super) fn work_on_names(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let now_ns = self.core.now.mono_ns;
-        if let Some(under_way) = self.core.look_ups.under_way.take() {
-            let Some(completion) = self.outcome_of(under_way.ticket) else {
-                self.core.look_ups.go_on(under_way, now_ns);
-                cycle.wake.at(now_ns + TURN_NS);
+        if let Some(in_progress) = self.core.look_ups.in_progress.take() {
+            let Some(completion) = self.outcome_of(in_progress.ticket) else {
+                self.core.look_ups.keep_waiting(in_progress, now_ns);
+                cycle.wake.at(now_ns + MAX_SLEEP_NS);
                 return 0;
             };
-            self.core.look_ups.end(&under_way, now_ns);
-            let (host, outcome) = (&under_way.host, &completion.outcome);
+            self.core.look_ups.end(&in_progress, now_ns);
+            let (host, outcome) = (&in_progress.host, &completion.outcome);
             self.core
                 .note(Code::Resolve, &format_args!("{host}, again: {outcome:?}"));
             match address_of(outcome) {
@@ -323,14 +326,14 @@ impl DriverConductor {
         let Some(host) = self.core.look_ups.next(now_ns) else {
             return 0;
         };
-        match self.core.way_to(&host) {
-            Way::Known(ip) => self.core.on_found(&host, ip),
-            Way::Nowhere(why) => self.core.on_lost(&host, why),
-            Way::Ask(blocking_op) => match cycle.chores.ask(blocking_op) {
+        match self.core.resolution_method(&host) {
+            ResolutionMethod::Known(ip) => self.core.on_found(&host, ip),
+            ResolutionMethod::Unresolvable(why) => self.core.on_lost(&host, why),
+            ResolutionMethod::Ask(blocking_op) => match cycle.chores.ask(blocking_op) {
                 Ok(ticket) => {
-                    let under_way = UnderWay::new(host, ticket, now_ns);
-                    self.core.look_ups.under_way = Some(under_way);
-                    cycle.wake.at(now_ns + TURN_NS);
+                    let in_progress = PendingLookup::new(host, ticket, now_ns);
+                    self.core.look_ups.in_progress = Some(in_progress);
+                    cycle.wake.at(now_ns + MAX_SLEEP_NS);
                 }
                 // The queue of blocking operations is full, so retry later.
                 Err(_) => self.core.look_ups.want(host),

@@ -3,8 +3,8 @@
 
 use super::{
     clients::PublicationRef,
-    core::Core,
-    counters::Allocated,
+    core::ConductorTables,
+    counters::AllocatedCounter,
     links::Source,
     publication_log::{PublicationLog, window},
     reply::Refusal,
@@ -41,11 +41,11 @@ pub(crate) struct NetworkPublication {
 /// The counters of a network publication, other than `pub-pos` and `pub-lmt`.
 #[derive(Debug)]
 pub(crate) struct NetworkCounters {
-    pub(crate) sender_position: Allocated,
-    pub(crate) sender_limit: Allocated,
-    pub(crate) back_pressure: Allocated,
-    pub(crate) naks_received: Allocated,
-    pub(crate) receivers: Option<Allocated>,
+    pub(crate) sender_position: AllocatedCounter,
+    pub(crate) sender_limit: AllocatedCounter,
+    pub(crate) back_pressure: AllocatedCounter,
+    pub(crate) naks_received: AllocatedCounter,
+    pub(crate) receivers: Option<AllocatedCounter>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,10 +120,10 @@ impl NetworkPublication {
             return 0;
         }
         let window = window(&self.params);
-        let position = self.log.show_position();
+        let position = self.log.publish_position();
         let sent = self.shared.sent_position();
         let is_connected = self.refresh_connected();
-        self.tell_spies(position);
+        self.publish_spy_position(position);
         let (slowest, is_raised) = if is_connected {
             let slowest = self.spies.min_working(sent).unwrap_or(sent);
             (slowest, self.log.raise_limit(slowest + window, window))
@@ -147,7 +147,7 @@ impl NetworkPublication {
         is_connected
     }
 
-    fn tell_spies(&mut self, position: i64) {
+    fn publish_spy_position(&mut self, position: i64) {
         if let Some(furthest) = self.spies.max_working(position) {
             self.furthest_spy = self.furthest_spy.max(furthest);
             self.shared.set_spies(Some(self.furthest_spy));
@@ -186,35 +186,35 @@ impl NetworkPublication {
     }
 
     /// Checks whether a draining publication has finished, and unblocks any abandoned claim.
-    fn is_drained(&mut self) -> Drained {
-        let position = self.log.show_position();
+    fn is_drained(&mut self) -> DrainStatus {
+        let position = self.log.publish_position();
         let sent = self.spy_join_position();
         if position > sent {
             if self.log.unblock(sent) {
-                return Drained::Unblocked;
+                return DrainStatus::Unblocked;
             }
             if self.shared.has_receivers() {
-                return Drained::No;
+                return DrainStatus::No;
             }
         } else {
             self.shared.set_end_of_stream();
         }
         if self.spies.are_drained(position) {
-            Drained::Yes
+            DrainStatus::Yes
         } else {
-            Drained::No
+            DrainStatus::No
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Drained {
+enum DrainStatus {
     No,
     Unblocked,
     Yes,
 }
 
-impl Core {
+impl ConductorTables {
     /// Runs `update` on every network publication. Called in each duty cycle.
     pub(super) fn update_network(&mut self) -> usize {
         let mut work = 0;
@@ -299,16 +299,16 @@ impl Core {
                 self.check_spies_untethered(id);
             }
             State::Draining => match publication.is_drained() {
-                Drained::No => {
+                DrainStatus::No => {
                     let end = publication.log.producer_position();
                     self.check_draining(Source::Spied(id), end);
                 }
-                Drained::Unblocked => {
+                DrainStatus::Unblocked => {
                     self.counters
                         .system(SystemCounter::UnblockedPublications)
                         .increment();
                 }
-                Drained::Yes => {
+                DrainStatus::Yes => {
                     publication.last_activity_ns = now_ns;
                     publication.state = State::Linger;
                     self.unlink_source(Source::Spied(id));

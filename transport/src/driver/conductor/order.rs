@@ -4,13 +4,13 @@
 //! however, other clients' commands may overtake it. Two rules always hold. Each client's commands
 //! run in order. Only one command at a time binds a socket, so its earlier check that no such
 //! endpoint exists is still valid afterwards. Log buffers can be created concurrently (see
-//! [`promised`](super::promised)).
+//! [`pending_publications`](super::pending_publications)).
 
 use std::collections::VecDeque;
 
 use taranis_runtime::{idmap::IdMap, io::Ticket};
 
-use super::work::{Waiting, Work};
+use super::work::{PendingCommand, WaitReason};
 use crate::command::{Command, CommandBody};
 
 const TIMEOUT_NS: i64 = 10_000_000;
@@ -20,45 +20,45 @@ const COMMANDS_MAX: usize = 1_024;
 
 /// The commands that were read from the to-driver ring and have not been answered yet.
 #[derive(Debug, Default)]
-pub(super) struct Order {
+pub(super) struct CommandScheduler {
     /// The commands that wait for a blocking operation or a pending publication, at most one per
     /// client.
-    pub(super) under_way: VecDeque<Work>,
+    pub(super) in_progress: VecDeque<PendingCommand>,
     /// The deferred commands, which have not started yet, by client id.
-    held: IdMap<VecDeque<Held>>,
+    held: IdMap<VecDeque<DeferredCommand>>,
     next_number: u64,
 }
 
 /// A deferred command, stored as the bytes read from the ring.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct DeferredCommand {
     pub(super) type_id: i32,
     pub(super) message: Box<[u8]>,
     number: u64,
     may_bind: bool,
 }
 
-impl Order {
+impl CommandScheduler {
     /// Returns the time from which other commands may overtake those in progress.
     pub(super) fn passable_ns(&self) -> Option<i64> {
-        self.under_way
+        self.in_progress
             .iter()
             .map(|work| work.since_ns + TIMEOUT_NS)
             .max()
     }
 
     pub(super) fn is_binding(&self) -> bool {
-        self.under_way.iter().any(|work| work.step.binds())
+        self.in_progress.iter().any(|work| work.step.binds())
     }
 
     pub(super) fn waits_for(&self, ticket: Ticket) -> bool {
-        let is_it = |work: &Work| matches!(work.waiting, Waiting::Outcome(its) if its == ticket);
-        self.under_way.iter().any(is_it)
+        let is_it = |work: &PendingCommand| matches!(work.waiting, WaitReason::Outcome(its) if its == ticket);
+        self.in_progress.iter().any(is_it)
     }
 
     pub(super) fn is_full(&self) -> bool {
         let held: usize = self.held.values().map(VecDeque::len).sum();
-        held + self.under_way.len() >= COMMANDS_MAX
+        held + self.in_progress.len() >= COMMANDS_MAX
     }
 
     /// Defers a new command if it may not start yet, and returns whether it was deferred.
@@ -72,7 +72,7 @@ impl Order {
         }
         self.next_number += 1;
         let queue = self.held.get_or_insert_with(client_id, VecDeque::new);
-        queue.push_back(Held {
+        queue.push_back(DeferredCommand {
             type_id: command.body.code().to_wire(),
             message: message.into(),
             number: self.next_number,
@@ -82,7 +82,7 @@ impl Order {
     }
 
     /// Removes and returns the oldest deferred command that may start now.
-    pub(super) fn release(&mut self) -> Option<Held> {
+    pub(super) fn release(&mut self) -> Option<DeferredCommand> {
         let firsts = self
             .held
             .iter()
@@ -98,9 +98,10 @@ impl Order {
     }
 
     fn may_begin(&self, client_id: i64, may_bind: bool) -> bool {
-        let is_in_the_way =
-            |work: &Work| work.asked.client_id == client_id || (may_bind && work.step.binds());
-        !self.under_way.iter().any(is_in_the_way)
+        let is_in_the_way = |work: &PendingCommand| {
+            work.request.client_id == client_id || (may_bind && work.step.binds())
+        };
+        !self.in_progress.iter().any(is_in_the_way)
     }
 }
 

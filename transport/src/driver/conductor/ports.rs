@@ -5,7 +5,7 @@ use std::{cell::Cell, net::SocketAddr};
 
 use taranis_runtime::config::Setting;
 
-use super::{core::Core, reply::Refusal};
+use super::{core::ConductorTables, reply::Refusal};
 
 /// An inclusive range of ports, written as `20700 20799`. With `0 0`, the OS chooses the port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Ports {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Returns the address to bind. If `local` has port 0 and a range is configured, the port is
     /// the next one in the range that this driver does not use.
     pub(super) fn with_port(

@@ -2,10 +2,10 @@
 
 use super::{
     add_publication::AddPublication,
-    counters::{Allocated, Batch, Ids, NO_OWNER},
+    counters::{AllocatedCounter, Batch, Ids, NO_OWNER},
     network::NetworkCounters,
     reply::Refusal,
-    work::Asked,
+    work::CommandIds,
 };
 use crate::{
     counters::{StreamKey, type_id},
@@ -15,7 +15,7 @@ use crate::{
 /// The details of a new publication that go into its counters' keys and labels.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewPublication<'a> {
-    pub(super) asked: Asked,
+    pub(super) request: CommandIds,
     pub(super) add: &'a AddPublication,
     pub(super) session_id: i32,
 }
@@ -26,7 +26,7 @@ impl NewPublication<'_> {
         self,
         batch: &mut Batch<'_>,
         start: i64,
-    ) -> Result<(Allocated, Allocated), Refusal> {
+    ) -> Result<(AllocatedCounter, AllocatedCounter), Refusal> {
         let name = if self.add.is_exclusive {
             "pub-pos (exclusive)"
         } else {
@@ -41,7 +41,7 @@ impl NewPublication<'_> {
         self,
         batch: &mut Batch<'_>,
         start: i64,
-        receivers: Option<Allocated>,
+        receivers: Option<AllocatedCounter>,
     ) -> Result<NetworkCounters, Refusal> {
         let mut make = |kind, value| self.counter(batch, kind, value);
         Ok(NetworkCounters {
@@ -59,7 +59,7 @@ impl NewPublication<'_> {
         batch: &mut Batch<'_>,
         endpoint_uri: &str,
         flow_control: &FlowControlSettings,
-    ) -> Result<Option<Allocated>, Refusal> {
+    ) -> Result<Option<AllocatedCounter>, Refusal> {
         match flow_control {
             FlowControlSettings::Unicast | FlowControlSettings::Max => Ok(None),
             FlowControlSettings::Min(_) | FlowControlSettings::Tagged { .. } => {
@@ -84,13 +84,13 @@ impl NewPublication<'_> {
         batch: &mut Batch<'_>,
         kind: (i32, &str),
         value: i64,
-    ) -> Result<Allocated, Refusal> {
+    ) -> Result<AllocatedCounter, Refusal> {
         batch.add(|counters, now_ms| counters.stream(now_ms, kind, &self.key(), self.ids(), value))
     }
 
     fn key(&self) -> StreamKey<'_> {
         StreamKey {
-            registration_id: self.asked.correlation_id,
+            registration_id: self.request.correlation_id,
             session_id: self.session_id,
             stream_id: self.add.stream_id,
             channel: self.add.channel.as_bytes(),
@@ -99,8 +99,8 @@ impl NewPublication<'_> {
 
     fn ids(&self) -> Ids {
         Ids {
-            registration_id: self.asked.correlation_id,
-            owner_id: self.asked.client_id,
+            registration_id: self.request.correlation_id,
+            owner_id: self.request.client_id,
             reference_id: 0,
         }
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use taranis_runtime::mem::Region;
 
-use super::counters::Allocated;
+use super::counters::AllocatedCounter;
 use crate::{
     command::{Event, PublicationReady},
     log::{Cleaner, LogBuffer, LogError, Shape, StatusWriter, Tails, Unblocker},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The maximum number of bytes zeroed per duty cycle.
-const CLEANED_PER_TURN: i64 = 64 * 1024;
+const CLEANED_PER_CYCLE: i64 = 64 * 1024;
 
 /// The log buffer state that IPC and network publications have in common.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ pub(crate) struct PublicationLog {
     unblocker: Unblocker,
     is_exclusive: bool,
     pub(crate) status: StatusWriter,
-    pub(crate) position: Allocated,
+    pub(crate) position: AllocatedCounter,
     /// The publisher limit. The `pub-lmt` counter is only a copy, because any client can write to
     /// it.
     limit: i64,
-    pub(crate) limit_counter: Allocated,
+    pub(crate) limit_counter: AllocatedCounter,
     blocked_at: i64,
     blocked_since_ns: i64,
 }
@@ -41,7 +41,7 @@ impl PublicationLog {
     pub(crate) fn new(
         path: PathBuf,
         mut log: LogBuffer,
-        (position, limit_counter): (Allocated, Allocated),
+        (position, limit_counter): (AllocatedCounter, AllocatedCounter),
         (start, is_exclusive): (i64, bool),
         now_ns: i64,
     ) -> Result<Self, LogError> {
@@ -121,7 +121,7 @@ impl PublicationLog {
 
     /// Updates `pub-pos` and returns the producer position. Also restores `pub-lmt` if another
     /// process has overwritten it, because publishers obey that counter.
-    pub(crate) fn show_position(&self) -> i64 {
+    pub(crate) fn publish_position(&self) -> i64 {
         let position = self.producer_position();
         self.position.word.store_release(position);
         if self.limit_counter.word.load_relaxed() != self.limit {
@@ -168,7 +168,7 @@ impl PublicationLog {
     /// one. Cleaning one chunk per duty cycle avoids delaying the thread's other agents and
     /// evicting their data from the CPU caches.
     pub(crate) fn clean(&mut self, position: i64, window: i64) -> bool {
-        let piece = step(window).min(CLEANED_PER_TURN);
+        let piece = step(window).min(CLEANED_PER_CYCLE);
         let end = self.cleaner.position().saturating_add(piece);
         end <= position && !self.cleaner.is_relieved() && self.cleaner.clean(end) > 0
     }

@@ -8,10 +8,10 @@ use taranis_runtime::io::{BlockingOp, InterfaceAddress, Outcome};
 use super::{
     add_publication::AddPublication,
     add_subscription::AddSubscription,
-    core::Core,
-    names::Way,
+    core::ConductorTables,
+    names::ResolutionMethod,
     reply::Refusal,
-    work::{Asked, Progress, Step},
+    work::{CommandIds, CommandStep, Progress},
 };
 use crate::{
     command::ErrorCode,
@@ -175,7 +175,7 @@ impl Resolve {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Parses a client's channel URI. Parts that are ignored, and may be typos, are recorded as
     /// warnings in the error log.
     pub(super) fn read_channel(&mut self, text: &str) -> Result<ChannelUri, Refusal> {
@@ -191,23 +191,23 @@ impl Core {
     /// Starts to resolve a UDP channel. If it has no hostnames, the command continues immediately.
     pub(super) fn with_channel(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         uri: &ChannelUri,
         purpose: Purpose,
     ) -> Result<Progress, Refusal> {
         let names = UdpNames::of(uri)?;
-        self.next_name(asked, purpose, names, Resolved::default())
+        self.next_name(request, purpose, names, Resolved::default())
     }
 
     pub(super) fn on_resolved(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         mut step: Resolve,
         outcome: &Outcome,
     ) -> Result<Progress, Refusal> {
         if let Outcome::Interfaces(interfaces) = outcome {
             step.find_scope(interfaces)?;
-            return self.next_name(asked, step.purpose, step.names, step.resolved);
+            return self.next_name(request, step.purpose, step.names, step.resolved);
         }
         self.look_ups.took(step.asked_ns, self.now.mono_ns);
         let host = step.host().unwrap_or_default();
@@ -215,15 +215,15 @@ impl Core {
         match (step.address_in(outcome), outcome) {
             (Some(ip), _) => {
                 step.found(ip);
-                self.next_name(asked, step.purpose, step.names, step.resolved)
+                self.next_name(request, step.purpose, step.names, step.resolved)
             }
-            (None, Outcome::Failed(_)) => self.on_unresolved(asked, step, UNANSWERED),
+            (None, Outcome::Failed(_)) => self.on_unresolved(request, step, UNANSWERED),
             (None, other) => Err(super::work::unexpected("resolve", other)),
         }
     }
 
     /// Returns the hostname's last known address, as a substitute result for a slow lookup.
-    pub(super) fn stand_in(&mut self, step: &Resolve) -> Option<Outcome> {
+    pub(super) fn fallback_outcome(&mut self, step: &Resolve) -> Option<Outcome> {
         let ip = self.last_known(step.host()?)?;
         Some(Outcome::Addresses(vec![ip]))
     }
@@ -232,7 +232,7 @@ impl Core {
     /// is still added, and receives data once its name resolves (03 §2.11).
     fn on_unresolved(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         mut step: Resolve,
         why: &str,
     ) -> Result<Progress, Refusal> {
@@ -248,11 +248,11 @@ impl Core {
                 // Use a placeholder address. Only its port is used.
                 step.found(Ipv4Addr::UNSPECIFIED.into());
                 let purpose = Purpose::AddLostDestination { publication_id };
-                self.next_name(asked, purpose, step.names, step.resolved)
+                self.next_name(request, purpose, step.names, step.resolved)
             }
             // No current destination has that name, so there is nothing to remove.
             Purpose::RemoveDestination { .. } => {
-                self.reply.success(asked.correlation_id);
+                self.reply.success(request.correlation_id);
                 Ok(Progress::Done)
             }
             _ => Err(refusal),
@@ -261,7 +261,7 @@ impl Core {
 
     fn next_name(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         purpose: Purpose,
         names: UdpNames,
         resolved: Resolved,
@@ -293,56 +293,57 @@ impl Core {
             let Some(host) = step.host() else {
                 // An unresolved host that is not a hostname is an IPv6 address whose scope names an
                 // interface.
-                let step = Step::Resolve(Box::new(step));
+                let step = CommandStep::Resolve(Box::new(step));
                 return Ok(Progress::Waits(step, BlockingOp::ListInterfaces));
             };
             let way = match key {
                 // An interface name is local to this machine, so the gossip cache is not consulted.
-                Key::Interface => Way::Ask(BlockingOp::Resolve {
+                Key::Interface => ResolutionMethod::Ask(BlockingOp::Resolve {
                     host: host.to_owned(),
                 }),
-                Key::Endpoint | Key::Control => self.way_to(host),
+                Key::Endpoint | Key::Control => self.resolution_method(host),
             };
             return match way {
-                Way::Known(ip) => {
+                ResolutionMethod::Known(ip) => {
                     let mut step = step;
                     step.found(ip);
-                    self.next_name(asked, step.purpose, step.names, step.resolved)
+                    self.next_name(request, step.purpose, step.names, step.resolved)
                 }
-                Way::Ask(blocking_op) => {
-                    Ok(Progress::Waits(Step::Resolve(Box::new(step)), blocking_op))
-                }
-                Way::Nowhere(why) => self.on_unresolved(asked, step, why),
+                ResolutionMethod::Ask(blocking_op) => Ok(Progress::Waits(
+                    CommandStep::Resolve(Box::new(step)),
+                    blocking_op,
+                )),
+                ResolutionMethod::Unresolvable(why) => self.on_unresolved(request, step, why),
             };
         }
-        self.choose_interface(asked, purpose, names, resolved)
+        self.choose_interface(request, purpose, names, resolved)
     }
 
     pub(super) fn on_channel(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         purpose: Purpose,
         channel: UdpChannel,
     ) -> Result<Progress, Refusal> {
         match purpose {
-            Purpose::AddPublication(add) => self.add_network_publication(asked, add, channel),
-            Purpose::AddSubscription(add) => self.add_network_subscription(asked, add, channel),
+            Purpose::AddPublication(add) => self.add_network_publication(request, add, channel),
+            Purpose::AddSubscription(add) => self.add_network_subscription(request, add, channel),
             Purpose::AddSpy(add) => self.add_spy(add, channel),
-            Purpose::AddSpyDestination(add) => self.add_spy_destination(asked, add, channel),
+            Purpose::AddSpyDestination(add) => self.add_spy_destination(request, add, channel),
             Purpose::AddDestination { publication_id } => {
-                self.add_destination(asked, publication_id, &channel, Some(channel.remote_data))
+                self.add_destination(request, publication_id, &channel, Some(channel.remote_data))
             }
             Purpose::AddLostDestination { publication_id } => {
-                self.add_destination(asked, publication_id, &channel, None)
+                self.add_destination(request, publication_id, &channel, None)
             }
             Purpose::RemoveDestination { publication_id } => {
-                self.remove_destination(asked, publication_id, &channel)
+                self.remove_destination(request, publication_id, &channel)
             }
             Purpose::AddReceiveDestination { subscription_id } => {
                 self.open_receive_destination(subscription_id, channel)
             }
             Purpose::RemoveReceiveDestination { subscription_id } => {
-                self.remove_receive_destination(asked, subscription_id, &channel)
+                self.remove_receive_destination(request, subscription_id, &channel)
             }
         }
     }

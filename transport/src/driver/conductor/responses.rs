@@ -15,8 +15,8 @@
 //! behind NAT. Over IPC, the conductor follows the two references itself.
 
 use super::{
-    add_publication::AddPublication, core::Core, reply::Refusal, subscriptions::SubscriptionKind,
-    work::Asked,
+    add_publication::AddPublication, core::ConductorTables, reply::Refusal,
+    subscriptions::SubscriptionKind, work::CommandIds,
 };
 use crate::{
     command::ErrorCode,
@@ -43,7 +43,7 @@ pub(crate) enum Responses {
     Offered(i64),
 }
 
-impl Core {
+impl ConductorTables {
     /// Checks a network publication's `response-correlation-id`. It must refer to an image that
     /// requested responses or, for a request publication, to a subscription.
     pub(super) fn check_correlation(&self, params: &PublicationParams) -> Result<(), Refusal> {
@@ -156,7 +156,7 @@ impl Core {
     /// Rejects an IPC response publication whose session id its subscription would never accept.
     pub(super) fn check_ipc_response(
         &self,
-        asked: Asked,
+        request: CommandIds,
         add: &AddPublication,
         session_id: i32,
     ) -> Result<(), Refusal> {
@@ -175,7 +175,7 @@ impl Core {
             "failed to create response publication (registrationId={}, channel={}), because response subscription \
              (registrationId={}, channel={}) uses `session-id` parameter that does not match `session-id={session_id}` of the \
              response publication",
-            asked.correlation_id, add.channel, subscription.registration_id, subscription.channel
+            request.correlation_id, add.channel, subscription.registration_id, subscription.channel
         );
         Err(Refusal::new(ErrorCode::GenericError, text))
     }

@@ -8,7 +8,7 @@ use taranis_runtime::{
     mem::{Pages, RegionMapper},
 };
 
-use super::{core::Core, reply::Refusal};
+use super::{core::ConductorTables, reply::Refusal};
 use crate::command::ErrorCode;
 
 /// A log buffer that is to be created.
@@ -19,7 +19,7 @@ pub(crate) struct NewLog {
     pub(crate) is_sparse: bool,
 }
 
-impl Core {
+impl ConductorTables {
     /// Returns the blocking operation that creates a log buffer, if there is space for all of it.
     ///
     /// Touching a sparse page on a full file system kills the process, which may be a client. When

@@ -3,7 +3,7 @@
 
 use crate::{frame::limits::FRAME_ALIGNMENT, uri::UntetheredTimeouts};
 
-use super::counters::Allocated;
+use super::counters::AllocatedCounter;
 
 /// The low bits that are zero in every frame-aligned position.
 const FRAME_MASK: i64 = FRAME_ALIGNMENT as i64 - 1;
@@ -19,7 +19,7 @@ pub(crate) struct Subscribers {
 #[derive(Debug)]
 pub(crate) struct Subscriber {
     pub(crate) subscription_id: i64,
-    pub(crate) position: Allocated,
+    pub(crate) position: AllocatedCounter,
     pub(crate) is_tether: bool,
     pub(crate) is_rejoin: bool,
     pub(crate) timeouts: UntetheredTimeouts,
@@ -69,7 +69,7 @@ impl Untethered {
 impl Subscriber {
     pub(crate) fn new(
         subscription_id: i64,
-        position: Allocated,
+        position: AllocatedCounter,
         (is_tether, is_rejoin): (bool, bool),
         timeouts: UntetheredTimeouts,
         now_ns: i64,
@@ -244,8 +244,8 @@ mod tests {
 
     const SECOND: i64 = 1_000_000_000;
 
-    fn subscriber(id: i64, is_tether: bool, is_rejoin: bool) -> (Subscriber, Allocated) {
-        let position = Allocated {
+    fn subscriber(id: i64, is_tether: bool, is_rejoin: bool) -> (Subscriber, AllocatedCounter) {
+        let position = AllocatedCounter {
             id: id as i32,
             word: Region::heap(8).word64(0).unwrap(),
         };

@@ -1,6 +1,6 @@
 //! The conductor's record of subscriptions, and their registration and removal (spec 04 §2.9).
 
-use super::{core::Core, reply::Refusal, responses::Handshake};
+use super::{core::ConductorTables, reply::Refusal, responses::Handshake};
 use crate::{
     command::{ErrorCode, Event},
     driver::{delegates::ReceiveEndpointId, event_log::Code},
@@ -46,7 +46,7 @@ impl Subscription {
     }
 }
 
-impl Core {
+impl ConductorTables {
     /// Registers a subscription, responds to the client, and then links the existing sources.
     pub(super) fn register_subscription(
         &mut self,

@@ -9,7 +9,7 @@ use taranis_runtime::io::{BlockingOp, Outcome, Ticket};
 use super::{
     add_publication::{AddAgain, MapIpc, MapNetwork, OpenSend},
     add_subscription::OpenReceive,
-    core::Core,
+    core::ConductorTables,
     destinations::OpenDestination,
     interfaces::ChooseInterface,
     reply::Refusal,
@@ -19,12 +19,12 @@ use super::{
 
 /// The client id and correlation id of a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct CommandIds {
     pub(crate) client_id: i64,
     pub(crate) correlation_id: i64,
 }
 
-impl Asked {
+impl CommandIds {
     pub(crate) fn ids(self) -> (i64, i64) {
         (self.client_id, self.correlation_id)
     }
@@ -32,7 +32,7 @@ impl Asked {
 
 /// The step at which a waiting command resumes.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum CommandStep {
     Resolve(Box<Resolve>),
     ChooseInterface(Box<ChooseInterface>),
     AddAgain(Box<AddAgain>),
@@ -43,7 +43,7 @@ pub(crate) enum Step {
     OpenDestination(Box<OpenDestination>),
 }
 
-impl Step {
+impl CommandStep {
     /// Returns whether the step waits for a socket to be bound.
     pub(super) fn binds(&self) -> bool {
         matches!(
@@ -67,27 +67,27 @@ pub(crate) enum Progress {
     /// The command is finished, and its response has been sent.
     Done,
     /// The command resumes when the blocking operation completes.
-    Waits(Step, BlockingOp),
+    Waits(CommandStep, BlockingOp),
     /// The command resumes when the log buffer has been mapped.
-    Maps(Step, NewLog),
+    Maps(CommandStep, NewLog),
     /// The command resumes when the pending publication with this id has been created or has
     /// failed.
-    Follows(Step, i64),
+    Follows(CommandStep, i64),
 }
 
 /// A client command in progress.
 #[derive(Debug)]
-pub(crate) struct Work {
-    pub(crate) asked: Asked,
-    pub(crate) step: Step,
-    pub(crate) waiting: Waiting,
+pub(crate) struct PendingCommand {
+    pub(crate) request: CommandIds,
+    pub(crate) step: CommandStep,
+    pub(crate) waiting: WaitReason,
     /// The time at which the command began to wait for this step.
     pub(crate) since_ns: i64,
 }
 
 /// The event that a command in progress waits for.
 #[derive(Debug)]
-pub(crate) enum Waiting {
+pub(crate) enum WaitReason {
     /// Room in the queue of blocking operations, to submit this one.
     Room(BlockingOp),
     /// The completion of a blocking operation.
@@ -96,27 +96,29 @@ pub(crate) enum Waiting {
     Promise(i64),
 }
 
-impl Core {
+impl ConductorTables {
     /// Resumes a command with the result that it was waiting for.
     pub(super) fn advance(
         &mut self,
-        asked: Asked,
-        step: Step,
+        request: CommandIds,
+        step: CommandStep,
         outcome: Outcome,
     ) -> Result<Progress, Refusal> {
-        let ends_promise = matches!(step, Step::MapIpc(_) | Step::MapNetwork(_));
+        let ends_promise = matches!(step, CommandStep::MapIpc(_) | CommandStep::MapNetwork(_));
         let progress = match step {
-            Step::AddAgain(step) => self.add_again(asked, *step),
-            Step::Resolve(step) => self.on_resolved(asked, *step, &outcome),
-            Step::ChooseInterface(step) => self.on_interfaces(asked, *step, &outcome),
-            Step::OpenSend(step) => self.on_send_socket(asked, *step, outcome),
-            Step::MapIpc(step) => self.on_ipc_log(asked, *step, outcome),
-            Step::MapNetwork(step) => self.on_network_log(asked, *step, outcome),
-            Step::OpenReceive(step) => self.on_receive_socket(asked, *step, outcome),
-            Step::OpenDestination(step) => self.on_destination_socket(asked, *step, outcome),
+            CommandStep::AddAgain(step) => self.add_again(request, *step),
+            CommandStep::Resolve(step) => self.on_resolved(request, *step, &outcome),
+            CommandStep::ChooseInterface(step) => self.on_interfaces(request, *step, &outcome),
+            CommandStep::OpenSend(step) => self.on_send_socket(request, *step, outcome),
+            CommandStep::MapIpc(step) => self.on_ipc_log(request, *step, outcome),
+            CommandStep::MapNetwork(step) => self.on_network_log(request, *step, outcome),
+            CommandStep::OpenReceive(step) => self.on_receive_socket(request, *step, outcome),
+            CommandStep::OpenDestination(step) => {
+                self.on_destination_socket(request, *step, outcome)
+            }
         };
         if ends_promise {
-            self.end_promise(asked.correlation_id);
+            self.remove_pending(request.correlation_id);
         }
         progress
     }

@@ -24,7 +24,7 @@ pub(crate) struct Group {
     setup_was_asked: bool,
     /// The limit at the time of the last requested SETUP, which stays in force while the new
     /// receiver joins.
-    held: Option<Held>,
+    held: Option<FrozenLimit>,
     pub(super) events: StreamLog,
 }
 
@@ -32,12 +32,12 @@ pub(crate) struct Group {
 struct Receiver {
     id: i64,
     limit: i64,
-    heard_ns: i64,
+    last_activity_ns: i64,
     is_leaving: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct FrozenLimit {
     limit: i64,
     since_ns: i64,
 }
@@ -88,7 +88,7 @@ impl Group {
         if let Some(receiver) = known {
             receiver.is_leaving = message.is_end_of_stream();
             receiver.limit = claimed;
-            receiver.heard_ns = now_ns;
+            receiver.last_activity_ns = now_ns;
             return self.slowest(now_ns);
         }
         let slowest = self.slowest(now_ns);
@@ -102,7 +102,7 @@ impl Group {
         self.receivers.push(Receiver {
             id: message.receiver_id,
             limit: claimed,
-            heard_ns: now_ns,
+            last_activity_ns: now_ns,
             is_leaving: false,
         });
         self.events
@@ -118,7 +118,8 @@ impl Group {
         let timeout_ns = self.timeout_ns;
         let mut count = self.receivers.len();
         self.receivers.retain(|one| {
-            let stays = !one.is_leaving && one.heard_ns.saturating_add(timeout_ns) >= now_ns;
+            let stays =
+                !one.is_leaving && one.last_activity_ns.saturating_add(timeout_ns) >= now_ns;
             if !stays {
                 count -= 1;
                 let event = || StreamEvent::Receiver { id: one.id, count };
@@ -138,7 +139,7 @@ impl Group {
 
     pub(super) fn on_setup_sent(&mut self, limit: i64, now_ns: i64) {
         if self.setup_was_asked && !self.receivers.is_empty() {
-            self.held = Some(Held {
+            self.held = Some(FrozenLimit {
                 limit,
                 since_ns: now_ns,
             });

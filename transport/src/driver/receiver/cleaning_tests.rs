@@ -43,7 +43,7 @@ fn image_at(end: i64, reliable: bool) -> Fixture {
     let mut image = Fixture::with(reliable);
     for position in (0..end).step_by(1024) {
         image.data(position, &[32; 16]);
-        image.promise(position + 1024);
+        image.window_update(position + 1024);
         image.turn(0);
     }
     image
@@ -93,7 +93,7 @@ fn apply(image: &mut Fixture, event: Event) {
                 });
             }
         }
-        Event::Read => image.promise(image.conductor.complete()),
+        Event::Read => image.window_update(image.conductor.complete()),
     }
 }
 

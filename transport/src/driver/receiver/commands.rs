@@ -10,19 +10,19 @@ use super::{
 };
 use crate::driver::{
     delegates::{
-        Forgotten, FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed,
-        ReceiverSeed, ToReceiver,
+        FromReceiver, ReceiveDestination, ReceiveEndpointId, ReceiveEndpointSeed, ReceiverSeed,
+        SessionStateKind, ToReceiver,
     },
     timestamps::{RUN_BYTES_MAX, ReceiveStamps},
 };
 
 /// The maximum number of conductor commands executed per duty cycle.
-const COMMANDS_PER_TURN: usize = 4;
+const COMMANDS_PER_CYCLE: usize = 4;
 
 impl Receiver {
     pub(super) fn take_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut taken = 0;
-        while taken < COMMANDS_PER_TURN {
+        while taken < COMMANDS_PER_CYCLE {
             let Ok(command) = self.queues.inbox.try_recv() else {
                 break;
             };
@@ -111,10 +111,10 @@ impl Receiver {
             } => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
                     match what {
-                        Forgotten::InitInProgress => {
+                        SessionStateKind::InitInProgress => {
                             endpoint.dispatcher.forget_init(stream_id, session_id)
                         }
-                        Forgotten::CoolDown => {
+                        SessionStateKind::CoolDown => {
                             endpoint.dispatcher.forget_cool_down(stream_id, session_id)
                         }
                     }

@@ -52,7 +52,7 @@ pub(crate) enum Congestion {
 
 /// The inputs to congestion control in one duty cycle.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct CongestionInputs {
     pub(crate) now_ns: i64,
     /// Whether a new gap was detected.
     pub(crate) is_lossy: bool,
@@ -72,7 +72,7 @@ impl Congestion {
     }
 
     /// Adapts the window, and returns whether a status message should be sent immediately.
-    pub(crate) fn adapt(&mut self, seen: Seen) -> bool {
+    pub(crate) fn adapt(&mut self, seen: CongestionInputs) -> bool {
         match self {
             Self::Static { .. } => false,
             Self::Cubic(cubic) => cubic.adapt(seen),
@@ -118,7 +118,7 @@ impl Cubic {
         }
     }
 
-    fn adapt(&mut self, seen: Seen) -> bool {
+    fn adapt(&mut self, seen: CongestionInputs) -> bool {
         if seen.is_lossy {
             self.before_loss = self.datagrams;
             self.back_after = back_after(self.datagrams);
@@ -135,7 +135,7 @@ impl Cubic {
         self.datagrams == 1 && seen.has_moved
     }
 
-    fn grow(&mut self, seen: Seen) {
+    fn grow(&mut self, seen: CongestionInputs) {
         let seconds = (seen.now_ns - self.lost_ns) as f64 / 1e9;
         let cube = (C * (seconds - self.back_after).powi(3)) as i32;
         let mut datagrams = self.before_loss.saturating_add(cube);
@@ -170,8 +170,8 @@ mod tests {
         Congestion::Cubic(Cubic::new(settings, WINDOW, MTU, 0))
     }
 
-    fn calm(now_ns: i64) -> Seen {
-        Seen {
+    fn calm(now_ns: i64) -> CongestionInputs {
+        CongestionInputs {
             now_ns,
             is_lossy: false,
             has_moved: false,
@@ -188,7 +188,7 @@ mod tests {
         assert!(!window.adapt(calm(10 * SECOND)));
         let most = WINDOW / MTU * MTU;
         assert_eq!(window.window(), most);
-        let lossy = Seen {
+        let lossy = CongestionInputs {
             is_lossy: true,
             ..calm(10 * SECOND)
         };
@@ -207,14 +207,14 @@ mod tests {
     fn a_window_is_never_less_than_a_datagram() {
         let mut window = cubic(true);
         for at in 1..40 {
-            let lossy = Seen {
+            let lossy = CongestionInputs {
                 is_lossy: true,
                 ..calm(at)
             };
             assert!(window.adapt(lossy));
         }
         assert_eq!(window.window(), MTU);
-        let moved = Seen {
+        let moved = CongestionInputs {
             has_moved: true,
             ..calm(40)
         };
@@ -229,7 +229,7 @@ mod tests {
         let (mut plain, mut tcp) = (cubic(false), cubic(true));
         for window in [&mut plain, &mut tcp] {
             window.adapt(calm(10 * SECOND));
-            window.adapt(Seen {
+            window.adapt(CongestionInputs {
                 is_lossy: true,
                 ..calm(10 * SECOND)
             });

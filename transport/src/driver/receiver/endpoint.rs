@@ -43,7 +43,7 @@ pub(super) struct Destination {
     /// Whether the explicit control address was given as a hostname.
     pub(super) is_named: bool,
     /// The time at which the last datagram arrived.
-    heard_ns: i64,
+    last_activity_ns: i64,
     /// The time at which this receiver last announced itself to the explicit control address.
     announced_ns: i64,
 }
@@ -79,7 +79,7 @@ impl Endpoint {
         mut destination: Destination,
         now_ns: i64,
     ) {
-        destination.heard_ns = now_ns;
+        destination.last_activity_ns = now_ns;
         self.destinations.list.push(destination);
         let at = self.destinations.list.len() - 1;
         self.announce(net, at, now_ns);
@@ -154,7 +154,7 @@ impl Endpoint {
         };
         let moved = &mut self.destinations.list[at];
         moved.control = Some(ReceiveControl::Explicit(control));
-        moved.heard_ns = now_ns;
+        moved.last_activity_ns = now_ns;
         self.announce(net, at, now_ns);
     }
 
@@ -214,7 +214,7 @@ impl Destination {
             control,
             ttl,
             is_named: false,
-            heard_ns: 0,
+            last_activity_ns: 0,
             announced_ns: 0,
         }
     }
@@ -256,10 +256,10 @@ impl Destinations {
     }
 
     /// Returns the destination that owns `socket`, and records that a datagram has arrived on it.
-    pub(super) fn heard(&mut self, socket: Socket, now_ns: i64) -> Option<&Destination> {
+    pub(super) fn record_activity(&mut self, socket: Socket, now_ns: i64) -> Option<&Destination> {
         let mut all = self.list.iter_mut();
         let destination = all.find(|destination| destination.socket == socket)?;
-        destination.heard_ns = now_ns;
+        destination.last_activity_ns = now_ns;
         Some(destination)
     }
 
@@ -267,7 +267,7 @@ impl Destinations {
     pub(super) fn silent(&self, now_ns: i64) -> impl Iterator<Item = i64> {
         let named = self.list.iter().filter(|one| one.is_named);
         named
-            .filter(move |one| is_silent(one.heard_ns, now_ns))
+            .filter(move |one| is_silent(one.last_activity_ns, now_ns))
             .map(|one| one.registration_id)
     }
 

@@ -65,7 +65,7 @@ struct Connection {
     /// arrives.
     control: Option<SocketAddr>,
     /// The time of the last activity, or [`NEVER`]. Adding the destination counts as activity.
-    heard_ns: i64,
+    last_activity_ns: i64,
     /// The time at which the source last delivered a frame.
     frame_ns: i64,
     end: Option<i64>,
@@ -78,17 +78,17 @@ const ROUND_TRIP_MAX_NS: i64 = 60_000_000_000;
 impl Connection {
     /// Queues a frame for the source. Returns `false` if its address is unknown or the queue is
     /// full.
-    fn send(&self, voice: &mut Voice<'_>, frame: &[u8]) -> bool {
+    fn send(&self, control_sender: &mut ControlSender<'_>, frame: &[u8]) -> bool {
         self.control.is_some_and(|control| {
-            let destinations = voice.destinations;
-            destinations.send(voice.net, self.destination, frame, control)
+            let destinations = control_sender.destinations;
+            destinations.send(control_sender.net, self.destination, frame, control)
         })
     }
 }
 
 /// The result of processing a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Received {
+pub(super) enum ReceiveOutcome {
     Taken,
     /// The datagram was consumed together with any contiguous ones after it, this many bytes in
     /// total.
@@ -98,7 +98,7 @@ pub(super) enum Received {
 }
 
 /// The sockets, ids and counters that an image needs to send control frames.
-pub(super) struct Voice<'a> {
+pub(super) struct ControlSender<'a> {
     pub(super) net: &'a mut NetOut,
     pub(super) destinations: &'a Destinations,
     pub(super) receiver_id: i64,
@@ -113,7 +113,7 @@ impl Image {
         let connection = Connection {
             destination: seed.destination,
             control: Some(seed.control),
-            heard_ns: now_ns,
+            last_activity_ns: now_ns,
             frame_ns: now_ns,
             end: None,
         };
@@ -151,7 +151,7 @@ impl Image {
 
     /// Records activity from a source that has repeated its SETUP.
     pub(super) fn refresh(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
-        self.heard(destination, control, now_ns);
+        self.record_activity(destination, control, now_ns);
     }
 
     /// Adds a connection for a new destination of the endpoint. The stream now ends only after this
@@ -163,7 +163,7 @@ impl Image {
         control: Option<SocketAddr>,
         now_ns: i64,
     ) {
-        self.connection(destination, control).heard_ns = now_ns;
+        self.connection(destination, control).last_activity_ns = now_ns;
     }
 
     /// Changes the control address of a destination's connection.
@@ -210,17 +210,17 @@ impl Image {
         (destination, control): (i64, SocketAddr),
         system: &ReceiverSystem,
         now_ns: i64,
-    ) -> Received {
+    ) -> ReceiveOutcome {
         let shape = *self.inserter.shape();
         let header = datagram.header();
         if header.term_id.wrapping_sub(shape.initial_term_id()) < 0 || self.rejected.is_some() {
-            return Received::Taken;
+            return ReceiveOutcome::Taken;
         }
         let Ok(walked) = datagram.walk(shape.term_length()) else {
-            return Received::Invalid;
+            return ReceiveOutcome::Invalid;
         };
         let Some(position) = shape.checked_position(header.term_id, walked.term_offset) else {
-            return Received::Invalid;
+            return ReceiveOutcome::Invalid;
         };
         let proposed = position + i64::from(walked.length);
         if proposed > self.over_run_position {
@@ -230,10 +230,10 @@ impl Image {
         } else if position < self.last_sm_position {
             system.under_runs.increment();
             if proposed >= self.last_sm_position - i64::from(self.settings.max_window) {
-                self.heard(destination, control, now_ns);
+                self.record_activity(destination, control, now_ns);
             }
         } else {
-            self.heard(destination, control, now_ns);
+            self.record_activity(destination, control, now_ns);
             self.state.set_last_packet_ns(now_ns);
             let whole = if self.inserter.is_untouched(position) {
                 let room = self.over_run_position - position;
@@ -243,7 +243,7 @@ impl Image {
                 // polling the bytes that it covers, so none of it is copied.
                 self.inserter.reach(proposed);
                 self.raise_high_water_mark();
-                return Received::Joined(walked.copied);
+                return ReceiveOutcome::Joined(walked.copied);
             } else {
                 // Data that arrived earlier must not be overwritten, so insert one datagram at a
                 // time.
@@ -256,9 +256,9 @@ impl Image {
             if inserted == Inserted::Copied {
                 self.is_there(position, end);
             }
-            return Received::Joined(whole.copied);
+            return ReceiveOutcome::Joined(whole.copied);
         }
-        Received::Taken
+        ReceiveOutcome::Taken
     }
 
     /// Raises the high-water mark to the inserter's frontier. Nothing else may move the mark,
@@ -311,7 +311,7 @@ impl Image {
         );
         let is_revoked = datagram.stream_state() == Some(StreamState::Revoked);
         let was_ended = self.is_end_of_stream;
-        let connection = self.heard(destination, control, now_ns);
+        let connection = self.record_activity(destination, control, now_ns);
         if is_end && !was_ended {
             connection.end = Some(position);
             self.check_end(is_revoked, system);
@@ -340,44 +340,55 @@ impl Image {
 
     /// Runs the image's duty cycle. It sends any due status message or error, and NAKs or fills a
     /// reported gap (03 §4.7, §4.8).
-    pub(super) fn turn(&mut self, voice: &mut Voice<'_>, now_ns: i64) -> usize {
-        if self.is_silent || !self.has_room(voice) {
+    pub(super) fn turn(&mut self, control_sender: &mut ControlSender<'_>, now_ns: i64) -> usize {
+        if self.is_silent || !self.has_room(control_sender) {
             return 0;
         }
         let is_due = now_ns > self.sm_due_ns;
         if let Some(reason) = &self.rejected {
             if is_due {
                 let reason = reason.clone();
-                self.send_errors(voice, &reason);
+                self.send_errors(control_sender, &reason);
                 self.sm_due_ns = now_ns + self.settings.status_message_timeout_ns;
             }
             return usize::from(is_due);
         }
-        let promise = match self.state.take_promise() {
-            Some(promise) => Some(promise),
-            None if is_due => self.state.promise(),
+        let window_update = match self.state.take_window_update() {
+            Some(window_update) => Some(window_update),
+            None if is_due => self.state.window_update(),
             None => None,
         };
-        self.measure(voice, now_ns);
+        self.measure(control_sender, now_ns);
         let mut work = 0;
-        if let Some(promise) = promise {
-            self.send_status(voice, promise.position, promise.window, now_ns);
+        if let Some(window_update) = window_update {
+            self.send_status(
+                control_sender,
+                window_update.position,
+                window_update.window,
+                now_ns,
+            );
             work += 1;
         }
-        if self.has_room(voice)
+        if self.has_room(control_sender)
             && let Some(gap) = self.state.take_gap()
         {
-            self.on_gap(gap, voice, now_ns);
+            self.on_gap(gap, control_sender, now_ns);
             work += 1;
         }
-        work + self.send_response_setup(voice, now_ns)
+        work + self.send_response_setup(control_sender, now_ns)
     }
 
     /// Sends RSP_SETUP if it is due. It has its own timer, because the status message timeout never
     /// expires on a busy stream.
-    fn send_response_setup(&mut self, voice: &mut Voice<'_>, now_ns: i64) -> usize {
+    fn send_response_setup(
+        &mut self,
+        control_sender: &mut ControlSender<'_>,
+        now_ns: i64,
+    ) -> usize {
         let response_session_id = match self.response_setup {
-            Some((session_id, due_ns)) if now_ns >= due_ns && self.has_room(voice) => session_id,
+            Some((session_id, due_ns)) if now_ns >= due_ns && self.has_room(control_sender) => {
+                session_id
+            }
             Some(_) | None => return 0,
         };
         let due_ns = now_ns + self.settings.status_message_timeout_ns;
@@ -389,13 +400,13 @@ impl Image {
         };
         let mut frame = [0; ResponseSetup::LENGTH];
         if setup.encode(&mut frame).is_ok() {
-            self.answer(voice, &frame, now_ns);
+            self.answer(control_sender, &frame, now_ns);
         }
         1
     }
 
     /// Sends a round-trip measurement (RTTM) to all sources, if measuring is enabled and due.
-    fn measure(&mut self, voice: &mut Voice<'_>, now_ns: i64) {
+    fn measure(&mut self, control_sender: &mut ControlSender<'_>, now_ns: i64) {
         let every_ns = self.settings.measures_every_ns;
         if every_ns.is_none_or(|every_ns| now_ns <= self.measured_ns + every_ns) {
             return;
@@ -407,11 +418,11 @@ impl Image {
             stream_id: self.stream_id,
             echo_timestamp_ns: now_ns,
             reception_delta_ns: 0,
-            receiver_id: voice.receiver_id,
+            receiver_id: control_sender.receiver_id,
         };
         let mut frame = [0; Rttm::LENGTH];
         if question.encode(&mut frame).is_ok() {
-            self.answer(voice, &frame, now_ns);
+            self.answer(control_sender, &frame, now_ns);
         }
     }
 
@@ -429,15 +440,21 @@ impl Image {
 
     /// Returns whether the send queue has room for one frame per source. If not, the frames are
     /// deferred to the next duty cycle rather than dropped.
-    fn has_room(&self, voice: &Voice<'_>) -> bool {
-        voice.net.remaining() >= self.connections.len()
+    fn has_room(&self, control_sender: &ControlSender<'_>) -> bool {
+        control_sender.net.remaining() >= self.connections.len()
     }
 
-    fn send_status(&mut self, voice: &mut Voice<'_>, position: i64, window: i32, now_ns: i64) {
+    fn send_status(
+        &mut self,
+        control_sender: &mut ControlSender<'_>,
+        position: i64,
+        window: i32,
+        now_ns: i64,
+    ) {
         let shape = *self.inserter.shape();
         let place = shape.place(position);
         let message = StatusMessage {
-            flags: if self.state.says_end() {
+            flags: if self.state.signals_eos() {
                 StatusMessage::FLAG_EOS
             } else {
                 0
@@ -447,13 +464,15 @@ impl Image {
             consumption_term_id: shape.term_id(place.term_count),
             consumption_term_offset: place.offset,
             receiver_window: window,
-            receiver_id: voice.receiver_id,
-            group_tag: voice.group_tag.map_or(GroupTag::Absent, GroupTag::Present),
+            receiver_id: control_sender.receiver_id,
+            group_tag: control_sender
+                .group_tag
+                .map_or(GroupTag::Absent, GroupTag::Present),
         };
         let mut frame = [0; StatusMessage::LENGTH_WITH_GROUP_TAG];
         if let Ok(length) = message.encode(&mut frame) {
-            let sent = self.answer(voice, &frame[..length], now_ns);
-            voice.system.status_messages_sent.add(sent);
+            let sent = self.answer(control_sender, &frame[..length], now_ns);
+            control_sender.system.status_messages_sent.add(sent);
         }
         self.last_sm_position = self.last_sm_position.max(position);
         self.over_run_position = self.last_sm_position + i64::from(shape.term_length() / 2);
@@ -461,7 +480,7 @@ impl Image {
         self.show_transports(now_ns);
     }
 
-    fn on_gap(&mut self, gap: Gap, voice: &mut Voice<'_>, now_ns: i64) {
+    fn on_gap(&mut self, gap: Gap, control_sender: &mut ControlSender<'_>, now_ns: i64) {
         if !self.settings.reliable {
             let gap = crate::log::Gap {
                 term_id: gap.term_id,
@@ -469,7 +488,7 @@ impl Image {
                 length: gap.length,
             };
             if self.inserter.fill_gap(gap) {
-                voice.system.loss_gap_fills.increment();
+                control_sender.system.loss_gap_fills.increment();
                 let shape = self.inserter.shape();
                 let begin = shape.position(gap.term_id, gap.term_offset);
                 self.is_there(begin, begin + i64::from(gap.length));
@@ -485,18 +504,18 @@ impl Image {
         };
         let mut frame = [0; Nak::LENGTH];
         if nak.encode(&mut frame).is_ok() {
-            let sent = self.answer(voice, &frame, now_ns);
-            voice.system.naks_sent.add(sent);
+            let sent = self.answer(control_sender, &frame, now_ns);
+            control_sender.system.naks_sent.add(sent);
             self.naks_sent.add_release(sent);
         }
     }
 
-    fn send_errors(&self, voice: &mut Voice<'_>, reason: &[u8]) {
+    fn send_errors(&self, control_sender: &mut ControlSender<'_>, reason: &[u8]) {
         let error = ErrorFrame {
             session_id: self.session_id,
             stream_id: self.stream_id,
-            receiver_id: voice.receiver_id,
-            group_tag: voice.group_tag,
+            receiver_id: control_sender.receiver_id,
+            group_tag: control_sender.group_tag,
             error_code: IMAGE_REJECTED,
             text: reason,
         };
@@ -505,33 +524,38 @@ impl Image {
             return;
         };
         for connection in &self.connections {
-            if connection.send(voice, &frame[..length]) {
-                voice.system.errors_sent.increment();
+            if connection.send(control_sender, &frame[..length]) {
+                control_sender.system.errors_sent.increment();
             }
         }
     }
 
     /// Sends a frame to every live source, and returns the number of sends.
-    fn answer(&self, voice: &mut Voice<'_>, frame: &[u8], now_ns: i64) -> i64 {
+    fn answer(&self, control_sender: &mut ControlSender<'_>, frame: &[u8], now_ns: i64) -> i64 {
         let live = self.connections.iter().filter(|one| {
-            let is_heard = now_ns < one.heard_ns.saturating_add(DESTINATION_TIMEOUT_NS);
+            let is_heard = now_ns < one.last_activity_ns.saturating_add(DESTINATION_TIMEOUT_NS);
             is_heard && one.control.is_some()
         });
         let mut sent = 0;
         for connection in live {
-            if connection.send(voice, frame) {
+            if connection.send(control_sender, frame) {
                 sent += 1;
             } else {
-                voice.system.short_sends.increment();
+                control_sender.system.short_sends.increment();
             }
         }
         sent
     }
 
     /// Records that a frame has arrived on `destination`, and returns its connection.
-    fn heard(&mut self, destination: i64, control: SocketAddr, now_ns: i64) -> &mut Connection {
+    fn record_activity(
+        &mut self,
+        destination: i64,
+        control: SocketAddr,
+        now_ns: i64,
+    ) -> &mut Connection {
         let connection = self.connection(destination, Some(control));
-        connection.heard_ns = now_ns;
+        connection.last_activity_ns = now_ns;
         connection.frame_ns = now_ns;
         connection
     }
@@ -547,7 +571,7 @@ impl Image {
             self.connections.push(Connection {
                 destination,
                 control: None,
-                heard_ns: NEVER,
+                last_activity_ns: NEVER,
                 frame_ns: NEVER,
                 end: None,
             });

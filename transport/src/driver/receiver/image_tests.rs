@@ -10,12 +10,12 @@ use taranis_runtime::{
 
 use super::{
     endpoint::{Destination, Endpoint},
-    image::{Image, Received, Voice},
+    image::{ControlSender, Image, ReceiveOutcome},
 };
 use crate::{
     driver::{
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
-        image_state::{ConductorImageState, Gap, Promise, image_state},
+        image_state::{ConductorImageState, Gap, WindowUpdate, image_state},
         network_counters::ReceiverSystem,
     },
     frame::{
@@ -37,7 +37,7 @@ pub(super) const FIRST: i64 = 1;
 const SECOND: i64 = 2;
 
 pub(super) struct Fixture {
-    desk: HeldNet,
+    held_io: HeldNet,
     endpoint: Endpoint,
     image: Image,
     pub(super) conductor: ConductorImageState,
@@ -99,15 +99,15 @@ impl Fixture {
         let buffer = LogBuffer::create(log.clone(), constants, 0).unwrap();
         let words = Region::heap(16);
         let (conductor, seed) = seed(log.clone(), &words, reliable);
-        let mut desk = HeldNet::new();
+        let mut held_io = HeldNet::new();
         let mut endpoint = Endpoint::new(ReceiveEndpointId(1), 99, None);
         for destination in [FIRST, SECOND] {
-            let destination = Destination::new(destination, desk.socket(), None, 0);
-            endpoint.add_destination(&mut desk.net, destination, 0);
+            let destination = Destination::new(destination, held_io.socket(), None, 0);
+            endpoint.add_destination(&mut held_io.net, destination, 0);
         }
         Self {
-            socket: desk.socket(),
-            desk,
+            socket: held_io.socket(),
+            held_io,
             endpoint,
             image: Image::new(seed, 0).unwrap(),
             conductor,
@@ -120,29 +120,30 @@ impl Fixture {
     }
 
     /// Returns an image that has advertised its first window.
-    pub(super) fn promised() -> Self {
+    pub(super) fn advertised() -> Self {
         let mut fixture = Self::new();
-        fixture.promise(0);
+        fixture.window_update(0);
         fixture.turn(0);
         fixture
     }
 
-    pub(super) fn promise(&mut self, position: i64) {
+    pub(super) fn window_update(&mut self, position: i64) {
         let window = WINDOW;
-        self.conductor.promise(Promise { position, window });
+        self.conductor
+            .window_update(WindowUpdate { position, window });
     }
 
     /// Runs one duty cycle, and returns the frames sent with their addresses.
     pub(super) fn turn(&mut self, now_ns: i64) -> Vec<(Vec<u8>, SocketAddr)> {
-        let mut voice = Voice {
-            net: &mut self.desk.net,
+        let mut control_sender = ControlSender {
+            net: &mut self.held_io.net,
             destinations: &self.endpoint.destinations,
             receiver_id: self.endpoint.receiver_id,
             group_tag: None,
             system: &self.system,
         };
-        self.image.turn(&mut voice, now_ns);
-        let sends = self.desk.take_sends();
+        self.image.turn(&mut control_sender, now_ns);
+        let sends = self.held_io.take_sends();
         sends
             .into_iter()
             .map(|send| (send.bytes, send.to.unwrap()))
@@ -151,15 +152,20 @@ impl Fixture {
 
     /// Fills the send queue until only `frames` slots remain.
     fn leave_room(&mut self, frames: usize) {
-        let socket = self.desk.socket();
-        let net = &mut self.desk.net;
+        let socket = self.held_io.socket();
+        let net = &mut self.held_io.net;
         while net.remaining() > frames {
             net.send_copy(socket, &[0], Some(source(FIRST))).unwrap();
         }
     }
 
     /// Delivers one datagram to the image.
-    pub(super) fn receive(&mut self, bytes: &[u8], destination: i64, now_ns: i64) -> Received {
+    pub(super) fn receive(
+        &mut self,
+        bytes: &[u8],
+        destination: i64,
+        now_ns: i64,
+    ) -> ReceiveOutcome {
         let datagram = DataDatagram::decode(bytes).unwrap();
         let run = Run {
             socket: self.socket(),
@@ -170,7 +176,7 @@ impl Fixture {
         let source = (destination, source(destination));
         let system = &self.system;
         match self.image.receive(&datagram, &run, source, system, now_ns) {
-            Received::Joined(taken) if taken == bytes.len() => Received::Taken,
+            ReceiveOutcome::Joined(taken) if taken == bytes.len() => ReceiveOutcome::Taken,
             received => received,
         }
     }
@@ -181,9 +187,9 @@ impl Fixture {
         let source = (FIRST, run.from);
         let system = &self.system;
         match self.image.receive(first, run, source, system, 0) {
-            Received::Joined(taken) => return taken,
-            Received::Taken => {}
-            Received::Invalid => {
+            ReceiveOutcome::Joined(taken) => return taken,
+            ReceiveOutcome::Taken => {}
+            ReceiveOutcome::Invalid => {
                 system.invalid_packets.increment();
             }
         }
@@ -217,7 +223,7 @@ impl Fixture {
         bytes
     }
 
-    pub(super) fn data(&mut self, position: i64, lengths: &[usize]) -> Received {
+    pub(super) fn data(&mut self, position: i64, lengths: &[usize]) -> ReceiveOutcome {
         self.receive(&datagram(position, lengths), FIRST, 0)
     }
 
@@ -231,7 +237,7 @@ impl Fixture {
             state,
         };
         heartbeat.encode(&mut bytes).unwrap();
-        assert_eq!(self.receive(&bytes, destination, 0), Received::Taken);
+        assert_eq!(self.receive(&bytes, destination, 0), ReceiveOutcome::Taken);
     }
 
     pub(super) fn highest(&self) -> i64 {
@@ -264,8 +270,10 @@ pub(super) fn datagram(position: i64, lengths: &[usize]) -> Vec<u8> {
     bytes
 }
 
-fn status_messages(said: &[(Vec<u8>, SocketAddr)]) -> Vec<(i32, i32, bool)> {
-    let frames = said.iter().map(|(bytes, _)| Frame::decode(bytes).unwrap());
+fn status_messages(sent_frames: &[(Vec<u8>, SocketAddr)]) -> Vec<(i32, i32, bool)> {
+    let frames = sent_frames
+        .iter()
+        .map(|(bytes, _)| Frame::decode(bytes).unwrap());
     frames
         .filter_map(|frame| match frame {
             Frame::StatusMessage(one) => Some((
@@ -284,23 +292,23 @@ fn status_messages(said: &[(Vec<u8>, SocketAddr)]) -> Vec<(i32, i32, bool)> {
 fn a_promise_is_told_at_once_and_repeated_after_the_timeout() {
     let mut fixture = Fixture::new();
     assert!(fixture.turn(0).is_empty(), "nothing is promised yet");
-    fixture.promise(0);
-    let said = fixture.turn(0);
-    assert_eq!(status_messages(&said), [(0, WINDOW, false)]);
-    assert_eq!(said[0].1, source(FIRST));
+    fixture.window_update(0);
+    let sent_frames = fixture.turn(0);
+    assert_eq!(status_messages(&sent_frames), [(0, WINDOW, false)]);
+    assert_eq!(sent_frames[0].1, source(FIRST));
     assert!(fixture.turn(SM_TIMEOUT).is_empty());
     assert_eq!(status_messages(&fixture.turn(SM_TIMEOUT + 1)).len(), 1);
-    fixture.promise(8_192);
-    fixture.conductor.say_end();
-    let said = fixture.turn(SM_TIMEOUT + 2);
-    assert_eq!(status_messages(&said), [(8_192, WINDOW, true)]);
+    fixture.window_update(8_192);
+    fixture.conductor.signal_eos();
+    let sent_frames = fixture.turn(SM_TIMEOUT + 2);
+    assert_eq!(status_messages(&sent_frames), [(8_192, WINDOW, true)]);
     assert_eq!(fixture.system.status_messages_sent.get(), 3);
 }
 
 /// Over-runs and under-runs are counted, and do not move the high-water mark (03 §4.6).
 #[test]
 fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let half = i64::from(TERM / 2);
     fixture.data(half - 64, &[32]);
     assert_eq!(
@@ -313,7 +321,7 @@ fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
         (fixture.highest(), fixture.system.over_runs.get()),
         (half, 2)
     );
-    fixture.promise(4_096);
+    fixture.window_update(4_096);
     fixture.turn(0);
     fixture.data(4_064, &[0]);
     assert_eq!(fixture.system.under_runs.get(), 1);
@@ -325,44 +333,47 @@ fn packets_beyond_what_was_promised_or_before_it_are_counted_and_dropped() {
 /// The whole datagram is validated, and no part of an invalid one is used (03 §1.11.2, rule 2).
 #[test]
 fn a_datagram_with_a_bad_second_frame_is_dropped_whole() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let mut bytes = datagram(0, &[100, 100]);
     bytes[160..164].copy_from_slice(&16_i32.to_le_bytes());
-    assert_eq!(fixture.receive(&bytes, FIRST, 0), Received::Invalid);
+    assert_eq!(fixture.receive(&bytes, FIRST, 0), ReceiveOutcome::Invalid);
     let mut bytes = datagram(0, &[100, 100]);
     bytes[168..172].copy_from_slice(&0_i32.to_le_bytes());
-    assert_eq!(fixture.receive(&bytes, FIRST, 0), Received::Invalid);
+    assert_eq!(fixture.receive(&bytes, FIRST, 0), ReceiveOutcome::Invalid);
     let bytes = &datagram(0, &[100, 100])[..288];
-    assert_eq!(fixture.receive(bytes, FIRST, 0), Received::Invalid);
+    assert_eq!(fixture.receive(bytes, FIRST, 0), ReceiveOutcome::Invalid);
     let past_the_end = datagram(i64::from(TERM) - 32, &[32]);
-    assert_eq!(fixture.receive(&past_the_end, FIRST, 0), Received::Invalid);
+    assert_eq!(
+        fixture.receive(&past_the_end, FIRST, 0),
+        ReceiveOutcome::Invalid
+    );
     assert_eq!((fixture.highest(), fixture.rebuilt()), (0, 0));
-    assert_eq!(fixture.data(0, &[100, 100]), Received::Taken);
+    assert_eq!(fixture.data(0, &[100, 100]), ReceiveOutcome::Taken);
     assert_eq!((fixture.highest(), fixture.rebuilt()), (320, 320));
 }
 
 #[test]
 fn a_frame_of_a_term_before_the_first_is_dropped_without_a_word() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let mut bytes = datagram(0, &[32]);
     bytes[20..24].copy_from_slice(&(INITIAL_TERM - 1).to_le_bytes());
-    assert_eq!(fixture.receive(&bytes, FIRST, 0), Received::Taken);
+    assert_eq!(fixture.receive(&bytes, FIRST, 0), ReceiveOutcome::Taken);
     assert_eq!(fixture.highest(), 0);
 }
 
 #[test]
 fn padding_counts_whole_though_it_travels_as_its_header() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let mut bytes = datagram(0, &[0]);
     bytes[..4].copy_from_slice(&4_096_i32.to_le_bytes());
     bytes[6] = 0;
-    assert_eq!(fixture.receive(&bytes, FIRST, 0), Received::Taken);
+    assert_eq!(fixture.receive(&bytes, FIRST, 0), ReceiveOutcome::Taken);
     assert_eq!((fixture.highest(), fixture.rebuilt()), (4_096, 4_096));
 }
 
 #[test]
 fn a_heartbeat_shows_what_is_missing() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.data(0, &[32]);
     fixture.heartbeat(1_024, StreamState::Open, FIRST);
     assert_eq!((fixture.highest(), fixture.rebuilt()), (1_024, 64));
@@ -374,7 +385,7 @@ fn a_heartbeat_shows_what_is_missing() {
 /// at the furthest of their positions (03 §4.6.4, §4.12).
 #[test]
 fn the_stream_ends_when_every_source_says_so() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.image.add_destination(SECOND, None, 0);
     fixture.heartbeat(64, StreamState::Ended, FIRST);
     assert!(!fixture.conductor.is_end_of_stream());
@@ -387,7 +398,7 @@ fn the_stream_ends_when_every_source_says_so() {
 
 #[test]
 fn a_source_that_went_is_not_waited_for() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.image.add_destination(SECOND, None, 0);
     fixture.heartbeat(64, StreamState::Ended, FIRST);
     fixture.image.remove_destination(SECOND, 0);
@@ -397,7 +408,7 @@ fn a_source_that_went_is_not_waited_for() {
 
 #[test]
 fn a_revoked_publication_ends_its_image_and_is_counted_once() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.heartbeat(64, StreamState::Revoked, FIRST);
     fixture.heartbeat(64, StreamState::Revoked, FIRST);
     assert!(fixture.status.is_publication_revoked());
@@ -408,21 +419,25 @@ fn a_revoked_publication_ends_its_image_and_is_counted_once() {
 /// is still unknown (03 §4.5).
 #[test]
 fn only_live_sources_are_answered() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.image.add_destination(SECOND, None, 0);
-    let to =
-        |said: Vec<(Vec<u8>, SocketAddr)>| said.into_iter().map(|(_, to)| to).collect::<Vec<_>>();
-    fixture.promise(64);
+    let to = |sent_frames: Vec<(Vec<u8>, SocketAddr)>| {
+        sent_frames
+            .into_iter()
+            .map(|(_, to)| to)
+            .collect::<Vec<_>>()
+    };
+    fixture.window_update(64);
     assert_eq!(to(fixture.turn(MS)), [source(FIRST)]);
     let bytes = datagram(64, &[32]);
     fixture.receive(&bytes, SECOND, 4_999 * MS);
-    fixture.promise(128);
+    fixture.window_update(128);
     assert_eq!(
         to(fixture.turn(4_999 * MS)),
         [source(FIRST), source(SECOND)]
     );
     assert_eq!(fixture.status.active_transport_count(), 2);
-    fixture.promise(192);
+    fixture.window_update(192);
     assert_eq!(to(fixture.turn(5_000 * MS)), [source(SECOND)]);
 }
 
@@ -430,15 +445,15 @@ fn only_live_sources_are_answered() {
 /// been silent for the timeout (03 §4.5).
 #[test]
 fn an_added_source_is_told_where_the_stream_stands() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let control = Some(source(SECOND));
     fixture.image.add_destination(SECOND, control, MS);
-    fixture.promise(64);
+    fixture.window_update(64);
     assert_eq!(fixture.turn(MS).len(), 2);
     assert_eq!(fixture.status.active_transport_count(), 1);
     let bytes = datagram(64, &[32]);
     fixture.receive(&bytes, FIRST, 5_001 * MS);
-    fixture.promise(128);
+    fixture.window_update(128);
     assert_eq!(fixture.turn(5_001 * MS).len(), 1);
     assert_eq!(fixture.system.short_sends.get(), 0);
 }
@@ -446,23 +461,23 @@ fn an_added_source_is_told_where_the_stream_stands() {
 /// A SETUP keeps its source alive and counts it as an active transport (03 §4.5).
 #[test]
 fn a_setup_keeps_a_source_alive() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.image.refresh(SECOND, source(SECOND), MS);
-    fixture.promise(64);
+    fixture.window_update(64);
     assert_eq!(fixture.turn(MS).len(), 2);
     assert_eq!(fixture.status.active_transport_count(), 2);
 }
 
 #[test]
 fn a_gap_is_asked_for_once() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let gap = Gap {
         term_id: INITIAL_TERM,
         term_offset: 64,
         length: 128,
     };
     fixture.conductor.report_gap(gap);
-    let said = fixture.turn(MS);
+    let sent_frames = fixture.turn(MS);
     let nak = Nak {
         session_id: 5,
         stream_id: 6,
@@ -470,7 +485,7 @@ fn a_gap_is_asked_for_once() {
         term_offset: 64,
         length: 128,
     };
-    assert_eq!(Frame::decode(&said[0].0), Ok(Frame::Nak(nak)));
+    assert_eq!(Frame::decode(&sent_frames[0].0), Ok(Frame::Nak(nak)));
     assert!(fixture.turn(MS).is_empty());
     assert_eq!(fixture.system.naks_sent.get(), 1);
 }
@@ -480,7 +495,7 @@ fn a_gap_is_asked_for_once() {
 #[test]
 fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
     let mut fixture = Fixture::with(false);
-    fixture.promise(0);
+    fixture.window_update(0);
     fixture.turn(0);
     fixture.data(0, &[32]);
     fixture.data(192, &[32]);
@@ -508,17 +523,17 @@ fn an_unreliable_image_fills_gaps_and_asks_for_nothing() {
 /// timeout (03 §4.10).
 #[test]
 fn a_rejected_image_says_why_and_takes_nothing() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     // Use the longest possible reason, which need not be UTF-8.
     let reason = [0xE9; MAX_ERROR_TEXT_LENGTH];
     fixture.image.reject(reason.into(), MS);
-    assert_eq!(fixture.data(0, &[32]), Received::Taken);
+    assert_eq!(fixture.data(0, &[32]), ReceiveOutcome::Taken);
     assert_eq!(fixture.highest(), 0);
-    fixture.promise(64);
-    let said = fixture.turn(MS);
-    assert_eq!(said.len(), 1);
-    let Ok(Frame::Error(error)) = Frame::decode(&said[0].0) else {
-        panic!("{said:?}");
+    fixture.window_update(64);
+    let sent_frames = fixture.turn(MS);
+    assert_eq!(sent_frames.len(), 1);
+    let Ok(Frame::Error(error)) = Frame::decode(&sent_frames[0].0) else {
+        panic!("{sent_frames:?}");
     };
     assert_eq!((error.error_code, error.text), (13, &reason[..]));
     assert!(error.group_tag.is_none());
@@ -530,9 +545,9 @@ fn a_rejected_image_says_why_and_takes_nothing() {
 /// If a session has two images, only the newer one sends frames (03 §4.4.7).
 #[test]
 fn an_image_that_was_replaced_is_silent() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.image.silence();
-    fixture.promise(64);
+    fixture.window_update(64);
     assert!(fixture.turn(10 * SM_TIMEOUT).is_empty());
 }
 
@@ -540,28 +555,28 @@ fn an_image_that_was_replaced_is_silent() {
 /// sources, there is never room for two frames per source.
 #[test]
 fn a_promise_and_a_gap_that_find_no_room_are_kept() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.leave_room(0);
-    fixture.promise(64);
+    fixture.window_update(64);
     fixture.conductor.report_gap(Gap {
         term_id: INITIAL_TERM,
         term_offset: 64,
         length: 32,
     });
-    let mut said = Vec::new();
+    let mut sent_frames = Vec::new();
     for room in [0, 1, 1] {
         fixture.leave_room(room);
         fixture.turn(MS);
         let system = &fixture.system;
-        said.push((system.status_messages_sent.get(), system.naks_sent.get()));
+        sent_frames.push((system.status_messages_sent.get(), system.naks_sent.get()));
     }
-    assert_eq!(said, [(1, 0), (2, 0), (2, 1)]);
+    assert_eq!(sent_frames, [(1, 0), (2, 0), (2, 1)]);
     assert_eq!(fixture.system.short_sends.get(), 0);
 }
 
 #[test]
 fn a_scribbled_high_water_mark_is_put_right() {
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     fixture.high_water_mark.store_release(i64::MAX);
     fixture.data(0, &[32]);
     assert_eq!(fixture.highest(), 64);

@@ -128,7 +128,7 @@ proptest! {
         promises in prop::collection::vec(0_i64..1_000, 0..4),
     ) {
         let wire = wire(&plan);
-        let (mut together, mut alone) = (Fixture::promised(), Fixture::promised());
+        let (mut together, mut alone) = (Fixture::advertised(), Fixture::advertised());
         for (bytes, segment) in joined(&wire) {
             together.take(&bytes, segment);
             for datagram in bytes.chunks(segment) {
@@ -137,9 +137,9 @@ proptest! {
             prop_assert_eq!(together.seen(), alone.seen());
         }
         // Advance the window, and deliver all datagrams again.
-        for promise in promises {
+        for window_update in promises {
             for fixture in [&mut together, &mut alone] {
-                fixture.promise(promise * 32);
+                fixture.window_update(window_update * 32);
                 fixture.turn(0);
             }
             for (bytes, segment) in joined(&wire) {
@@ -167,7 +167,7 @@ fn a_whole_run_of_a_stream_is_one_piece() {
             count: 1,
         },
     ];
-    let mut fixture = Fixture::promised();
+    let mut fixture = Fixture::advertised();
     let runs = joined(&wire(&plan));
     assert_eq!(runs.len(), 1);
     assert_eq!(fixture.take(&runs[0].0, runs[0].1), 1);

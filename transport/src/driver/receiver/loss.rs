@@ -31,12 +31,12 @@ pub(crate) enum NakDelay {
 #[derive(Debug)]
 pub(crate) struct LossDetector {
     delay: NakDelay,
-    active: Option<Active>,
+    active: Option<ActiveGap>,
     is_new: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Active {
+struct ActiveGap {
     gap: Gap,
     since_ns: i64,
     due_ns: i64,
@@ -77,7 +77,7 @@ impl LossDetector {
         self.is_new = known.is_none();
         let active = match known {
             Some(active) => active,
-            None => Active {
+            None => ActiveGap {
                 gap,
                 since_ns: now_ns,
                 due_ns: now_ns + self.delay.first_ns(rng),
@@ -90,7 +90,7 @@ impl LossDetector {
         } else {
             active.due_ns
         };
-        self.active = Some(Active { due_ns, ..active });
+        self.active = Some(ActiveGap { due_ns, ..active });
         is_due.then_some(gap)
     }
 

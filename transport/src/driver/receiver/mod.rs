@@ -12,7 +12,7 @@
 //! [`loss`] and [`rebuild`] run on the conductor, but are kept here because they work on the same
 //! image. In each duty cycle the conductor scans the image (`rebuild.scan`), passes any gap to the
 //! loss detector (`loss.on_scan`), and computes the position and window to advertise to the sender
-//! (`rebuild.promise`).
+//! (`rebuild.window_update`).
 
 #[cfg(test)]
 mod cleaning_tests;
@@ -41,13 +41,13 @@ use taranis_runtime::{
 use self::{
     dispatcher::{OnData, OnSetup},
     endpoint::Endpoint,
-    image::{Image, Received, Voice},
+    image::{ControlSender, Image, ReceiveOutcome},
 };
 use super::{
     delegates::{FromReceiver, ImageRequest, Queues, ReceiveEndpointId, ToReceiver},
     network_counters::ReceiverSystem,
     send_failures::SendFailures,
-    silence::Rounds,
+    silence::IntervalTimer,
     stall::StallTracker,
     tap::Tap,
     timestamps::ReceiveStamps,
@@ -74,7 +74,7 @@ pub struct Receiver {
     failures: SendFailures,
     system: ReceiverSystem,
     stall: StallTracker,
-    rounds: Rounds,
+    rounds: IntervalTimer,
     pub(super) tap: Tap,
 }
 
@@ -93,7 +93,7 @@ impl Receiver {
         system: ReceiverSystem,
         stall: StallTracker,
         session_limit: usize,
-        rounds: Rounds,
+        rounds: IntervalTimer,
     ) -> Self {
         Self {
             queues,
@@ -180,16 +180,16 @@ impl Receiver {
             Ok(Frame::Setup(setup)) => self.on_setup(&setup, &datagram, now_ns),
             Ok(Frame::Rttm(rttm)) => {
                 self.on_rttm(&rttm, &datagram, net, now_ns);
-                Received::Taken
+                ReceiveOutcome::Taken
             }
             // As in Aeron, frames that are unsupported or not meant for a receiver are ignored.
-            Ok(_) => Received::Taken,
-            Err(_) => Received::Invalid,
+            Ok(_) => ReceiveOutcome::Taken,
+            Err(_) => ReceiveOutcome::Invalid,
         };
         match taken {
-            Received::Joined(bytes) => bytes,
-            Received::Taken => datagram.bytes.len(),
-            Received::Invalid => {
+            ReceiveOutcome::Joined(bytes) => bytes,
+            ReceiveOutcome::Taken => datagram.bytes.len(),
+            ReceiveOutcome::Invalid => {
                 self.system.invalid_packets.increment();
                 datagram.bytes.len()
             }
@@ -202,38 +202,38 @@ impl Receiver {
         run: &Run<'_>,
         net: &mut NetOut,
         now_ns: i64,
-    ) -> Received {
+    ) -> ReceiveOutcome {
         let found = endpoint_of(&mut self.endpoints, &self.by_socket, &run.first(), now_ns);
         let Some((endpoint, source)) = found else {
-            return Received::Taken;
+            return ReceiveOutcome::Taken;
         };
         let header = data.header();
         let (stream_id, session_id) = (header.stream_id, header.session_id);
         let is_end = header.flags & crate::frame::DataHeader::FLAG_EOS != 0;
         match endpoint.dispatcher.on_data(stream_id, session_id, is_end) {
-            OnData::Drop => Received::Taken,
+            OnData::Drop => ReceiveOutcome::Taken,
             OnData::ElicitSetup => {
                 let reply = (source.destination, source.reply);
                 endpoint.elicit_setup(net, (stream_id, session_id), reply, now_ns);
-                Received::Taken
+                ReceiveOutcome::Taken
             }
             OnData::Insert(id) => match self.images.get_mut(id) {
                 Some(image) => {
                     let source = (source.destination, source.control);
                     image.receive(data, run, source, &self.system, now_ns)
                 }
-                None => Received::Taken,
+                None => ReceiveOutcome::Taken,
             },
         }
     }
 
-    fn on_setup(&mut self, setup: &Setup, datagram: &Datagram<'_>, now_ns: i64) -> Received {
+    fn on_setup(&mut self, setup: &Setup, datagram: &Datagram<'_>, now_ns: i64) -> ReceiveOutcome {
         if setup.check().is_err() {
-            return Received::Invalid;
+            return ReceiveOutcome::Invalid;
         }
         let found = endpoint_of(&mut self.endpoints, &self.by_socket, datagram, now_ns);
         let Some((endpoint, source)) = found else {
-            return Received::Taken;
+            return ReceiveOutcome::Taken;
         };
         match endpoint
             .dispatcher
@@ -286,7 +286,7 @@ impl Receiver {
                     .send(FromReceiver::CreateImage(Box::new(request)));
             }
         }
-        Received::Taken
+        ReceiveOutcome::Taken
     }
 
     /// Handles an RTTM frame, which is a sender's measurement request or the reply to this
@@ -356,14 +356,14 @@ impl Receiver {
             let Some(endpoint) = endpoints.get(image.endpoint.0) else {
                 return;
             };
-            let mut voice = Voice {
+            let mut control_sender = ControlSender {
                 net,
                 destinations: &endpoint.destinations,
                 receiver_id: endpoint.receiver_id,
                 group_tag: endpoint.group_tag,
                 system,
             };
-            work += image.turn(&mut voice, now_ns);
+            work += image.turn(&mut control_sender, now_ns);
             if had_room && net.remaining() == 0 {
                 next = Some(at + 1);
             }
@@ -430,7 +430,9 @@ fn endpoint_of<'e>(
     now_ns: i64,
 ) -> Option<(&'e mut Endpoint, Source)> {
     let endpoint = endpoints.get_mut(by_socket.get(&datagram.socket)?.0)?;
-    let destination = endpoint.destinations.heard(datagram.socket, now_ns)?;
+    let destination = endpoint
+        .destinations
+        .record_activity(datagram.socket, now_ns)?;
     let source = Source {
         destination: destination.registration_id,
         control: destination.control_for(datagram.from),
@@ -474,13 +476,13 @@ mod tests {
             ReceiverSystem::for_test(),
             stall,
             usize::MAX,
-            Rounds::every(0),
+            IntervalTimer::every(0),
         );
-        let mut desk = HeldNet::new();
-        let socket = desk.socket();
+        let mut held_io = HeldNet::new();
+        let socket = held_io.socket();
         let mut endpoint = Endpoint::new(ReceiveEndpointId(1), 99, None);
         endpoint.dispatcher.add(STREAM, None);
-        endpoint.add_destination(&mut desk.net, Destination::new(1, socket, None, 0), 0);
+        endpoint.add_destination(&mut held_io.net, Destination::new(1, socket, None, 0), 0);
         receiver.endpoints.insert(1, endpoint);
         receiver.by_socket.insert(socket, ReceiveEndpointId(1));
         (receiver, near, socket)

@@ -9,9 +9,9 @@
 //! packets arrive. If the `clean_ahead` setting is off, this module also zeroes old terms, as Aeron
 //! does.
 
-use super::congestion::{Congestion, Seen};
+use super::congestion::{Congestion, CongestionInputs};
 use crate::{
-    driver::image_state::Promise,
+    driver::image_state::WindowUpdate,
     log::{Cleaner, GapScanner, Rebuilt},
 };
 
@@ -22,7 +22,7 @@ pub(crate) struct RebuildSettings {
     pub(crate) congestion: Congestion,
     /// The number of window updates per window of consumed data. A batch of datagrams can fill a
     /// whole window at once, and earlier updates shorten the sender's stall.
-    pub(crate) promises_per_window: i32,
+    pub(crate) updates_per_window: i32,
     /// The cleaner, if old terms are to be zeroed as in Aeron.
     pub(crate) cleaner: Option<Cleaner>,
 }
@@ -31,8 +31,8 @@ pub(crate) struct RebuildSettings {
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     scanner: GapScanner,
-    promised: Promise,
-    promises_per_window: i32,
+    advertised: WindowUpdate,
+    updates_per_window: i32,
     congestion: Congestion,
     cleaner: Option<Cleaner>,
     /// Whether the next window update must be published, however small the change.
@@ -41,14 +41,14 @@ pub(crate) struct Rebuild {
 
 impl Rebuild {
     pub(crate) fn new(scanner: GapScanner, settings: RebuildSettings) -> Self {
-        let promised = Promise {
+        let advertised = WindowUpdate {
             position: settings.join_position,
             window: settings.congestion.window(),
         };
         Self {
             scanner,
-            promised,
-            promises_per_window: settings.promises_per_window.max(1),
+            advertised,
+            updates_per_window: settings.updates_per_window.max(1),
             congestion: settings.congestion,
             cleaner: settings.cleaner,
             is_urgent: true,
@@ -61,19 +61,21 @@ impl Rebuild {
     }
 
     /// Lets congestion control adapt the window. A static window does not change.
-    pub(crate) fn adapt(&mut self, slowest: i64, seen: Seen) {
-        let has_moved = slowest > self.promised.position;
-        self.is_urgent |= self.congestion.adapt(Seen { has_moved, ..seen });
+    pub(crate) fn adapt(&mut self, slowest: i64, seen: CongestionInputs) {
+        let has_moved = slowest > self.advertised.position;
+        self.is_urgent |= self
+            .congestion
+            .adapt(CongestionInputs { has_moved, ..seen });
     }
 
     /// Returns the position and window to advertise when the slowest subscriber is at `slowest`, or
     /// `None` if the change is too small.
-    pub(crate) fn promise(&mut self, slowest: i64) -> Option<Promise> {
+    pub(crate) fn window_update(&mut self, slowest: i64) -> Option<WindowUpdate> {
         let window = self.congestion.window();
         // Window growth also counts as progress, because the rest of the old window may be too
         // short for the next datagram.
-        let before = self.promised.position + i64::from(self.promised.window);
-        let step = i64::from(self.promised.window / self.promises_per_window);
+        let before = self.advertised.position + i64::from(self.advertised.window);
+        let step = i64::from(self.advertised.window / self.updates_per_window);
         if !self.is_urgent && slowest + i64::from(window) <= before + step {
             return None;
         }
@@ -82,11 +84,11 @@ impl Rebuild {
             let spent = slowest - i64::from(cleaner.term_length());
             while cleaner.clean(spent) > 0 {}
         }
-        self.promised = Promise {
-            position: self.promised.position.max(slowest),
+        self.advertised = WindowUpdate {
+            position: self.advertised.position.max(slowest),
             window,
         };
-        Some(self.promised)
+        Some(self.advertised)
     }
 
     /// Returns the current receiver window, in bytes.

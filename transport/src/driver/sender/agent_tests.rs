@@ -23,7 +23,7 @@ use crate::{
             queues,
         },
         network_counters::SenderSystem,
-        silence::Rounds,
+        silence::IntervalTimer,
         stall::StallTracker,
         stream_state::stream_state,
     },
@@ -165,7 +165,7 @@ impl Bench {
                     far,
                     SenderSystem::for_test(),
                     stall,
-                    Rounds::every(0),
+                    IntervalTimer::every(0),
                 )),
                 Box::new(Binder {
                     local: at(1),
@@ -259,7 +259,7 @@ impl Bench {
     }
 
     /// Runs for `ns`, and returns the events that the sender has sent to the conductor.
-    fn told_within(&mut self, ns: u64) -> Vec<FromSender> {
+    fn events_within(&mut self, ns: u64) -> Vec<FromSender> {
         self.simulation.run_for(ns);
         assert!(self.simulation.take_faults().is_empty());
         self.queues.inbox.try_iter().collect()
@@ -268,10 +268,10 @@ impl Bench {
     /// Connects a receiver by answering a SETUP with a status message.
     fn join(&mut self) {
         self.get(|frame| matches!(frame, Frame::Setup(_)).then_some(()));
-        self.say(|out| status_message(77).encode(out));
+        self.send_frame(|out| status_message(77).encode(out));
     }
 
-    fn say<E: std::fmt::Debug>(&self, encode: impl FnOnce(&mut [u8]) -> Result<usize, E>) {
+    fn send_frame<E: std::fmt::Debug>(&self, encode: impl FnOnce(&mut [u8]) -> Result<usize, E>) {
         let mut bytes = vec![0; 128];
         let length = encode(&mut bytes).unwrap();
         bytes.truncate(length);
@@ -335,8 +335,8 @@ fn a_removed_publication_is_released_when_nothing_of_it_is_in_flight() {
         registration_id: PUBLICATION,
     });
     bench.ask(ToSender::RemoveEndpoint(ENDPOINT));
-    assert!(bench.told_within(COMPLETION / 2).is_empty());
-    let told = bench.told_within(2 * COMPLETION);
+    assert!(bench.events_within(COMPLETION / 2).is_empty());
+    let told = bench.events_within(2 * COMPLETION);
     assert!(
         matches!(
             told[..],
@@ -367,7 +367,7 @@ fn a_publication_whose_log_was_spoilt_is_released_when_it_is_removed() {
     bench.ask(ToSender::AddPublication(Box::new(seed)));
     let registration_id = 43;
     bench.ask(ToSender::RemovePublication { registration_id });
-    let told = bench.told_within(10 * MS);
+    let told = bench.events_within(10 * MS);
     assert!(
         matches!(
             told[..],
@@ -395,8 +395,8 @@ fn a_round_trip_is_answered_for_streams_that_are_known() {
         reception_delta_ns: 0,
         receiver_id: 77,
     };
-    bench.say(|out| ask(3).encode(out));
-    bench.say(|out| ask(2).encode(out));
+    bench.send_frame(|out| ask(3).encode(out));
+    bench.send_frame(|out| ask(2).encode(out));
     let answer = bench.get(|frame| match frame {
         Frame::Rttm(answer) => Some(*answer),
         _ => None,
@@ -409,10 +409,10 @@ fn a_round_trip_is_answered_for_streams_that_are_known() {
 fn an_error_of_a_live_receiver_is_reported_once() {
     let mut bench = Bench::new();
     bench.join();
-    bench.told_within(MS);
-    bench.say(|out| error(77).encode(out));
-    bench.say(|out| error(77).encode(out));
-    let told = bench.told_within(10 * MS);
+    bench.events_within(MS);
+    bench.send_frame(|out| error(77).encode(out));
+    bench.send_frame(|out| error(77).encode(out));
+    let told = bench.events_within(10 * MS);
     let [FromSender::PublicationError(report)] = &told[..] else {
         panic!("{told:?}");
     };
@@ -430,16 +430,16 @@ fn an_error_of_a_live_receiver_is_reported_once() {
 fn errors_are_left_aside_while_the_conductor_has_enough_to_read() {
     let mut bench = Bench::new();
     bench.join();
-    bench.told_within(MS);
+    bench.events_within(MS);
     for receiver_id in 0..2 * QUEUE_CAPACITY as i64 {
-        bench.say(|out| status_message(receiver_id).encode(out));
-        bench.say(|out| error(receiver_id).encode(out));
+        bench.send_frame(|out| status_message(receiver_id).encode(out));
+        bench.send_frame(|out| error(receiver_id).encode(out));
         if receiver_id % 32 == 0 {
             bench.simulation.run_for(MS);
         }
     }
     bench.simulation.run_for(10 * MS);
-    let told = bench.told_within(0).len() + bench.told_within(MS).len();
+    let told = bench.events_within(0).len() + bench.events_within(MS).len();
     assert_eq!(told, QUEUE_CAPACITY + 1);
 }
 
@@ -450,9 +450,14 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     let (_near, far) = queues();
     let words = Region::heap(64);
     let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
-    let mut sender = Sender::new(far, SenderSystem::for_test(), stall, Rounds::every(0));
-    let mut desk = HeldNet::new();
-    let socket = desk.socket();
+    let mut sender = Sender::new(
+        far,
+        SenderSystem::for_test(),
+        stall,
+        IntervalTimer::every(0),
+    );
+    let mut held_io = HeldNet::new();
+    let socket = held_io.socket();
     let address = SocketAddr::from(([10, 0, 0, 2], 20_000));
     let target = SendTarget::One {
         address,
@@ -467,15 +472,15 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
     for _ in 0..4 {
         appender.offer(&[5; 1_000], i64::MAX).unwrap();
     }
-    while desk.net.remaining() > 1 {
-        desk.net.send_copy(socket, &[0], None).unwrap();
+    while held_io.net.remaining() > 1 {
+        held_io.net.send_copy(socket, &[0], None).unwrap();
     }
     let now = taranis_runtime::clock::Now {
         mono_ns: 0,
         epoch_ns: 0,
     };
-    assert!(sender.send(&mut desk.net, &mut Wake::default(), now) > 0);
-    assert_eq!(desk.net.remaining(), 0);
+    assert!(sender.send(&mut held_io.net, &mut Wake::default(), now) > 0);
+    assert_eq!(held_io.net.remaining(), 0);
 }
 
 #[test]
@@ -485,9 +490,14 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
     let (_near, far) = queues();
     let words = Region::heap(64);
     let stall = StallTracker::new(words.word64(40).unwrap(), words.word64(48).unwrap(), 0);
-    let mut sender = Sender::new(far, SenderSystem::for_test(), stall, Rounds::every(0));
-    let mut desk = HeldNet::new();
-    let socket = desk.socket();
+    let mut sender = Sender::new(
+        far,
+        SenderSystem::for_test(),
+        stall,
+        IntervalTimer::every(0),
+    );
+    let mut held_io = HeldNet::new();
+    let socket = held_io.socket();
     let target = SendTarget::One {
         address: SocketAddr::from(([10, 0, 0, 2], 20_000)),
         connected: true,
@@ -501,16 +511,16 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
     }
     let mut served = Vec::new();
     for second in 1..=3 {
-        while desk.net.remaining() > ROOM {
-            desk.net.send_copy(socket, &[0], None).unwrap();
+        while held_io.net.remaining() > ROOM {
+            held_io.net.send_copy(socket, &[0], None).unwrap();
         }
         // Each stream has a SETUP due in each duty cycle.
         let now = taranis_runtime::clock::Now {
             mono_ns: second * 1_000_000_000,
             epoch_ns: 0,
         };
-        sender.send(&mut desk.net, &mut Wake::default(), now);
-        for send in desk.take_sends() {
+        sender.send(&mut held_io.net, &mut Wake::default(), now);
+        for send in held_io.take_sends() {
             if let Ok(Frame::Setup(setup)) = Frame::decode(&send.bytes) {
                 served.push(setup.session_id);
             }
@@ -526,15 +536,15 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
 /// Any remote host can use source port 0, and every send to that port fails.
 #[test]
 fn nobody_is_learned_who_listens_at_no_port() {
-    let mut desk = HeldNet::new();
-    let ids = (ENDPOINT, desk.socket());
+    let mut held_io = HeldNet::new();
+    let ids = (ENDPOINT, held_io.socket());
     let mut endpoint = Endpoint::new(ids, SendTarget::Dynamic, false, None, 0);
     for (receiver_id, port) in [(1, 0), (2, 20_000)] {
         let from = SocketAddr::from(([10, 0, 0, 2], port));
         endpoint.on_status_message(&status_message(receiver_id), from, 0);
     }
     let sent = endpoint.send_copy(
-        &mut desk.net,
+        &mut held_io.net,
         &[0],
         super::endpoint::Audience::Everybody,
         0,

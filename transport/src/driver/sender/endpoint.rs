@@ -44,7 +44,7 @@ enum Targets {
     One {
         address: SocketAddr,
         connected: bool,
-        heard_ns: i64,
+        last_activity_ns: i64,
     },
     Many(Destinations),
 }
@@ -68,7 +68,7 @@ struct Destination {
     address: Option<SocketAddr>,
     /// Whether the destination was given as a hostname.
     is_named: bool,
-    heard_ns: i64,
+    last_activity_ns: i64,
 }
 
 /// The registration id of destinations that were learned from status messages.
@@ -94,7 +94,7 @@ impl Endpoint {
             SendTarget::One { address, connected } => Targets::One {
                 address,
                 connected,
-                heard_ns: now_ns,
+                last_activity_ns: now_ns,
             },
             SendTarget::Manual => many(false),
             SendTarget::Dynamic => many(true),
@@ -122,14 +122,14 @@ impl Endpoint {
     }
 
     /// Queues a datagram, or several of `segment` bytes each, for every recipient. Passes each
-    /// send's ticket to `flies`, and returns the number of sends.
+    /// send's ticket to `on_ticket`, and returns the number of sends.
     pub(super) fn send(
         &mut self,
         net: &mut NetOut,
         (span, segment): (&Span, Option<u16>),
         audience: Audience,
         now_ns: i64,
-        mut flies: impl FnMut(Ticket),
+        mut on_ticket: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
         self.each(audience, now_ns, net.remaining(), |to| {
@@ -137,7 +137,7 @@ impl Endpoint {
                 Some(segment) => net.send_segments(socket, span.clone(), segment, to),
                 None => net.send(socket, span.clone(), to),
             };
-            sent.map(&mut flies)
+            sent.map(&mut on_ticket)
         })
     }
 
@@ -148,11 +148,11 @@ impl Endpoint {
         frame: &[u8],
         audience: Audience,
         now_ns: i64,
-        mut flies: impl FnMut(Ticket),
+        mut on_ticket: impl FnMut(Ticket),
     ) -> Result<usize, Full> {
         let socket = self.socket;
         self.each(audience, now_ns, net.remaining(), |to| {
-            net.send_copy(socket, frame, to).map(&mut flies)
+            net.send_copy(socket, frame, to).map(&mut on_ticket)
         })
     }
 
@@ -203,31 +203,34 @@ impl Endpoint {
         now_ns: i64,
     ) {
         match &mut self.targets {
-            Targets::One { heard_ns, .. } => *heard_ns = now_ns,
+            Targets::One {
+                last_activity_ns, ..
+            } => *last_activity_ns = now_ns,
             Targets::Many(destinations) => destinations.on_status_message(message, from, now_ns),
         }
     }
 
-    /// Calls `tell` for each silent or unresolved peer whose hostname may need re-resolution. The
+    /// Calls `report` for each silent or unresolved peer whose hostname may need re-resolution. The
     /// argument is the destination's id, or `None` for the endpoint's single target.
-    pub(super) fn each_silent(&self, now_ns: i64, mut tell: impl FnMut(Option<i64>)) {
+    pub(super) fn each_silent(&self, now_ns: i64, mut report: impl FnMut(Option<i64>)) {
         match &self.targets {
             Targets::One {
                 connected,
-                heard_ns,
+                last_activity_ns,
                 ..
             } => {
-                if !connected && is_silent(*heard_ns, now_ns) {
-                    tell(None);
+                if !connected && is_silent(*last_activity_ns, now_ns) {
+                    report(None);
                 }
             }
             Targets::Many(destinations) => {
-                let is_lost =
-                    |one: &&Destination| one.address.is_none() || is_silent(one.heard_ns, now_ns);
+                let is_lost = |one: &&Destination| {
+                    one.address.is_none() || is_silent(one.last_activity_ns, now_ns)
+                };
                 let named = destinations.list.iter().filter(|one| one.is_named);
                 named
                     .filter(is_lost)
-                    .for_each(|one| tell(Some(one.registration_id)));
+                    .for_each(|one| report(Some(one.registration_id)));
             }
         }
     }
@@ -237,13 +240,15 @@ impl Endpoint {
     pub(super) fn redirect(&mut self, destination: Option<i64>, to: SocketAddr, now_ns: i64) {
         match &mut self.targets {
             Targets::One {
-                address, heard_ns, ..
-            } => (*address, *heard_ns) = (to, now_ns),
+                address,
+                last_activity_ns,
+                ..
+            } => (*address, *last_activity_ns) = (to, now_ns),
             Targets::Many(destinations) => {
                 let is_it = |one: &&mut Destination| Some(one.registration_id) == destination;
                 if let Some(moved) = destinations.list.iter_mut().find(is_it) {
                     (moved.address, moved.receiver_id) = (Some(to), None);
-                    moved.heard_ns = now_ns;
+                    moved.last_activity_ns = now_ns;
                 }
             }
         }
@@ -276,7 +281,7 @@ impl Endpoint {
                 receiver_id: None,
                 address,
                 is_named,
-                heard_ns: now_ns,
+                last_activity_ns: now_ns,
             });
         }
     }
@@ -304,7 +309,7 @@ impl Destinations {
         }
         if let Some(known) = known.and_then(|at| self.list.get_mut(at)) {
             known.receiver_id = Some(receiver_id);
-            known.heard_ns = now_ns;
+            known.last_activity_ns = now_ns;
         } else if self.is_dynamic && from.port() != 0 && self.list.len() < DESTINATIONS_MAX {
             // The list is bounded so that remote hosts cannot exhaust memory. A receiver that finds
             // it full retries with its next status message. Port 0 is excluded because every send
@@ -314,7 +319,7 @@ impl Destinations {
                 receiver_id: Some(receiver_id),
                 address: Some(from),
                 is_named: false,
-                heard_ns: now_ns,
+                last_activity_ns: now_ns,
             });
         }
     }
@@ -339,7 +344,7 @@ impl Destinations {
         let before = self.list.len();
         self.list.retain(|one| {
             one.registration_id != LEARNED
-                || now_ns <= one.heard_ns.saturating_add(DESTINATION_TIMEOUT_NS)
+                || now_ns <= one.last_activity_ns.saturating_add(DESTINATION_TIMEOUT_NS)
         });
         if self.list.len() != before {
             self.show_count();

@@ -12,7 +12,7 @@ pub(super) const IN_FLIGHT_MAX: usize = 64;
 /// contiguous completed prefix. If a send fails or is partial, its batch and all later ones are
 /// discarded, and sending resumes from `snd-pos`.
 #[derive(Debug)]
-pub(super) struct Flights {
+pub(super) struct InFlightBatches {
     batches: VecDeque<Batch>,
     next_id: u64,
 }
@@ -27,7 +27,7 @@ struct Batch {
 
 /// The kind of an in-flight send, which determines how its completion is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flight {
+pub(super) enum SendKind {
     /// A send of a data batch of `length` bytes.
     Data { batch: u64, length: usize },
     /// A heartbeat. Heartbeats are periodic, so a failed one needs no handling.
@@ -38,7 +38,7 @@ pub(super) enum Flight {
 
 /// The effect of a completion on the sender position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Landed {
+pub(super) enum SendProgress {
     /// The position does not change, because other sends are outstanding or the batch was
     /// discarded.
     Waiting,
@@ -51,14 +51,14 @@ pub(super) enum Landed {
 
 /// The part of a batch that one send transmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sent {
+pub(super) enum SendExtent {
     All,
     /// Only the first datagrams, with this many bytes in total.
     Some(usize),
     None,
 }
 
-impl Flights {
+impl InFlightBatches {
     pub(super) fn new() -> Self {
         Self {
             batches: VecDeque::with_capacity(IN_FLIGHT_MAX),
@@ -81,7 +81,7 @@ impl Flights {
 
     /// Records a batch that was submitted as `sends` sends. A batch without destinations counts as
     /// sent.
-    pub(super) fn staged(&mut self, (begin, end): (i64, i64), sends: usize) -> Landed {
+    pub(super) fn staged(&mut self, (begin, end): (i64, i64), sends: usize) -> SendProgress {
         self.batches.push_back(Batch {
             id: self.next_id,
             begin,
@@ -93,31 +93,31 @@ impl Flights {
     }
 
     /// Records the completion of one send of batch `id`.
-    pub(super) fn ended(&mut self, id: u64, sent: Sent) -> Landed {
+    pub(super) fn ended(&mut self, id: u64, sent: SendExtent) -> SendProgress {
         let Some(at) = self.batches.iter().position(|batch| batch.id == id) else {
-            return Landed::Waiting;
+            return SendProgress::Waiting;
         };
         let batch = &mut self.batches[at];
         let bytes = match sent {
-            Sent::All => {
+            SendExtent::All => {
                 batch.sends_left -= 1;
                 return self.land();
             }
-            Sent::Some(bytes) => bytes as i64,
-            Sent::None => 0,
+            SendExtent::Some(bytes) => bytes as i64,
+            SendExtent::None => 0,
         };
         // A partial send advances the position only if all earlier batches are complete and this
         // batch has no other outstanding send.
         let counts = bytes > 0 && at == 0 && batch.sends_left == 1;
         let sent_to = counts.then(|| batch.begin + bytes);
         self.batches.clear();
-        Landed::Refused(sent_to)
+        SendProgress::Refused(sent_to)
     }
 
-    fn land(&mut self) -> Landed {
-        let mut landed = Landed::Waiting;
+    fn land(&mut self) -> SendProgress {
+        let mut landed = SendProgress::Waiting;
         while let Some(batch) = self.batches.front().filter(|batch| batch.sends_left == 0) {
-            landed = Landed::Upto(batch.end);
+            landed = SendProgress::Upto(batch.end);
             self.batches.pop_front();
         }
         landed
@@ -130,46 +130,73 @@ mod tests {
 
     #[test]
     fn the_position_is_the_end_of_the_contiguous_completed_prefix() {
-        let mut flights = Flights::new();
-        assert_eq!(flights.staged((0, 100), 1), Landed::Waiting);
-        assert_eq!(flights.staged((100, 200), 2), Landed::Waiting);
-        assert_eq!(flights.staged((200, 300), 1), Landed::Waiting);
-        assert_eq!(flights.ended(2, Sent::All), Landed::Waiting);
-        assert_eq!(flights.ended(0, Sent::All), Landed::Upto(100));
-        assert_eq!(flights.ended(1, Sent::All), Landed::Waiting);
-        assert_eq!(flights.ended(1, Sent::All), Landed::Upto(300));
+        let mut flights = InFlightBatches::new();
+        assert_eq!(flights.staged((0, 100), 1), SendProgress::Waiting);
+        assert_eq!(flights.staged((100, 200), 2), SendProgress::Waiting);
+        assert_eq!(flights.staged((200, 300), 1), SendProgress::Waiting);
+        assert_eq!(flights.ended(2, SendExtent::All), SendProgress::Waiting);
+        assert_eq!(flights.ended(0, SendExtent::All), SendProgress::Upto(100));
+        assert_eq!(flights.ended(1, SendExtent::All), SendProgress::Waiting);
+        assert_eq!(flights.ended(1, SendExtent::All), SendProgress::Upto(300));
         assert!(flights.is_empty());
     }
 
     #[test]
     fn a_refused_send_voids_all_behind_it() {
-        let mut flights = Flights::new();
+        let mut flights = InFlightBatches::new();
         flights.staged((0, 100), 1);
         flights.staged((100, 200), 1);
-        assert_eq!(flights.ended(0, Sent::None), Landed::Refused(None));
-        assert_eq!(flights.ended(1, Sent::All), Landed::Waiting, "it is void");
+        assert_eq!(
+            flights.ended(0, SendExtent::None),
+            SendProgress::Refused(None)
+        );
+        assert_eq!(
+            flights.ended(1, SendExtent::All),
+            SendProgress::Waiting,
+            "it is void"
+        );
         flights.staged((0, 100), 1);
-        assert_eq!(flights.ended(2, Sent::All), Landed::Upto(100));
+        assert_eq!(flights.ended(2, SendExtent::All), SendProgress::Upto(100));
     }
 
     /// The socket buffer fills up in the middle of a batch that is sent one datagram at a time.
     #[test]
     fn what_was_sent_of_a_refused_batch_counts_if_it_is_the_next_to_land() {
-        let mut flights = Flights::new();
+        let mut flights = InFlightBatches::new();
         flights.staged((0, 96), 1);
         flights.staged((96, 192), 1);
-        assert_eq!(flights.ended(0, Sent::Some(32)), Landed::Refused(Some(32)));
-        assert_eq!(flights.ended(1, Sent::All), Landed::Waiting, "it is void");
+        assert_eq!(
+            flights.ended(0, SendExtent::Some(32)),
+            SendProgress::Refused(Some(32))
+        );
+        assert_eq!(
+            flights.ended(1, SendExtent::All),
+            SendProgress::Waiting,
+            "it is void"
+        );
         flights.staged((32, 96), 1);
         flights.staged((96, 192), 1);
-        assert_eq!(flights.ended(3, Sent::Some(32)), Landed::Refused(None));
-        assert_eq!(flights.ended(2, Sent::All), Landed::Waiting, "it is void");
+        assert_eq!(
+            flights.ended(3, SendExtent::Some(32)),
+            SendProgress::Refused(None)
+        );
+        assert_eq!(
+            flights.ended(2, SendExtent::All),
+            SendProgress::Waiting,
+            "it is void"
+        );
         flights.staged((32, 96), 2);
-        assert_eq!(flights.ended(4, Sent::Some(32)), Landed::Refused(None));
+        assert_eq!(
+            flights.ended(4, SendExtent::Some(32)),
+            SendProgress::Refused(None)
+        );
     }
 
     #[test]
     fn a_batch_without_receivers_counts_as_sent() {
-        assert_eq!(Flights::new().staged((0, 64), 0), Landed::Upto(64));
+        assert_eq!(
+            InFlightBatches::new().staged((0, 64), 0),
+            SendProgress::Upto(64)
+        );
     }
 }

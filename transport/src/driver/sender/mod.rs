@@ -35,20 +35,20 @@ use taranis_runtime::{
 
 use self::{
     endpoint::Endpoint,
-    flights::{Flight, Sent},
-    stream::{Out, Stream},
+    flights::{SendExtent, SendKind},
+    stream::{Stream, StreamOutput},
 };
 use super::{
     delegates::{FromSender, Queues, SendEndpointId, SendEndpointSeed, SenderSeed, ToSender},
     network_counters::SenderSystem,
     send_failures::SendFailures,
-    silence::Rounds,
+    silence::IntervalTimer,
     stall::StallTracker,
     tap::Tap,
 };
 
 /// The maximum number of conductor commands executed per duty cycle.
-const COMMANDS_PER_TURN: usize = 4;
+const COMMANDS_PER_CYCLE: usize = 4;
 /// The number of in-flight sends for which memory is preallocated.
 const FLIGHTS_RESERVED: usize = 4096;
 /// The maximum time that a closing sender spends on sending the remaining data.
@@ -65,7 +65,7 @@ pub struct Sender {
     order: Vec<i64>,
     /// The registration id of each stream, by endpoint, stream id and session id.
     index: BTreeMap<(SendEndpointId, i32, i32), i64>,
-    flying: IdMap<InFlight>,
+    sends_in_flight: IdMap<InFlight>,
     closing: Vec<(Ticket, SendEndpointId)>,
     first: usize,
     /// The deadline for shutdown, once closing has begun.
@@ -73,14 +73,14 @@ pub struct Sender {
     failures: SendFailures,
     system: SenderSystem,
     stall: StallTracker,
-    rounds: Rounds,
+    rounds: IntervalTimer,
     pub(super) tap: Tap,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct InFlight {
     registration_id: i64,
-    flight: Flight,
+    flight: SendKind,
     /// Whether a failed send is repeated. With several destinations it is not, because the failure
     /// affects only one of them, which NAKs the lost data.
     is_repeated: bool,
@@ -91,7 +91,7 @@ impl Sender {
         queues: Queues<ToSender, FromSender>,
         system: SenderSystem,
         stall: StallTracker,
-        rounds: Rounds,
+        rounds: IntervalTimer,
     ) -> Self {
         Self {
             queues,
@@ -100,7 +100,7 @@ impl Sender {
             streams: IdMap::new(),
             order: Vec::new(),
             index: BTreeMap::new(),
-            flying: IdMap::with_capacity(FLIGHTS_RESERVED),
+            sends_in_flight: IdMap::with_capacity(FLIGHTS_RESERVED),
             closing: Vec::new(),
             first: 0,
             ends_ns: None,
@@ -120,10 +120,10 @@ impl Sender {
                     self.queues.outbox.push(FromSender::Problem(text));
                 }
             }
-            if let Some(in_flight) = self.flying.remove(key(ticket)) {
+            if let Some(in_flight) = self.sends_in_flight.remove(key(ticket)) {
                 let mut sent = self.count_sent(in_flight.flight, &outcome);
                 if !in_flight.is_repeated {
-                    sent = Sent::All;
+                    sent = SendExtent::All;
                 }
                 if let Some(stream) = self.streams.get_mut(in_flight.registration_id) {
                     stream.landed(in_flight.flight, sent);
@@ -143,25 +143,25 @@ impl Sender {
 
     /// Updates the counters for a completed send, and returns how much of it was transmitted.
     /// SETUPs and retransmissions do not count as bytes sent (03 §2.1, §2.8).
-    fn count_sent(&self, flight: Flight, outcome: &Outcome) -> Sent {
+    fn count_sent(&self, flight: SendKind, outcome: &Outcome) -> SendExtent {
         let Outcome::Moved(bytes) = *outcome else {
-            return Sent::None;
+            return SendExtent::None;
         };
-        if flight != Flight::Other {
+        if flight != SendKind::Other {
             self.system.bytes_sent.add(bytes as i64);
         }
         match flight {
-            Flight::Data { length, .. } if bytes < length => {
+            SendKind::Data { length, .. } if bytes < length => {
                 self.system.short_sends.increment();
-                Sent::Some(bytes)
+                SendExtent::Some(bytes)
             }
-            Flight::Data { .. } | Flight::Heartbeat | Flight::Other => Sent::All,
+            SendKind::Data { .. } | SendKind::Heartbeat | SendKind::Other => SendExtent::All,
         }
     }
 
     fn take_commands(&mut self, cycle: &mut Cycle<'_>) -> usize {
         let mut taken = 0;
-        while taken < COMMANDS_PER_TURN {
+        while taken < COMMANDS_PER_CYCLE {
             let Ok(command) = self.queues.inbox.try_recv() else {
                 break;
             };
@@ -311,16 +311,16 @@ impl Sender {
     fn turn_of(&mut self, id: i64, net: &mut NetOut, now: Now) -> Option<i64> {
         let stream = self.streams.get_mut(id).filter(|one| !one.is_removed)?;
         let endpoint = self.endpoints.get_mut(stream.endpoint.0)?;
-        let (flying, is_repeated) = (&mut self.flying, endpoint.has_one_target());
-        let mut book = |ticket: Ticket, registration_id: i64, flight: Flight| {
+        let (sends_in_flight, is_repeated) = (&mut self.sends_in_flight, endpoint.has_one_target());
+        let mut book = |ticket: Ticket, registration_id: i64, flight: SendKind| {
             let in_flight = InFlight {
                 registration_id,
                 flight,
                 is_repeated,
             };
-            flying.insert(key(ticket), in_flight);
+            sends_in_flight.insert(key(ticket), in_flight);
         };
-        let mut out = Out {
+        let mut out = StreamOutput {
             net,
             flights: &mut book,
             system: &self.system,

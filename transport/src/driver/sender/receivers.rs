@@ -10,13 +10,13 @@ const LIMIT: usize = 1024;
 /// The receivers that have recently sent a status message.
 #[derive(Debug)]
 pub(super) struct Receivers {
-    list: Vec<Live>,
+    list: Vec<LiveReceiver>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Live {
+struct LiveReceiver {
     id: i64,
-    heard_ns: i64,
+    last_activity_ns: i64,
 }
 
 impl Receivers {
@@ -31,13 +31,13 @@ impl Receivers {
     }
 
     /// Records a status message from receiver `id`.
-    pub(super) fn heard(&mut self, id: i64, now_ns: i64) {
+    pub(super) fn record_activity(&mut self, id: i64, now_ns: i64) {
         if let Some(known) = self.list.iter_mut().find(|one| one.id == id) {
-            known.heard_ns = now_ns;
+            known.last_activity_ns = now_ns;
         } else if self.list.len() < LIMIT {
-            self.list.push(Live {
+            self.list.push(LiveReceiver {
                 id,
-                heard_ns: now_ns,
+                last_activity_ns: now_ns,
             });
         }
     }
@@ -52,7 +52,7 @@ impl Receivers {
     /// Removes the receivers that have been silent for `timeout_ns`.
     pub(super) fn expire(&mut self, timeout_ns: i64, now_ns: i64) {
         self.list
-            .retain(|one| one.heard_ns.saturating_add(timeout_ns) > now_ns);
+            .retain(|one| one.last_activity_ns.saturating_add(timeout_ns) > now_ns);
     }
 }
 
@@ -63,9 +63,9 @@ mod tests {
     #[test]
     fn a_receiver_lives_until_it_leaves_or_is_silent_for_the_timeout() {
         let mut receivers = Receivers::new();
-        receivers.heard(1, 0);
-        receivers.heard(2, 0);
-        receivers.heard(1, 5);
+        receivers.record_activity(1, 0);
+        receivers.record_activity(2, 0);
+        receivers.record_activity(1, 5);
         receivers.expire(10, 10);
         assert!(!receivers.left(2));
         assert!(!receivers.is_empty());
@@ -77,7 +77,7 @@ mod tests {
     fn strangers_with_ever_new_ids_take_a_bounded_room() {
         let mut receivers = Receivers::new();
         for id in 0..100_000 {
-            receivers.heard(id, 0);
+            receivers.record_activity(id, 0);
         }
         assert_eq!(receivers.list.len(), LIMIT);
     }

@@ -101,10 +101,10 @@ impl Retransmits {
     }
 
     /// Returns the retransmission to send now, if any.
-    pub(super) fn due(&mut self, now_ns: i64) -> Option<Due> {
+    pub(super) fn due(&mut self, now_ns: i64) -> Option<DueRetransmit> {
         self.advance(now_ns);
         self.actions.iter().find_map(|action| match action.state {
-            State::Sending { next } => Some(Due {
+            State::Sending { next } => Some(DueRetransmit {
                 range: next..action.range.end,
                 is_begin: next == action.range.start,
             }),
@@ -146,7 +146,7 @@ impl Retransmits {
 
 /// A retransmission that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueRetransmit {
     /// The range of positions that remains to be sent.
     pub(super) range: Range<i64>,
     /// Whether nothing of the retransmission has been sent yet.
@@ -185,7 +185,7 @@ mod tests {
         retransmits.on_nak(0..1_000, 0);
         assert!(retransmits.due(0).unwrap().is_begin);
         retransmits.sent(400, 0);
-        let left = Due {
+        let left = DueRetransmit {
             range: 400..1_000,
             is_begin: false,
         };

@@ -28,7 +28,7 @@ pub(super) struct Run {
 
 /// The result of scanning the log for data to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum RunScan {
     Nothing,
     /// The first frame does not fit in the remaining window.
     TooLong,
@@ -54,12 +54,12 @@ pub(super) fn cut(
     position: i64,
     window: i64,
     (mtu, datagrams_max): (i32, i32),
-) -> Cut {
+) -> RunScan {
     let window = i32::try_from(window).unwrap_or(i32::MAX);
     let (length, padding) = match scanner.scan(position, window.min(mtu)) {
         Available::Bytes { length, padding } => (length, padding),
-        Available::TooLong { .. } => return Cut::TooLong,
-        Available::Nothing => return Cut::Nothing,
+        Available::TooLong { .. } => return RunScan::TooLong,
+        Available::Nothing => return RunScan::Nothing,
     };
     let mut run = Run {
         length,
@@ -95,7 +95,7 @@ pub(super) fn cut(
         run.segment = Some(length as u16);
         last = next;
     }
-    Cut::Run(run)
+    RunScan::Run(run)
 }
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
     fn cut_all(scanner: &Scanner, end: i64, window: i64) -> (Vec<(i64, i32)>, usize) {
         let (mut position, mut runs, mut datagrams) = (0, 0, Vec::new());
         while position < end {
-            let Cut::Run(run) = cut(scanner, position, window, (MTU, i32::MAX)) else {
+            let RunScan::Run(run) = cut(scanner, position, window, (MTU, i32::MAX)) else {
                 panic!("everything is committed up to {end}, not at {position}");
             };
             assert!(run.length <= BYTES_MAX && i64::from(run.length) <= window);
@@ -241,7 +241,7 @@ mod tests {
         for _ in 0..10 {
             publish(&mut appender, 1_000);
         }
-        let Cut::Run(run) = cut(&scanner, 0, 10_000, (MTU, 3)) else {
+        let RunScan::Run(run) = cut(&scanner, 0, 10_000, (MTU, 3)) else {
             panic!("there is something");
         };
         assert_eq!(

@@ -11,8 +11,8 @@ use taranis_runtime::{
 
 use super::{
     endpoint::Endpoint,
-    flights::{Flight, Sent},
-    stream::{Out, Stream},
+    flights::{SendExtent, SendKind},
+    stream::{Stream, StreamOutput},
 };
 use crate::{
     driver::{
@@ -40,11 +40,11 @@ const RECEIVER: i64 = 77;
 
 /// A publication, the sender's state for it, and the sends that it has queued.
 struct Fixture {
-    desk: HeldNet,
+    held_io: HeldNet,
     endpoint: Endpoint,
     stream: Stream,
     system: SenderSystem,
-    flying: IdMap<Flight>,
+    sends_in_flight: IdMap<SendKind>,
     appender: Appender,
     conductor: ConductorState,
     status: StatusWriter,
@@ -88,7 +88,7 @@ impl Fixture {
     fn connected() -> Self {
         let mut fixture = Self::new();
         fixture.turn(0);
-        fixture.hear(0, 0, 0);
+        fixture.receive_status(0, 0, 0);
         fixture
     }
 
@@ -121,14 +121,14 @@ impl Fixture {
             },
             settings,
         };
-        let mut desk = HeldNet::new();
-        let ids = (SendEndpointId(1), desk.socket());
+        let mut held_io = HeldNet::new();
+        let ids = (SendEndpointId(1), held_io.socket());
         Self {
             endpoint: Endpoint::new(ids, target, group, None, 0),
             stream: Stream::new(seed, group, 0).unwrap(),
-            desk,
+            held_io,
             system: SenderSystem::for_test(),
-            flying: IdMap::new(),
+            sends_in_flight: IdMap::new(),
             appender: buffer.take_appender().unwrap(),
             conductor,
             status: buffer.status_writer(),
@@ -138,19 +138,19 @@ impl Fixture {
     }
 
     fn turn(&mut self, now_ns: i64) -> Vec<HeldSend> {
-        let flying = &mut self.flying;
-        let mut out = Out {
+        let sends_in_flight = &mut self.sends_in_flight;
+        let mut out = StreamOutput {
             epoch_ns: 0,
-            net: &mut self.desk.net,
+            net: &mut self.held_io.net,
             flights: &mut |ticket: Ticket, _, flight| {
-                flying.insert(ticket.to_bits().cast_signed(), flight);
+                sends_in_flight.insert(ticket.to_bits().cast_signed(), flight);
             },
             system: &self.system,
         };
         self.stream
             .turn(&mut self.endpoint, &mut out, now_ns)
             .unwrap();
-        self.desk.take_sends()
+        self.held_io.take_sends()
     }
 
     /// Runs one duty cycle, and completes all of its sends successfully.
@@ -162,14 +162,18 @@ impl Fixture {
 
     fn land(&mut self, sends: &[HeldSend], is_sent: bool) {
         for send in sends {
-            let flight = self.flying.remove(key(send));
-            let sent = if is_sent { Sent::All } else { Sent::None };
+            let flight = self.sends_in_flight.remove(key(send));
+            let sent = if is_sent {
+                SendExtent::All
+            } else {
+                SendExtent::None
+            };
             self.stream.landed(flight.unwrap(), sent);
         }
     }
 
     /// Delivers a status message from the receiver.
-    fn hear(&mut self, flags: u8, position: i64, now_ns: i64) {
+    fn receive_status(&mut self, flags: u8, position: i64, now_ns: i64) {
         let message = message(flags, position);
         self.stream.on_status_message(&message, true, now_ns);
     }
@@ -257,9 +261,9 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
     assert_eq!(sent[..6], [3, 6, 9, 13, 18, 25]);
     let last = sent[sent.len() - 1];
     assert_eq!(last - sent[sent.len() - 2], 101);
-    fixture.hear(0, 0, 800 * MS);
+    fixture.receive_status(0, 0, 800 * MS);
     assert!(setups(&fixture.sent_turn(1_000 * MS)).is_empty());
-    fixture.hear(StatusMessage::FLAG_SEND_SETUP, 0, 1_010 * MS);
+    fixture.receive_status(StatusMessage::FLAG_SEND_SETUP, 0, 1_010 * MS);
     assert_eq!(setups(&fixture.sent_turn(1_010 * MS)).len(), 1);
     assert!(
         setups(&fixture.sent_turn(1_250 * MS)).is_empty(),
@@ -272,7 +276,7 @@ fn setups_go_out_until_a_receiver_answers_and_again_when_one_is_asked_for() {
 fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
     let mut fixture = Fixture::with((one().0, true), settings(), 0);
     fixture.sent_turn(0);
-    fixture.hear(0, 0, 0);
+    fixture.receive_status(0, 0, 0);
     let sent: Vec<_> = (1..400)
         .filter(|half_ms| !setups(&fixture.sent_turn(half_ms * MS / 2)).is_empty())
         .collect();
@@ -283,7 +287,7 @@ fn a_new_stream_to_a_group_sends_setups_for_a_moment_whoever_has_answered() {
 fn an_ended_stream_gives_no_setups_away() {
     let mut fixture = Fixture::connected();
     fixture.conductor.set_end_of_stream();
-    fixture.hear(StatusMessage::FLAG_SEND_SETUP, 0, 200 * MS);
+    fixture.receive_status(StatusMessage::FLAG_SEND_SETUP, 0, 200 * MS);
     assert!(setups(&fixture.sent_turn(200 * MS)).is_empty());
 }
 
@@ -330,8 +334,8 @@ fn what_was_left_of_a_send_is_sent_again() {
     fixture.publish(6, 600);
     let sends = fixture.turn(MS);
     assert_eq!((sends.len(), data(&sends).len()), (1, 3));
-    let flight = fixture.flying.remove(key(&sends[0])).unwrap();
-    fixture.stream.landed(flight, Sent::Some(1_280));
+    let flight = fixture.sends_in_flight.remove(key(&sends[0])).unwrap();
+    fixture.stream.landed(flight, SendExtent::Some(1_280));
     assert_eq!(fixture.position(), 1_280);
     let again = fixture.sent_turn(MS);
     assert_eq!(data(&again), [(1_280, 1_280), (2_560, 1_280)]);
@@ -354,7 +358,7 @@ fn the_window_holds_the_stream_and_is_counted_once() {
         heartbeats(&fixture.sent_turn(101 * MS + 1)),
         [StreamState::Open]
     );
-    fixture.hear(0, 1_024, 102 * MS);
+    fixture.receive_status(0, 1_024, 102 * MS);
     assert_eq!(fixture.sent_turn(102 * MS).len(), 1);
 }
 
@@ -377,7 +381,7 @@ fn padding_travels_as_its_header_and_the_position_moves_past_it() {
     let start = i64::from(TERM) - 1_024;
     let mut fixture = Fixture::with(one(), settings(), start);
     fixture.sent_turn(0);
-    fixture.hear(0, start, 0);
+    fixture.receive_status(0, start, 0);
     fixture.publish(1, 400);
     // The second message does not fit in the term.
     assert!(fixture.appender.offer(&[1; 800], i64::MAX).is_err());
@@ -437,9 +441,9 @@ fn receivers_make_it_connected_and_their_silence_or_leave_ends_that() {
     assert!(fixture.conductor.has_receivers());
     fixture.sent_turn(5_000 * MS);
     assert!(!fixture.conductor.has_receivers());
-    fixture.hear(0, 0, 6_000 * MS);
+    fixture.receive_status(0, 0, 6_000 * MS);
     assert!(fixture.conductor.has_receivers());
-    fixture.hear(StatusMessage::FLAG_EOS, 0, 6_001 * MS);
+    fixture.receive_status(StatusMessage::FLAG_EOS, 0, 6_001 * MS);
     assert!(!fixture.conductor.has_receivers());
     assert!(fixture.conductor.has_unicast_eos());
 }
@@ -503,12 +507,12 @@ fn what_leaves_the_window_while_it_waits_is_not_sent_again() {
     for (rounds, resent) in [(2, vec![(0, 640)]), (4, vec![])] {
         let mut fixture = Fixture::with(one(), delayed.clone(), 0);
         fixture.turn(0);
-        fixture.hear(0, 0, 0);
+        fixture.receive_status(0, 0, 0);
         fixture.publish(1, 608);
         fixture.sent_turn(MS);
         fixture.nak(0, 640, MS);
         for _ in 0..rounds {
-            fixture.hear(0, fixture.position(), MS);
+            fixture.receive_status(0, fixture.position(), MS);
             fixture.publish(25, 608);
             fixture.sent_turn(MS);
         }
@@ -525,10 +529,10 @@ fn a_long_retransmission_does_not_hold_the_stream_up() {
     while fixture.position() < 40 * 1_024 {
         fixture.sent_turn(MS);
         let position = fixture.position();
-        fixture.hear(0, position, MS);
+        fixture.receive_status(0, position, MS);
     }
     assert_eq!(fixture.position(), 40 * 1_024);
-    fixture.hear(0, 40 * 1_024, MS);
+    fixture.receive_status(0, 40 * 1_024, MS);
     fixture.publish(1, 992);
     fixture.nak(0, 40 * 1_024, MS);
     let first = data(&fixture.sent_turn(MS));
@@ -542,8 +546,14 @@ fn a_long_retransmission_does_not_hold_the_stream_up() {
 fn a_refused_multicast_send_is_repeated() {
     let (target, _) = one();
     let endpoint = |target, group| {
-        let mut desk = HeldNet::new();
-        Endpoint::new((SendEndpointId(1), desk.socket()), target, group, None, 0)
+        let mut held_io = HeldNet::new();
+        Endpoint::new(
+            (SendEndpointId(1), held_io.socket()),
+            target,
+            group,
+            None,
+            0,
+        )
     };
     assert!(endpoint(target.clone(), true).has_one_target());
     assert!(!endpoint(target, true).is_unicast());
@@ -554,7 +564,7 @@ fn a_refused_multicast_send_is_repeated() {
 #[test]
 fn a_stream_without_destinations_goes_on() {
     let mut fixture = Fixture::with((SendTarget::Manual, true), settings(), 0);
-    fixture.hear(0, 0, 0);
+    fixture.receive_status(0, 0, 0);
     fixture.publish(3, 600);
     assert!(fixture.turn(0).is_empty());
     assert_eq!(fixture.position(), 3 * 640);

@@ -13,7 +13,7 @@ use crate::Failure;
 /// The maximum number of fragments per poll.
 const FRAGMENTS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const URI_MAX: usize = 1_024;
 
 /// A client that creates the publications and subscriptions of one thread.
@@ -60,7 +60,7 @@ fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T, F
         if let Some(value) = condition() {
             return Ok(value);
         }
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
     Err(format!("timed out after {TIMEOUT:?} waiting for {what}").into())
 }

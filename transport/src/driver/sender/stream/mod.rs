@@ -6,10 +6,10 @@ use taranis_runtime::io::{Full, NetOut, Ticket};
 
 use super::{
     endpoint::{Audience, Endpoint},
-    flights::{Flight, Flights, Landed, Sent},
+    flights::{InFlightBatches, SendExtent, SendKind, SendProgress},
     receivers::Receivers,
     retransmit::{Retransmits, Slots},
-    run::{self, Cut, Run},
+    run::{self, Run, RunScan},
 };
 use crate::{
     driver::{
@@ -31,7 +31,7 @@ use crate::{
 /// the others.
 const SENDS_PER_TURN: usize = 16;
 /// The number of bytes after which a publication stops sending for the current duty cycle.
-const BYTES_PER_TURN: i64 = 128 * 1024;
+const BYTES_PER_CYCLE: i64 = 128 * 1024;
 
 /// The sender's state for one network publication.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub(super) struct Stream {
     pub(super) settings: SenderSettings,
     flow: FlowControl,
     retransmits: Retransmits,
-    flights: Flights,
+    flights: InFlightBatches,
     stamps: Option<SendStamps>,
     events: StreamLog,
     /// The sender position and limit. The `snd-pos` and `snd-lmt` counters are only copies, because
@@ -75,7 +75,7 @@ pub(super) struct Stream {
     gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,
-    is_end_told: bool,
+    is_eos_sent: bool,
     counts_limits: bool,
     /// Whether the driver is shutting down, so that no more data follows what is in the log.
     pub(super) is_last: bool,
@@ -127,7 +127,7 @@ impl Stream {
             stamps: settings.timestamp.map(SendStamps::new),
             events: StreamLog::default(),
             settings,
-            flights: Flights::new(),
+            flights: InFlightBatches::new(),
             position,
             limit: position,
             next: position,
@@ -145,7 +145,7 @@ impl Stream {
             },
             last_sent_ns: now_ns - HEARTBEAT_INTERVAL_NS - 1,
             last_data_ns: i64::MIN,
-            is_end_told: false,
+            is_eos_sent: false,
             counts_limits: false,
             is_last: false,
             is_removed: false,
@@ -165,7 +165,7 @@ impl Stream {
     pub(super) fn turn(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
         if self.wants_setup() {
@@ -219,7 +219,7 @@ impl Stream {
     /// NAK.
     pub(super) fn is_over(&self) -> bool {
         let has_told = if self.settings.signal_eos {
-            self.is_end_told && self.receivers.is_empty()
+            self.is_eos_sent && self.receivers.is_empty()
         } else {
             self.is_all_sent()
         };
@@ -247,27 +247,27 @@ impl Stream {
     }
 
     /// Handles the completion of a send. Data that was not transmitted is sent again.
-    pub(super) fn landed(&mut self, flight: Flight, sent: Sent) {
+    pub(super) fn landed(&mut self, flight: SendKind, sent: SendExtent) {
         self.outstanding -= 1;
-        let Flight::Data { batch, .. } = flight else {
+        let SendKind::Data { batch, .. } = flight else {
             return;
         };
         match self.flights.ended(batch, sent) {
-            Landed::Upto(position) => self.move_to(position),
-            Landed::Refused(sent_to) => {
+            SendProgress::Upto(position) => self.move_to(position),
+            SendProgress::Refused(sent_to) => {
                 if let Some(position) = sent_to {
                     self.move_to(position);
                 }
                 self.next = self.position;
             }
-            Landed::Waiting => {}
+            SendProgress::Waiting => {}
         }
     }
 
     fn check_setup(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
         if now_ns <= self.last_setup_ns + self.setup_pause_ns() {
@@ -295,7 +295,7 @@ impl Stream {
             if self.setup_is_asked {
                 self.flow.on_setup_sent(self.limit, now_ns);
             }
-            self.send_frame(endpoint, out, &frame, Flight::Other, now_ns)?;
+            self.send_frame(endpoint, out, &frame, SendKind::Other, now_ns)?;
         }
         self.last_setup_ns = now_ns;
         if !self.receivers.is_empty() {
@@ -309,7 +309,7 @@ impl Stream {
     fn send_data(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<bool, Full> {
         let begin = self.next;
@@ -320,26 +320,26 @@ impl Stream {
                 self.note_limit(is_idle, out.system);
                 break;
             }
-            if !self.flights.has_room() || self.next - begin >= BYTES_PER_TURN {
+            if !self.flights.has_room() || self.next - begin >= BYTES_PER_CYCLE {
                 break;
             }
             let run = match run::cut(&self.scanner, self.next, window, (self.mtu, i32::MAX)) {
-                Cut::Run(run) => run,
-                Cut::TooLong => {
+                RunScan::Run(run) => run,
+                RunScan::TooLong => {
                     self.note_limit(true, out.system);
                     break;
                 }
-                Cut::Nothing => break,
+                RunScan::Nothing => break,
             };
             let end = self.next + run.room();
-            let flight = Flight::Data {
+            let flight = SendKind::Data {
                 batch: self.flights.next_id(),
                 length: run.length as usize,
             };
             let sends = self.send_run(run, self.next, flight, endpoint, (&mut *out, now_ns))?;
             let landed = self.flights.staged((self.next, end), sends);
             self.next = end;
-            if let Landed::Upto(position) = landed {
+            if let SendProgress::Upto(position) = landed {
                 self.move_to(position);
             }
             self.counts_limits = true;
@@ -355,9 +355,9 @@ impl Stream {
         &mut self,
         run: Run,
         position: i64,
-        flight: Flight,
+        flight: SendKind,
         endpoint: &mut Endpoint,
-        (out, now_ns): (&mut Out<'_>, i64),
+        (out, now_ns): (&mut StreamOutput<'_>, i64),
     ) -> Result<usize, Full> {
         let mut span = self.scanner.span(position, run.length);
         if let Some(stamps) = &mut self.stamps {
@@ -390,7 +390,7 @@ impl Stream {
     fn check_heartbeat(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
         // End of stream does not wait for the next regular heartbeat. A driver may stop right after
@@ -398,7 +398,7 @@ impl Stream {
         let has_ended = self.settings.signal_eos
             && (self.state.is_end_of_stream() || (self.is_last && self.is_all_sent()));
         let is_news = has_ended
-            && !self.is_end_told
+            && !self.is_eos_sent
             && (self.is_last
                 || self.status.is_publication_revoked()
                 || now_ns >= self.last_data_ns + self.settings.end_delay_ns);
@@ -424,20 +424,20 @@ impl Stream {
         };
         let mut frame = [0; Heartbeat::LENGTH];
         if heartbeat.encode(&mut frame).is_ok() {
-            self.send_frame(endpoint, out, &frame, Flight::Heartbeat, now_ns)?;
+            self.send_frame(endpoint, out, &frame, SendKind::Heartbeat, now_ns)?;
         }
         out.system.heartbeats_sent.increment();
         self.last_sent_ns = now_ns;
-        self.is_end_told = has_ended;
+        self.is_eos_sent = has_ended;
         Ok(())
     }
 
     fn send_frame(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         frame: &[u8],
-        flight: Flight,
+        flight: SendKind,
         now_ns: i64,
     ) -> Result<(), Full> {
         let (id, flights) = (self.registration_id, &mut *out.flights);
@@ -532,7 +532,7 @@ impl Stream {
     fn note_receiver(&mut self, message: &StatusMessage, is_unicast: bool, now_ns: i64) {
         let id = message.receiver_id;
         if !message.is_end_of_stream() {
-            self.receivers.heard(id, now_ns);
+            self.receivers.record_activity(id, now_ns);
             return;
         }
         self.receivers.left(id);
@@ -552,9 +552,9 @@ impl Stream {
 
 /// The outputs of a stream's duty cycle: the send queue, a callback that records in-flight sends,
 /// and the system counters.
-pub(super) struct Out<'a> {
+pub(super) struct StreamOutput<'a> {
     pub(super) net: &'a mut NetOut,
-    pub(super) flights: &'a mut dyn FnMut(Ticket, i64, Flight),
+    pub(super) flights: &'a mut dyn FnMut(Ticket, i64, SendKind),
     pub(super) system: &'a SenderSystem,
     /// The wall-clock time, for send timestamps.
     pub(super) epoch_ns: i64,

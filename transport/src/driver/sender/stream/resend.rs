@@ -2,23 +2,23 @@
 
 use taranis_runtime::io::Full;
 
-use super::{Out, Stream};
+use super::{Stream, StreamOutput};
 use crate::{
     driver::{
         event_log::{Code, StreamEvent},
         network_counters::SenderSystem,
         sender::{
             endpoint::Endpoint,
-            flights::Flight,
-            retransmit::{Due, OnNak},
-            run::{self, Cut},
+            flights::SendKind,
+            retransmit::{DueRetransmit, OnNak},
+            run::{self, RunScan},
         },
     },
     frame::{Nak, limits::max_message_length},
 };
 
 /// The maximum number of datagrams retransmitted per publication and duty cycle.
-const RETRANSMITS_PER_TURN: i32 = 32;
+const RETRANSMITS_PER_CYCLE: i32 = 32;
 
 impl Stream {
     /// Schedules the retransmission for a valid NAK. Only data that has been sent and is still in
@@ -61,10 +61,10 @@ impl Stream {
     pub(super) fn retransmit(
         &mut self,
         endpoint: &mut Endpoint,
-        out: &mut Out<'_>,
+        out: &mut StreamOutput<'_>,
         now_ns: i64,
     ) -> Result<(), Full> {
-        let mut left = RETRANSMITS_PER_TURN;
+        let mut left = RETRANSMITS_PER_CYCLE;
         while left > 0 {
             let Some(due) = self.retransmits.due(now_ns) else {
                 break;
@@ -79,23 +79,29 @@ impl Stream {
     /// too old while it waited.
     fn send_again(
         &mut self,
-        due: &Due,
+        due: &DueRetransmit,
         left: i32,
         endpoint: &mut Endpoint,
-        (out, now_ns): (&mut Out<'_>, i64),
+        (out, now_ns): (&mut StreamOutput<'_>, i64),
     ) -> Result<i32, Full> {
         let position = due.range.start;
         let cut = if position < self.oldest() {
-            Cut::Nothing
+            RunScan::Nothing
         } else {
             let window = due.range.end - position;
             run::cut(&self.scanner, position, window, (self.mtu, left))
         };
-        let Cut::Run(run) = cut else {
+        let RunScan::Run(run) = cut else {
             self.retransmits.sent(due.range.end, now_ns);
             return Ok(1);
         };
-        self.send_run(run, position, Flight::Other, endpoint, (&mut *out, now_ns))?;
+        self.send_run(
+            run,
+            position,
+            SendKind::Other,
+            endpoint,
+            (&mut *out, now_ns),
+        )?;
         self.retransmits.sent(position + run.room(), now_ns);
         if due.is_begin {
             out.system.retransmits_sent.increment();

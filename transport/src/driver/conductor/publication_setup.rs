@@ -10,15 +10,15 @@ use taranis_runtime::{
 
 use super::{
     add_publication::AddPublication,
-    core::Core,
+    core::ConductorTables,
     endpoints::SendEndpoint,
-    names::{Place, is_name},
+    names::{PeerAddress, is_name},
     publication_counters::NewPublication,
     reply::Refusal,
     resolve::Key,
     responses::role_of,
     storage::NewLog,
-    work::Asked,
+    work::CommandIds,
 };
 use crate::{
     command::ErrorCode,
@@ -40,7 +40,7 @@ use crate::{
     },
 };
 
-impl Core {
+impl ConductorTables {
     pub(super) fn log_to_map(&self, id: i64, params: &PublicationParams) -> NewLog {
         NewLog {
             path: self.publication_path(id),
@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// Initialises a publication's log buffer, and returns it with its initial position.
-    pub(super) fn lay_out_log(
+    pub(super) fn init_log(
         &mut self,
         new: NewPublication<'_>,
         region: Region,
@@ -77,7 +77,7 @@ impl Core {
         group: bool,
     ) -> Constants {
         let NewPublication {
-            asked,
+            request,
             add,
             session_id,
         } = new;
@@ -89,7 +89,7 @@ impl Core {
             } else {
                 Kind::Concurrent
             },
-            registration_id: asked.correlation_id,
+            registration_id: request.correlation_id,
             session_id,
             stream_id: add.stream_id,
             initial_term_id,
@@ -278,8 +278,8 @@ impl Core {
     ) -> Result<(), Refusal> {
         let (whose, buffer) = match self.socket_options(uri)?.send_buffer_bytes {
             0 => ("os default", granted),
-            asked if uri.contains(keys::SO_SNDBUF) => (whose, asked),
-            asked => ("context", asked),
+            request if uri.contains(keys::SO_SNDBUF) => (whose, request),
+            request => ("context", request),
         };
         let mtu = add.params.mtu_length.value;
         if usize::try_from(mtu).is_ok_and(|mtu| mtu > buffer) {
@@ -331,13 +331,13 @@ impl Core {
 
     pub(super) fn create_send_endpoint(
         &mut self,
-        asked: Asked,
+        request: CommandIds,
         add: &AddPublication,
         channel: UdpChannel,
         socket: SocketToken,
     ) -> Result<SendEndpointId, Refusal> {
         let id = SendEndpointId(self.endpoint_id());
-        let (uri, asked_id) = (&add.channel, asked.correlation_id);
+        let (uri, asked_id) = (&add.channel, request.correlation_id);
         let port = socket.local_address().port();
         let bound = socket.local_address().to_string();
         let mut batch = self.counters.batch(self.now.epoch_ms());
@@ -364,7 +364,7 @@ impl Core {
             && !channel.uri.has_control_mode_response();
         let place = follows.then(|| {
             let address = Some(channel.remote_data);
-            Place::of(&channel.uri, Key::Endpoint, address, self.now.mono_ns)
+            PeerAddress::of(&channel.uri, Key::Endpoint, address, self.now.mono_ns)
         });
         let destination_count = match target {
             SendTarget::One { .. } => None,

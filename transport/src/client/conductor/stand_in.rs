@@ -11,17 +11,17 @@ use crate::client::link::Link;
 /// The time of the last stand-in heartbeat, in monotonic nanoseconds. The conductor reads it when
 /// it resumes after a stall.
 #[derive(Clone, Debug)]
-pub(super) struct Kept(Word64);
+pub(super) struct StandInTimestamp(Word64);
 
 /// Writes the stand-in heartbeat. It holds only a weak reference, because the client may close at
 /// any time.
 #[derive(Debug)]
-struct Keeper {
+struct StandInWriter {
     link: Weak<Link>,
-    kept: Kept,
+    stand_in: StandInTimestamp,
 }
 
-impl Kept {
+impl StandInTimestamp {
     pub(super) fn never() -> Self {
         Self(Word64::alone(i64::MIN))
     }
@@ -31,15 +31,15 @@ impl Kept {
     }
 
     /// Returns the writer that another thread uses to update this client's heartbeat.
-    pub(super) fn keeper(&self, link: &Arc<Link>) -> Box<dyn HeartbeatWriter> {
-        Box::new(Keeper {
+    pub(super) fn writer(&self, link: &Arc<Link>) -> Box<dyn HeartbeatWriter> {
+        Box::new(StandInWriter {
             link: Arc::downgrade(link),
-            kept: self.clone(),
+            stand_in: self.clone(),
         })
     }
 }
 
-impl HeartbeatWriter for Keeper {
+impl HeartbeatWriter for StandInWriter {
     fn beat(&mut self, now: Now) -> bool {
         let link = self.link.upgrade();
         let Some(link) = link.filter(|link| !link.signals.is_closed()) else {
@@ -49,7 +49,7 @@ impl HeartbeatWriter for Keeper {
         if let Some(counter) = find(&link.counters, link.client_id) {
             counter.set(now.epoch_ms());
         }
-        self.kept.0.store_release(now.mono_ns);
+        self.stand_in.0.store_release(now.mono_ns);
         true
     }
 }

@@ -1,4 +1,4 @@
-//! The wake-up (`News`) that follows an append.
+//! The wake-up (`AppendWaker`) that follows an append.
 //!
 //! For a network publication it wakes a parked driver to send the data. For an IPC publication the
 //! driver has nothing to send, so it wakes the readers that share the driver's threads.
@@ -8,14 +8,14 @@ use taranis_runtime::wakers::RemoteWaker;
 /// Wakes a parked driver to send appended data. For IPC, where the driver has nothing to send, it
 /// wakes the readers that share the driver's threads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct News<'a> {
+pub(crate) struct AppendWaker<'a> {
     pub(crate) remote_waker: &'a RemoteWaker,
     pub(crate) is_ipc: bool,
 }
 
-impl News<'_> {
+impl AppendWaker<'_> {
     #[inline]
-    pub(crate) fn tell(self) {
+    pub(crate) fn wake_consumers(self) {
         if self.is_ipc {
             self.remote_waker.wake_readers();
         } else {

@@ -8,12 +8,12 @@ use super::{
 /// Tracks one request at a time. The request is sent once the control stream accepts it, and the
 /// response arrives in a later poll.
 #[derive(Debug, Default)]
-pub(super) struct Question {
+pub(super) struct RequestTracker {
     correlation_id: Option<i64>,
     response: Option<Response>,
 }
 
-impl Question {
+impl RequestTracker {
     pub(super) fn is_open(&self) -> bool {
         self.correlation_id.is_some()
     }

@@ -8,15 +8,15 @@ use std::{
 /// The eventfds of a node's threads, by waker slot. Each is created on first use and stays open
 /// until the node is dropped, because a thread may be about to wake another that has just ended.
 #[derive(Debug)]
-pub(super) struct Doors<const COUNT: usize> {
-    doors: [OnceLock<Option<OwnedFd>>; COUNT],
+pub(super) struct EventFds<const COUNT: usize> {
+    eventfds: [OnceLock<Option<OwnedFd>>; COUNT],
 }
 
-impl<const COUNT: usize> Doors<COUNT> {
+impl<const COUNT: usize> EventFds<COUNT> {
     /// Returns the eventfd of slot `at`, creating it if necessary.
     pub(super) fn descriptor(&self, at: usize) -> Option<RawFd> {
-        let door = self.doors[at].get_or_init(open).as_ref();
-        door.map(AsRawFd::as_raw_fd)
+        let eventfd = self.eventfds[at].get_or_init(open).as_ref();
+        eventfd.map(AsRawFd::as_raw_fd)
     }
 
     /// Waits for at most `max_ns` until the eventfd of slot `at` is readable, and resets it.
@@ -45,20 +45,26 @@ impl<const COUNT: usize> Doors<COUNT> {
 
     /// Signals the eventfd of slot `at`. A simulated thread has no eventfd and needs no signal.
     pub(super) fn wake(&self, at: usize) {
-        let Some(Some(door)) = self.doors[at].get() else {
+        let Some(Some(eventfd)) = self.eventfds[at].get() else {
             return;
         };
         let one = 1_u64;
         // SAFETY: the descriptor is open, and the eight bytes outlive the call. The write fails
         // only after 2⁶⁴ - 2 unread wake-ups, and then the descriptor is already readable.
-        unsafe { libc::write(door.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
+        unsafe {
+            libc::write(
+                eventfd.as_raw_fd(),
+                (&raw const one).cast(),
+                size_of::<u64>(),
+            )
+        };
     }
 }
 
-impl<const COUNT: usize> Default for Doors<COUNT> {
+impl<const COUNT: usize> Default for EventFds<COUNT> {
     fn default() -> Self {
         Self {
-            doors: [const { OnceLock::new() }; COUNT],
+            eventfds: [const { OnceLock::new() }; COUNT],
         }
     }
 }

@@ -54,7 +54,7 @@ pub(crate) struct Source {
     socket: Option<Socket>,
     next: u32,
     acknowledged: u32,
-    last_news_ns: i64,
+    last_progress_ns: i64,
 }
 
 impl Source {
@@ -69,16 +69,16 @@ impl Source {
             socket: None,
             next: 0,
             acknowledged: 0,
-            last_news_ns: 0,
+            last_progress_ns: 0,
         }
     }
 
-    fn take_mail(&mut self, cycle: &mut Cycle<'_>) {
+    fn poll_input(&mut self, cycle: &mut Cycle<'_>) {
         for datagram in cycle.mail.datagrams() {
             let count = u32::from_le_bytes(datagram.bytes.try_into().unwrap());
             if count > self.acknowledged {
                 self.acknowledged = count;
-                self.last_news_ns = cycle.now.mono_ns;
+                self.last_progress_ns = cycle.now.mono_ns;
             }
         }
         for completion in cycle.mail.take_completions() {
@@ -115,7 +115,7 @@ impl Agent for Source {
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        self.take_mail(cycle);
+        self.poll_input(cycle);
         let (Some(socket), Some(word)) = (self.socket, &self.acknowledged_word) else {
             return Ok(WorkStatus::Worked(0));
         };
@@ -123,9 +123,9 @@ impl Agent for Source {
         if self.acknowledged == self.total {
             return Ok(WorkStatus::Finished);
         }
-        if cycle.now.mono_ns - self.last_news_ns > RESEND_NS {
+        if cycle.now.mono_ns - self.last_progress_ns > RESEND_NS {
             self.next = self.acknowledged;
-            self.last_news_ns = cycle.now.mono_ns;
+            self.last_progress_ns = cycle.now.mono_ns;
         }
         self.next = self.next.max(self.acknowledged);
         let mut work = 0;
@@ -136,14 +136,14 @@ impl Agent for Source {
             self.next += 1;
             work += 1;
         }
-        cycle.wake.at(self.last_news_ns + RESEND_NS);
+        cycle.wake.at(self.last_progress_ns + RESEND_NS);
         Ok(WorkStatus::Worked(work))
     }
 }
 
 /// An agent that writes records to a file in order, and acknowledges them up to the first gap.
 /// After a restart it resumes from the file's content.
-pub(crate) struct Keeper {
+pub(crate) struct RecordStore {
     local: SocketAddr,
     path: PathBuf,
     durability: Durability,
@@ -159,7 +159,7 @@ pub(crate) struct Keeper {
     kept: u32,
 }
 
-impl Keeper {
+impl RecordStore {
     pub(crate) fn new(local: SocketAddr, path: &str, durability: Durability) -> Self {
         Self {
             local,
@@ -217,7 +217,7 @@ impl Keeper {
     }
 }
 
-impl Agent for Keeper {
+impl Agent for RecordStore {
     fn name(&self) -> &str {
         "keeper"
     }
@@ -273,10 +273,10 @@ pub(crate) const COUNTER: &str = "/shm/acknowledged";
 const TOTAL: u32 = 150;
 
 /// A simulation with two sources on one host, and a record store on each of two other hosts.
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) simulation: Simulation,
     pub(crate) hosts: [HostId; 3],
-    pub(crate) keepers: [ProcessId; 2],
+    pub(crate) record_stores: [ProcessId; 2],
     durability: Durability,
     sources: Vec<ProcessId>,
 }
@@ -292,7 +292,7 @@ pub(crate) fn settings(seed: u64) -> Settings {
     settings
 }
 
-impl Story {
+impl Scenario {
     /// Builds the scenario. If `flip` is set, one payload bit of the record with that number is
     /// flipped.
     pub(crate) fn new(settings: Settings, durability: Durability, flip: Option<u32>) -> Self {
@@ -313,8 +313,8 @@ impl Story {
                 count: 8,
             })
         }));
-        let keepers =
-            [1, 2].map(|which| start_keeper(&mut simulation, hosts[which], which, durability));
+        let record_stores =
+            [1, 2].map(|which| start_store(&mut simulation, hosts[which], which, durability));
         let sources = [1u8, 2].map(|which| {
             let counter = format!("{COUNTER}{which}");
             let (local, to) = (at(1, 100 + u16::from(which)), at(which + 1, 200));
@@ -326,16 +326,16 @@ impl Story {
         Self {
             simulation,
             hosts,
-            keepers,
+            record_stores,
             durability,
             sources: sources.into(),
         }
     }
 
     /// Returns the number of records acknowledged to the source of record store 0 or 1.
-    pub(crate) fn acknowledged(&self, keeper: usize) -> u32 {
+    pub(crate) fn acknowledged(&self, store: usize) -> u32 {
         let names = self.simulation.names(self.hosts[0]);
-        let counter = names.open(Path::new(&format!("{COUNTER}{}", keeper + 1)));
+        let counter = names.open(Path::new(&format!("{COUNTER}{}", store + 1)));
         counter.map_or(0, |region| region.word64(0).unwrap().load_acquire() as u32)
     }
 
@@ -348,16 +348,16 @@ impl Story {
     }
 
     /// Returns the number of intact records in the file of record store 0 or 1.
-    pub(crate) fn kept(&self, keeper: usize) -> u32 {
+    pub(crate) fn kept(&self, store: usize) -> u32 {
         let read = self
             .simulation
-            .read_file(self.hosts[keeper + 1], Path::new(LOG));
+            .read_file(self.hosts[store + 1], Path::new(LOG));
         read.map_or(0, |bytes| whole_records(&bytes))
     }
 
-    pub(crate) fn restart_keeper(&mut self, keeper: usize) {
-        let (host, durability) = (self.hosts[keeper + 1], self.durability);
-        self.keepers[keeper] = start_keeper(&mut self.simulation, host, keeper + 1, durability);
+    pub(crate) fn restart_store(&mut self, store: usize) {
+        let (host, durability) = (self.hosts[store + 1], self.durability);
+        self.record_stores[store] = start_store(&mut self.simulation, host, store + 1, durability);
     }
 
     /// Runs until all records are acknowledged, and checks that both files are complete.
@@ -373,13 +373,13 @@ impl Story {
     }
 }
 
-fn start_keeper(
+fn start_store(
     simulation: &mut Simulation,
     host: HostId,
     which: usize,
     durability: Durability,
 ) -> ProcessId {
     let local = at(which as u8 + 1, 200);
-    let agents: Vec<Box<dyn Agent>> = vec![Box::new(Keeper::new(local, LOG, durability))];
+    let agents: Vec<Box<dyn Agent>> = vec![Box::new(RecordStore::new(local, LOG, durability))];
     start(simulation, &format!("keeper{which}"), host, agents)
 }
