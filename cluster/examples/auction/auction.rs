@@ -20,29 +20,32 @@ use taranis_cluster::service::{
 };
 use taranis_transport::client::Counter;
 
-/// What all wait for at most when one client does not take its answers; then it is closed.
+/// How long the service blocks on a client that does not read its responses. The client's session
+/// is then closed.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Bids applied. With the counters below it is equal on all members that have applied the same log.
+/// The type id of the counter of applied bids. This counter and the next two are equal on all
+/// members that have applied the same log.
 pub(crate) const COUNT_TYPE: i32 = 1_201;
 pub(crate) const DIGEST_TYPE: i32 = 1_202;
 pub(crate) const POSITION_TYPE: i32 = 1_203;
-/// The count is stored last: whoever has seen it finds a digest and a position at least as new.
+/// The counters, in the order in which they are updated. The count is last, so a reader that sees a
+/// count also sees a digest and a position that are at least as recent.
 const COUNTERS: [(i32, &str); 3] = [
     (DIGEST_TYPE, "auction: digest of all bids"),
     (POSITION_TYPE, "auction: log position"),
     (COUNT_TYPE, "auction: bids"),
 ];
 
-/// The auction's state: nothing in it comes from anywhere but the log.
+/// The auction's state, which is derived only from the log.
 #[derive(Default)]
 pub(crate) struct Auction {
     winner: i64,
     best_price: i64,
     count: i64,
     digest: u64,
-    /// Of the last message: none comes twice.
+    /// The log position of the last message, used to check that no message is delivered twice.
     position: i64,
-    /// Behind the last bid that counted.
+    /// The log position after the last bid that was applied.
     bid_position: i64,
     applied: Remembered,
     counters: Vec<Counter>,
@@ -50,7 +53,7 @@ pub(crate) struct Auction {
 }
 
 impl Auction {
-    /// Nobody has bid.
+    /// Creates an auction without bids.
     pub(crate) fn new() -> Self {
         Self {
             winner: -1,
@@ -58,7 +61,8 @@ impl Auction {
         }
     }
 
-    /// Applies a bid, unless it was before.
+    /// Applies a bid, unless it is a duplicate. Returns its sequence number, and whether it was
+    /// accepted.
     fn apply(&mut self, (name, bid): (i64, &Bid), bytes: &[u8], log_position: i64) -> (i64, bool) {
         if let Some(applied) = self.applied.get(name) {
             return applied;
@@ -130,7 +134,7 @@ impl ClusteredService for Auction {
             return Err("a message came again".into());
         }
         let Some(bid) = Bid::decode(message) else {
-            // Whatever clients send must not stop the cluster.
+            // A malformed message from a client must not stop the cluster.
             return Ok(());
         };
         let name = bid.name(session.map(|session| session.id()));

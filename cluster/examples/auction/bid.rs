@@ -13,42 +13,42 @@
 //! be resent over another session. The first 25 bytes of an answer have the same layout as in
 //! Aeron. An answer is as long as its bid, but at least 40 bytes.
 
-/// Shortest bid.
+/// The minimum length of a bid, in bytes.
 pub(crate) const BID_LENGTH: usize = 24;
-/// Shortest answer.
+/// The minimum length of an answer, in bytes.
 pub(crate) const ANSWER_LENGTH: usize = 40;
 
-/// Bid ids that each session has to itself.
+/// The number of bid ids that are scoped to a session. Ids from this value on are global.
 pub(crate) const SESSIONS_OWN: i64 = 1 << 32;
 
 /// A bid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bid {
-    /// Names the bid; sending it again does not bid again.
+    /// The bid's id. A bid that is resent with the same id counts only once.
     pub(crate) id: i64,
-    /// Who bids.
+    /// The id of the customer that bids.
     pub(crate) customer_id: i64,
-    /// How much.
+    /// The price offered.
     pub(crate) price: i64,
 }
 
-/// What came of a bid.
+/// The service's response to a bid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Answer {
-    /// Of the bid.
+    /// The id of the bid that this answers.
     pub(crate) bid_id: i64,
-    /// Who holds the best bid now; −1 for nobody.
+    /// The customer with the best bid so far, or -1 if there is none.
     pub(crate) winner: i64,
-    /// The best bid now.
+    /// The best price so far.
     pub(crate) best_price: i64,
-    /// Whether this bid was the best when it came.
+    /// Whether this bid was the best when it was applied.
     pub(crate) is_accepted: bool,
-    /// Which bid of the auction it was, from 1; the same whenever it is sent again.
+    /// The bid's sequence number in the auction, from 1. A resent bid gets the same number.
     pub(crate) number: i64,
 }
 
 impl Bid {
-    /// Reads a bid; `None` when it is too short.
+    /// Decodes a bid. Returns `None` if the message is too short.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             id: word(bytes, 0)?,
@@ -57,7 +57,8 @@ impl Bid {
         })
     }
 
-    /// The bid's name among all that are remembered; `session` is the one that it came over.
+    /// Returns the key by which duplicates of this bid are detected. `session` is the id of the
+    /// session that sent it.
     pub(crate) fn name(&self, session: Option<i64>) -> i64 {
         match session {
             Some(session) if (0..SESSIONS_OWN).contains(&self.id) => {
@@ -67,7 +68,7 @@ impl Bid {
         }
     }
 
-    /// The bid as bytes, filled up to `size`.
+    /// Encodes the bid, padded with zeros to `size`.
     pub(crate) fn encode(&self, size: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(size.max(BID_LENGTH));
         for word in [self.id, self.customer_id, self.price] {
@@ -79,7 +80,7 @@ impl Bid {
 }
 
 impl Answer {
-    /// Reads an answer; `None` when it is too short.
+    /// Decodes an answer. Returns `None` if the message is too short.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             bid_id: word(bytes, 0)?,
@@ -90,7 +91,8 @@ impl Answer {
         })
     }
 
-    /// Puts the answer into `bytes`, filled up to `size`. Allocates only for the largest so far.
+    /// Encodes the answer into `bytes`, padded with zeros to `size`. It allocates only if the
+    /// buffer has to grow.
     pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>, size: usize) {
         bytes.clear();
         for word in [self.bid_id, self.winner, self.best_price] {
@@ -102,7 +104,7 @@ impl Answer {
     }
 }
 
-/// One bid more in a digest: word by word, the last filled up with zeros.
+/// Adds a bid to a digest, eight bytes at a time. The last word is padded with zeros.
 pub(crate) fn digest(so_far: u64, number: i64, bid_id: i64, bytes: &[u8]) -> u64 {
     let mix = |digest: u64, word: u64| {
         (digest.rotate_left(5) ^ word).wrapping_mul(0x51_7C_C1_B7_27_22_0A_95)

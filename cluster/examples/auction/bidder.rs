@@ -6,8 +6,8 @@ use taranis_cluster::client::AeronCluster;
 
 use super::auction::bid::{Answer, Bid};
 
-/// Bids `price` first, then one more than the best price, and tells what came of each bid. Their numbers are the session's own, so one that
-/// is sent again to a new leader counts once.
+/// Bids `price` first and then one more than the best price, and reports each result. The bid ids
+/// are scoped to the session, so a bid that is resent to a new leader counts once.
 pub(crate) fn run(
     mut cluster: AeronCluster<'_>,
     customer_id: i64,

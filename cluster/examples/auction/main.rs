@@ -51,7 +51,8 @@ fn run() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// The service alone. It ends with its consensus module, or by a signal; who runs it learns from the status if it failed.
+/// Runs only the service, until its consensus module stops or a signal arrives. A failure is
+/// returned, so that it sets the exit status.
 pub(crate) fn serve(aeron_dir: &str, cluster_dir: &str) -> Result<(), Box<dyn Error>> {
     let flag = |key, dir| Flag::parse(&format!("{key}={dir}"));
     let flags = [

@@ -7,24 +7,24 @@ use std::{collections::VecDeque, iter, sync::Arc};
 
 use taranis_runtime::idmap::IdMap;
 
-/// How many are remembered; the oldest are forgotten, on all members alike.
+/// The number of bids that are remembered. All members evict the same oldest bids.
 const BIDS_MAX: usize = 1 << 20;
 const PAGE_BIDS: usize = 1_000;
 
-/// A bid's name, and the number it got, which is negative if it was not the best then.
+/// A bid's key and its sequence number. The number is negated if the bid was not accepted.
 pub(super) type Entry = [i64; 2];
 
 #[derive(Default)]
 pub(super) struct Remembered {
     numbers: IdMap<i64>,
-    /// Oldest first.
+    /// The pages of entries, oldest first.
     pages: VecDeque<Arc<Vec<Entry>>>,
-    /// How many of the first page are forgotten.
+    /// The number of entries that have been evicted from the first page.
     forgotten: usize,
 }
 
 impl Remembered {
-    /// The number that a bid got, and whether it was the best then.
+    /// Returns a remembered bid's sequence number, and whether the bid was accepted.
     pub(super) fn get(&self, name: i64) -> Option<(i64, bool)> {
         let number = *self.numbers.get(name)?;
         Some((number.abs(), number > 0))
@@ -40,7 +40,7 @@ impl Remembered {
             self.pages.push_back(Arc::new(page));
         }
         if let Some(page) = self.pages.back_mut() {
-            // The last page is copied if a snapshot has it.
+            // This copies the last page if a snapshot shares it.
             Arc::make_mut(page).push(entry);
         }
     }
@@ -55,7 +55,8 @@ impl Remembered {
         }
     }
 
-    /// The pages as they are now, oldest first, each with where in it the remembered bids begin.
+    /// Returns the current pages, oldest first, each with the index of its first entry that has not
+    /// been evicted.
     pub(super) fn shared(&self) -> impl Iterator<Item = (Arc<Vec<Entry>>, usize)> + Send + use<> {
         let begins = iter::once(self.forgotten).chain(iter::repeat(0));
         self.pages.clone().into_iter().zip(begins)

@@ -6,11 +6,12 @@ use taranis_cluster::service::ServiceError;
 
 use super::Auction;
 
-/// Bytes of a remembered bid.
+/// The length of a remembered bid in the snapshot, in bytes.
 const BID_LENGTH: usize = 16;
 
 impl Auction {
-    /// Of the state as it is now: bids that come while they are written don't change them.
+    /// Returns the pieces of a snapshot of the current state. Bids that arrive while the pieces are
+    /// written do not change them.
     pub(super) fn to_pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
         let head = [
             self.winner,
@@ -25,7 +26,7 @@ impl Auction {
         iter::once(bytes(head.iter())).chain(bids)
     }
 
-    /// Takes one of them.
+    /// Loads one piece of a snapshot. The first piece is the header.
     pub(super) fn take_piece(&mut self, piece: &[u8], is_head: bool) -> Result<(), ServiceError> {
         let numbers = piece.chunks_exact(8).map(|word| word.try_into());
         let numbers: Vec<i64> = numbers

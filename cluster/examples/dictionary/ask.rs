@@ -5,7 +5,8 @@ use std::error::Error;
 use taranis_cluster::client::{AeronCluster, ClusterContext};
 use taranis_transport::client::{Client, Context, Handlers};
 
-/// Says words, or asks for them, one after the other. What is not answered before there is a new leader is said again.
+/// Sends each definition or lookup in turn, and returns the responses. A request that is unanswered
+/// when the leader changes is resent.
 pub(crate) fn ask(
     aeron_dir: &str,
     ingress_endpoints: &str,

@@ -26,9 +26,9 @@ use taranis_cluster::{
 };
 use taranis_runtime::{clock::Now, config::system_environment, invoker::CycleStatus};
 
-/// What all wait for at most when one client does not take its answer.
+/// How long the service blocks on a client that does not read its response.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Settings of the node, unless it is told others.
+/// The node's default settings, for a single-member cluster.
 const ALONE: [&str; 5] = [
     "driver.dir=/dev/shm/aeron-dictionary",
     "archive.dir=dictionary/archive",
@@ -37,7 +37,8 @@ const ALONE: [&str; 5] = [
     "cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010",
 ];
 
-/// Words and their meanings: `word=meaning` says one, `word` asks for it. Both are answered with `word=meaning`.
+/// A service that maps words to meanings. The message `word=meaning` defines a word, and `word`
+/// looks it up. The response to both is `word=meaning`.
 #[derive(Default)]
 pub(crate) struct Dictionary {
     meanings: BTreeMap<String, String>,
@@ -51,7 +52,7 @@ impl ClusteredService for Dictionary {
         _timestamp: i64,
         message: &[u8],
     ) -> Result<(), ServiceError> {
-        // Whatever clients send must not stop the cluster.
+        // A malformed message from a client must not stop the cluster.
         let text = String::from_utf8_lossy(message);
         let (word, new) = match text.split_once('=') {
             Some((word, meaning)) => (word, Some(meaning)),
@@ -95,7 +96,8 @@ fn run() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Driver, archive and service have threads of their own.
+/// Runs a node with the consensus module on this thread. The driver, the archive and the service
+/// have their own threads.
 pub(crate) fn node(settings: &[&str]) -> Result<(), Box<dyn Error>> {
     let flags = ALONE.iter().chain(settings).map(|text| Flag::parse(text));
     let flags = flags.collect::<Result<Vec<_>, _>>()?;
@@ -110,7 +112,7 @@ pub(crate) fn node(settings: &[&str]) -> Result<(), Box<dyn Error>> {
 
     let (mut turns, mut longest_ns, mut before_ns) = (0_u64, 0, Now::read().mono_ns);
     while let CycleStatus::Worked(work) = node.cycle()? {
-        // Whatever else this thread is there for has its place here. This one measures how long the module is kept waiting.
+        // The application's own work goes here. This example measures the longest duty cycle.
         let now_ns = Now::read().mono_ns;
         longest_ns = longest_ns.max(now_ns - before_ns);
         (turns, before_ns) = (turns + 1, now_ns);

@@ -1,6 +1,6 @@
 //! Human-readable formatting of counts, durations and byte sizes.
 
-/// Units of time by their nanoseconds, the longest first.
+/// The time units with their lengths in nanoseconds, longest first.
 const TIMES: [(u64, &str); 4] = [
     (1_000_000_000, "s"),
     (1_000_000, "ms"),
@@ -14,7 +14,7 @@ const SIZES: [(u64, &str); 4] = [
     (1, "bytes"),
 ];
 
-/// With a comma between thousands.
+/// Formats a number with commas as thousands separators.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3);
@@ -27,18 +27,18 @@ pub fn grouped(number: u64) -> String {
     text
 }
 
-/// Nanoseconds with three digits, in the unit that fits.
+/// Formats nanoseconds with three significant digits and a suitable unit, such as `12.3 us`.
 pub fn time(ns: u64) -> String {
     in_units(ns, TIMES)
 }
 
-/// Bytes with three digits, in the unit that fits.
+/// Formats a byte count with three significant digits and a decimal unit, such as `803 kB`.
 pub fn bytes(count: u64) -> String {
     in_units(count, SIZES)
 }
 
 fn in_units(value: u64, units: [(u64, &str); 4]) -> String {
-    // What rounds up to a thousand of a unit is one of the next.
+    // A value that rounds up to 1,000 of a unit is shown in the next larger unit.
     let fits = |unit: u64| unit == 1 || value.saturating_add(unit / 2_000) >= unit;
     let (unit, name) = units
         .into_iter()

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use super::figures::grouped;
 
-/// A parser for `clap`: a whole number in that range, or what is allowed in words.
+/// Returns a `clap` value parser for an integer in the given range. Its error states the range.
 pub fn number<T: TryFrom<u64>>(
     allowed: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync {

@@ -1,5 +1,5 @@
-//! A command's output (`CliOutput`): the format of its messages, the stream that they go to, and the
-//! exit status.
+//! A command's output (`CliOutput`): the format of its messages, the stream that they go to, and
+//! the exit status.
 
 use std::{
     io::{self, Write},
@@ -9,20 +9,21 @@ use std::{
 #[cfg(feature = "cli")]
 use clap::error::{ContextKind, Error, ErrorKind};
 
-/// Exit status for a flag, file, variable or setting that can't be taken.
+/// The exit status for an invalid flag, file, environment variable or setting.
 const REFUSED: u8 = 2;
 
-/// A command's voice: its name stands before what it complains of.
+/// The output of a command. The field is the command's name, which prefixes its error messages.
 #[derive(Clone, Copy, Debug)]
 pub struct CliOutput(pub &'static str);
 
-/// Standard output can't be written to.
+/// An error while writing to standard output.
 #[derive(Debug, thiserror::Error)]
 #[error("output: {0}")]
 pub struct OutputError(#[from] io::Error);
 
 impl CliOutput {
-    /// The exit status of what was run; what went wrong goes to standard error.
+    /// Converts a command's result into its exit status, and prints any error to standard error.
+    /// The status is 2 if `is_of_settings` returns true for the error, and 1 for other errors.
     pub fn conclude<E: ToString>(
         self,
         done: Result<ExitCode, E>,
@@ -41,7 +42,8 @@ impl CliOutput {
         }
     }
 
-    /// Help and version as they are; a wrong flag in one line, and in another what to try.
+    /// Reports a `clap` error, and returns the exit status. Help and version texts are printed
+    /// unchanged. A usage error takes one line, followed by a suggestion if there is one.
     #[cfg(feature = "cli")]
     pub fn refuse(self, error: &Error) -> ExitCode {
         if matches!(
@@ -58,25 +60,25 @@ impl CliOutput {
         ExitCode::from(REFUSED)
     }
 
-    /// What went wrong: one line of standard error per line of text.
+    /// Prints an error to standard error, with the command's name before each line.
     pub fn complain(self, text: &str) {
         for line in text.lines() {
             self.note(&format!("{}: {line}", self.0));
         }
     }
 
-    /// What is no result: a line of standard error.
+    /// Prints a line to standard error, without a prefix.
     pub fn note(self, line: &str) {
-        // Nobody is left to tell.
+        // If standard error fails, there is nowhere to report that.
         let _ = writeln!(io::stderr(), "{line}");
     }
 
-    /// Standard output, for what is no result: whoever does not take it misses it, and is no reason to stop.
+    /// Prints an informational message to standard output, ignoring write errors.
     pub fn mention(self, text: &str) {
         let _ = self.say(text);
     }
 
-    /// Standard output.
+    /// Prints a result to standard output.
     ///
     /// # Errors
     /// As [`tell`].
@@ -85,10 +87,10 @@ impl CliOutput {
     }
 }
 
-/// Writes text, and has it arrive. A reader that is gone is no reason to stop.
+/// Writes and flushes `text`. A broken pipe is ignored.
 ///
 /// # Errors
-/// [`OutputError`] for whatever else the system says.
+/// [`OutputError`] for any other I/O error.
 pub fn tell(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
     let written = output
         .write_all(text.as_bytes())
@@ -99,7 +101,7 @@ pub fn tell(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
     }
 }
 
-/// What is wrong: the first paragraph of what the parser says, in one line.
+/// Returns the first paragraph of the parser's error message as a single line.
 #[cfg(feature = "cli")]
 fn fault(error: &Error) -> String {
     let text = error.to_string();
@@ -111,7 +113,8 @@ fn fault(error: &Error) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-/// The nearest known flag, value or command; else where to read on, unless the fault says what is allowed.
+/// Returns a suggestion: the most similar flag, value or subcommand, or else the `--help` command.
+/// Returns `None` for errors without a usage text, which list the allowed values themselves.
 #[cfg(feature = "cli")]
 fn cure(error: &Error) -> Option<String> {
     let suggested = [
@@ -183,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Refuses as a pipe whose reader is gone, or as a full disk.
+    /// A writer that always fails with the given error, such as a broken pipe or a full disk.
     struct Refusing(io::ErrorKind);
 
     impl Write for Refusing {

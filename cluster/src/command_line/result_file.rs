@@ -7,22 +7,23 @@ use std::{
     process,
 };
 
-/// A file that can be written to, found out before the work for it begins, and that changes only when the result is there: a run that
-/// comes to nothing leaves an earlier result as it was.
+/// An output file that is checked for writability before the work begins, and replaced only when
+/// the result is ready. A failed run leaves an earlier result unchanged.
 #[derive(Debug)]
 pub struct ResultFile {
     target: PathBuf,
-    /// Beside the target, until it takes its place. None where the target is no file that could be replaced, as `/dev/stdout`.
+    /// The temporary file next to the target, until it is renamed. It is `None` if the target
+    /// cannot be replaced, such as `/dev/stdout`.
     draft: Option<PathBuf>,
 }
 
 impl ResultFile {
-    /// Makes an empty file beside the target.
+    /// Checks that the target can be written, by creating an empty temporary file next to it.
     ///
     /// # Errors
-    /// What the system says, where the target could not be written.
+    /// Fails if the target is a directory, or if the temporary file cannot be created.
     pub fn prepare(target: &Path) -> io::Result<Self> {
-        // Through a link, to what it names.
+        // Follow a symbolic link, so that its target is replaced and the link remains.
         let target = match fs::read_link(target) {
             Ok(_) if !is_open(target) => fs::canonicalize(target)?,
             _ => target.to_owned(),
@@ -47,10 +48,10 @@ impl ResultFile {
         })
     }
 
-    /// Puts the result into its place, all at once.
+    /// Writes the result. A regular file is replaced atomically.
     ///
     /// # Errors
-    /// What the system says.
+    /// Fails if writing or renaming the file fails.
     pub fn write(mut self, text: &str) -> io::Result<()> {
         let Some(draft) = &self.draft else {
             return fs::write(&self.target, text);
@@ -65,13 +66,14 @@ impl ResultFile {
 impl Drop for ResultFile {
     fn drop(&mut self) {
         if let Some(draft) = &self.draft {
-            // What is gone already is what is wanted.
+            // It does not matter if the file is already gone.
             let _ = fs::remove_file(draft);
         }
     }
 }
 
-/// Whether the name stands for something that this process has open, as `/dev/stdout` does: a file put into its place would be another.
+/// Returns whether the path refers to an open file descriptor, as `/dev/stdout` does. Renaming a
+/// file onto such a path would not write to that descriptor.
 fn is_open(target: &Path) -> bool {
     let of_process = |path: &Path| path.starts_with("/proc") || path.starts_with("/dev/fd");
     of_process(target) || fs::read_link(target).is_ok_and(|link| of_process(&link))

@@ -6,7 +6,7 @@ use taranis_runtime::{
     idle::{Backoff, IdleStrategy},
 };
 
-/// Functions of C's and classes of Java's, with our words for them.
+/// Aeron's C function names and Java class names, each with the equivalent setting value here.
 const WORDS: [(&str, &str); 17] = [
     ("aeron_idle_strategy_sleeping", "sleep-ns"),
     ("aeron_idle_strategy_yielding", "yield"),
@@ -27,8 +27,8 @@ const WORDS: [(&str, &str); 17] = [
     ("DefaultDenyTerminationValidator", "deny"),
 ];
 
-/// `lookup`, with what a setting of `S` takes only in other words put into those: without blanks around it, in decimal, by its
-/// alias.
+/// Wraps `lookup` to normalise a value that a setting of `S` would otherwise reject: it trims
+/// whitespace, converts hexadecimal to decimal, and translates Aeron's function and class names.
 pub(super) fn in_our_words<S: Settings + Default>(
     lookup: impl Fn(&str) -> Option<String>,
 ) -> impl Fn(&str) -> Option<String> {
@@ -59,17 +59,18 @@ fn respelled(text: &str) -> String {
     word.map_or(text, |(_, ours)| ours).to_owned()
 }
 
-/// What an idle strategy is tuned by: a duration for one that sleeps, `spins-yields-minpark-maxpark` for `backoff`.
+/// The arguments of an idle strategy: a duration for a sleeping strategy, or
+/// `spins-yields-minpark-maxpark` for `backoff`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IdleArgs {
-    /// Nanoseconds of a sleep.
+    /// The sleep duration in nanoseconds.
     Sleep(u64),
-    /// All of a back-off.
+    /// All parameters of a backoff strategy.
     Backoff(Backoff),
 }
 
-/// The strategy with its arguments. Those of another kind of strategy mean nothing to it.
+/// Applies `args` to the strategy. Arguments for another kind of strategy are ignored.
 pub(super) fn tuned(strategy: IdleStrategy, args: Option<IdleArgs>) -> IdleStrategy {
     match (strategy, args) {
         (IdleStrategy::Sleeping { .. }, Some(IdleArgs::Sleep(park_ns))) => {

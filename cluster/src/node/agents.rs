@@ -32,14 +32,14 @@ use crate::{
     service::{ClusteredService, ServiceContainer, ServiceContext},
 };
 
-/// Agents by role, the lowest first.
+/// Agents with their role names, in dependency order: each comes after the agents that it needs.
 pub(crate) type Agents = Vec<(&'static str, Box<dyn Agent>)>;
 
-/// Those that a dedicated archive has beside its conductor's.
+/// The roles of the agents that a dedicated archive runs in addition to its conductor.
 pub(super) const ARCHIVE_WORKERS: [&str; 2] = ["archive-recorder", "archive-replayer"];
-/// The consensus module's.
+/// The role of the consensus module's agent.
 pub(super) const MODULE_ROLE: &str = "consensus";
-/// Those of a service's client and of its container, by service.
+/// The roles of each service's Aeron client and container, indexed by service id.
 const SERVICE_ROLES: [(&str, &str); 10] = [
     ("service-client", "service"),
     ("service-1-client", "service-1"),
@@ -53,24 +53,24 @@ const SERVICE_ROLES: [(&str, &str); 10] = [
     ("service-9-client", "service-9"),
 ];
 
-/// The roles of a service's client and of its container.
+/// Returns the roles of a service's Aeron client and of its container.
 pub(super) fn service_roles(service_id: i32) -> (&'static str, &'static str) {
     let roles = usize::try_from(service_id).ok();
     let roles = roles.and_then(|id| SERVICE_ROLES.get(id));
     *roles.unwrap_or(&SERVICE_ROLES[0])
 }
 
-/// A client of a driver, and the agent that keeps it.
+/// A connected Aeron client and its conductor agent.
 pub(crate) type Connected = (Aeron, ClientConductor);
 
-/// What a program has its parts show, in the place of the settings' credentials.
+/// Credentials set by the application, which override those in the settings.
 #[derive(Default)]
 pub(crate) struct Shown {
     pub(super) to_archives: Option<Credentials>,
     pub(super) to_members: Option<Credentials>,
 }
 
-/// A media driver's, in its directory, which exists and is the caller's to use.
+/// Builds a media driver's agents. The driver directory must exist and belong to the caller.
 pub(crate) fn driver(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -98,8 +98,8 @@ pub(crate) fn driver(
     Ok((agents, driver_heartbeat))
 }
 
-/// An archive's, over the driver in the settings' directory. Repairs its catalog. `before` held the archive directory's lock
-/// before.
+/// Builds an archive's agents and repairs its catalog. The archive uses the driver that the
+/// settings name. `before` identifies the previous holders of the archive directory's lock.
 pub(crate) fn archive(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -121,7 +121,8 @@ pub(crate) fn archive(
     Ok((setup.guarded_by(guards).into_agents(), relay))
 }
 
-/// A consensus module's, with its client's before it. `before` held the cluster directory's lock before.
+/// Builds a consensus module's agent, preceded by its client conductor. `before` identifies the
+/// previous holders of the cluster directory's lock.
 pub(crate) fn module(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -151,7 +152,8 @@ pub(crate) fn module(
     Ok((agents, relay))
 }
 
-/// A backup's, in the place of a consensus module's. `before` held the cluster directory's lock before.
+/// Builds a cluster backup's agents, which take the roles of a consensus module's agents. `before`
+/// identifies the previous holders of the cluster directory's lock.
 pub(super) fn backup(
     settings: &NodeSettings,
     environment: &mut Environment,
@@ -168,7 +170,7 @@ pub(super) fn backup(
     };
     let owners = (environment.me, before);
     let page_size = aeron.file_page_size();
-    // Before the files are touched: they may be a member's.
+    // Create the mark file before touching other files, because they may belong to a member.
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let log = RecordingLog::open(&mut *environment.disk, &context.dir, Durability::OnDisk);
@@ -188,7 +190,8 @@ pub(super) fn backup(
     Ok((agents, relay))
 }
 
-/// A service's container, with its client's before it. `before` held the cluster directory's lock before.
+/// Builds a service container's agent, preceded by its client conductor. `before` identifies the
+/// previous holders of the cluster directory's lock.
 pub(crate) fn service(
     (settings, context): (&NodeSettings, ServiceContext),
     environment: &Environment,
@@ -213,7 +216,7 @@ pub(crate) fn service(
     Ok((agents, relay))
 }
 
-/// How the settings' archive is reached by who shares its driver.
+/// Returns the context for connecting to the node's archive through the driver that it uses.
 fn archive_client(settings: &NodeSettings) -> ArchiveContext {
     let server = &settings.archive.server;
     ArchiveContext {
@@ -225,7 +228,7 @@ fn archive_client(settings: &NodeSettings) -> ArchiveContext {
     }
 }
 
-/// A client of that name of the settings' driver.
+/// Returns the context for a client named `name` of the driver that the settings name.
 pub(crate) fn client_context(settings: &NodeSettings, name: &str) -> Context {
     Context {
         client_name: name.to_owned(),

@@ -19,23 +19,25 @@ static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
     .concat()
 });
 
-/// The tables of an archive; no key is in two.
+/// The `[archive]` settings, made up of three tables. No key is in more than one table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ArchiveSection {
-    /// What it keeps on disk.
+    /// The settings for storage on disk.
     pub storage: Context,
-    /// How it is reached, and how much it does at a time.
+    /// The archive's channels and concurrency limits.
     pub server: ArchiveSettings,
-    /// Who may use it.
+    /// The authentication settings.
     pub access: ArchiveAccess,
 }
 
 settings! {
-    /// Who may use a node's archive, and as whom the node's own parts do.
+    /// The users that may access a node's archive, and the credentials of the node's own
+    /// components.
     pub struct ArchiveAccess {
-        /// File of the users that may, written by `htpasswd -B`; empty: anybody.
+        /// The file of permitted users, as written by `htpasswd -B`. Empty: no authentication.
         pub users: Option<PathBuf> = "", env "TARANIS_ARCHIVE_USERS", allowed "a file of lines NAME:HASH, or nothing";
-        /// Whom this node's consensus module and services show themselves as, to this archive and to those of other members.
+        /// The credentials that this node's consensus module and services present to this archive
+        /// and to the archives of other members.
         pub credentials: Secret = "", env "TARANIS_ARCHIVE_CREDENTIALS", allowed "NAME:PASSWORD, or nothing";
     }
 }

@@ -1,5 +1,5 @@
-//! The node builder (`NodeBuilder`), which holds components that have been created from settings but are
-//! not running yet.
+//! The node builder (`NodeBuilder`), which holds components that have been created from settings
+//! but are not running yet.
 
 use std::path::{Path, PathBuf};
 
@@ -37,48 +37,54 @@ use crate::{
     service::{ClusteredService, ServiceContext},
 };
 
-/// Who asked, in the halt's reason, when a client ended the driver.
+/// The `by` of the halt reason when a client requested the driver's termination.
 pub(super) const BY_CLIENT: &str = "client";
-/// Who asked, when it was the program around the parts.
+/// The `by` of the halt reason when the embedding application requested the shutdown.
 pub(super) const BY_PROGRAM: &str = "program";
 
-/// Agents by role, and what is to be cleaned up around them.
+/// A builder for a process that runs a media driver, an archive, a cluster member or a backup.
 ///
-/// Signals are taken over as soon as this exists, unless the program minds them itself; each part is reachable as soon as it
-/// was added, and answers once [`Self::run`] was called.
+/// Add the components, and then start them with [`Self::run`]. Clients can reach a component as
+/// soon as it has been added, but it responds only after it has been started.
+///
+/// The builder installs signal handlers when it is created, unless it comes from `without_signals`.
 #[must_use = "nothing runs before `run` or `invoke`"]
 pub struct NodeBuilder {
     pub(super) halt: Halt,
     pub(crate) departure: crate::module::Departure,
     pub(super) agents: Agents,
     pub(super) chores: BlockingOpCounter,
-    /// The driver's directory, and whether it is to go when the driver has stopped.
+    /// The driver's directory, and whether to delete it after the driver has stopped.
     pub(super) driver_directory: Option<(PathBuf, bool)>,
-    /// The directory of the archive, if this process runs one.
+    /// The archive's directory, if this process runs an archive.
     archive_directory: Option<PathBuf>,
-    /// The driver's, which has no turns yet, and may be held up later.
+    /// A handle for updating the driver's heartbeat before the driver runs, and later while its
+    /// thread is stalled.
     pub(super) driver_heartbeat: Option<DriverHeartbeat>,
-    /// Signs of life that go into mark files.
+    /// The relays that carry the components' heartbeats to their mark files.
     marks: Vec<MarkRelay>,
-    /// Those that ask this process to end, if it minds them.
+    /// The termination signals, if this builder handles them.
     pub(super) signals: Option<Signals>,
-    /// Of the directories in use, until the process has ended.
+    /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
     environment: Environment,
-    /// Of the archive and the consensus module that are added next.
+    /// The access control for the next archive and the next consensus module to be added.
     archive_guards: AccessControl,
     cluster_guards: AccessControl,
     shown: Shown,
-    /// Where passwords are checked, once somebody has users.
+    /// The queue of the password verification worker. It is created when the first users file is
+    /// loaded.
     passwords: Option<PasswordCounter>,
 }
 
 impl NodeBuilder {
-    /// No part yet, but what every process has: somebody to do chores, somebody to look up names, and somebody to look for
-    /// signals.
+    /// Creates a builder without components, and installs the signal handlers.
+    ///
+    /// The builder starts with the agents that every process has: the worker for blocking
+    /// operations, the name resolver, and the agent that polls for signals.
     ///
     /// # Errors
-    /// [`NodeError::System`] when the system refuses signal handlers.
+    /// [`NodeError::System`] if the signal handlers cannot be installed.
     pub fn new() -> Result<Self, NodeError> {
         let refused = |cause| NodeError::System {
             what: "signal handlers".to_owned(),
@@ -92,15 +98,16 @@ impl NodeBuilder {
         Ok(parts)
     }
 
-    /// The same for a program of its own, which minds its signals itself.
+    /// Creates a builder without components, for an application that handles signals itself.
     pub fn without_signals() -> Self {
         Self::within(Environment::of_system(), Halt::new())
     }
 
-    /// All parts of a cluster's member, and the signals: driver, archive, consensus module and that service.
+    /// Creates a builder for a complete cluster member: a driver, an archive, a consensus module
+    /// and `service`. It also installs the signal handlers.
     ///
     /// # Errors
-    /// As [`NodeSettings::check`], [`Self::new`], and the adding of each part.
+    /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
     pub fn of_node(
         settings: &NodeSettings,
         service: impl ClusteredService + 'static,
@@ -113,7 +120,7 @@ impl NodeBuilder {
         Ok(parts)
     }
 
-    /// No part yet, in a process that knows no signals.
+    /// Creates a builder without components or signal handlers in the given environment.
     pub(crate) fn within(environment: Environment, halt: Halt) -> Self {
         let (desk, chores) = BlockingWorker::new();
         let (resolver, chores) = chores.with_resolver();
@@ -136,13 +143,15 @@ impl NodeBuilder {
         }
     }
 
-    /// The parts' halt, for whoever wants to end them in order, or to know that somebody does.
+    /// Returns the node's halt handle, which can request an orderly shutdown or detect such a
+    /// request.
     pub fn halt(&self) -> Halt {
         self.halt.clone()
     }
 
-    /// Adds a media driver in its directory. Clients may attach from now on. Blocks while another driver is starting there,
-    /// for at most the driver timeout.
+    /// Adds a media driver in the directory that the settings name. Clients can attach from now on.
+    ///
+    /// If another driver is starting in that directory, this blocks for at most the driver timeout.
     ///
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Directory`], [`NodeError::Driver`].
@@ -165,8 +174,9 @@ impl NodeBuilder {
         Ok(())
     }
 
-    /// Adds an archive over the driver in the settings' directory, this process's or another's. Blocks while it opens and
-    /// repairs its catalog.
+    /// Adds an archive. It uses the driver that the settings name, in this process or in another.
+    ///
+    /// This blocks while the archive opens and repairs its catalog.
     ///
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Archive`].
@@ -184,7 +194,7 @@ impl NodeBuilder {
         Ok(())
     }
 
-    /// Somebody to wait for disks, once there are files that must survive a power cut.
+    /// Adds the fsync worker, if there is none yet. Components with durable files need it.
     fn add_flushes(&mut self) {
         const ROLE: &str = "flushes";
         if self.agents.iter().any(|(role, _)| *role == ROLE) {
@@ -195,14 +205,17 @@ impl NodeBuilder {
         self.chores = chores;
     }
 
-    /// Guards the sessions of the consensus module that [`Self::add_member`] adds: who gets one, and who may have a snapshot taken.
-    /// All members must decide alike. An authenticator goes before the file in `cluster.users`.
+    /// Sets the access control of the consensus module that [`Self::add_member`] adds later. It
+    /// decides which clients may open a session, and which may request a snapshot.
+    ///
+    /// All members must make the same decisions. An authenticator that is set here takes precedence
+    /// over the file in `cluster.users`.
     ///
     /// ```no_run
     /// # use taranis_cluster::node::NodeBuilder;
     /// use taranis_transport::security::{Authenticator, AccessControl, Verdict};
     ///
-    /// /// Lets in who knows the word.
+    /// /// Accepts clients that know the password.
     /// #[derive(Default)]
     /// struct Word(Vec<i64>);
     ///
@@ -237,24 +250,31 @@ impl NodeBuilder {
         self.cluster_guards = guards;
     }
 
-    /// The same for the archive that [`Self::add_archive`] adds, whose clients are the node's own parts and other members' archives, too:
-    /// they show `archive.credentials`.
+    /// Sets the access control of the archive that [`Self::add_archive`] adds later.
+    ///
+    /// The archive's clients include the node's own components and the archives of other members,
+    /// which present `archive.credentials`. An authenticator that is set here takes precedence over
+    /// the file in `archive.users`.
     pub fn guard_archive(&mut self, guards: AccessControl) {
         self.archive_guards = guards;
     }
 
-    /// Has the parts that are added from now on show these to their archive and to those of members, in the place of `archive.credentials`.
-    /// An archive that copies from another one shows them too, and answers no challenge.
+    /// Sets the credentials that components added from now on present to their own archive and to
+    /// the archives of other members. They override `archive.credentials`.
+    ///
+    /// An archive that replicates from another archive presents them too, but does not answer
+    /// challenges.
     pub fn set_archive_credentials(&mut self, credentials: Credentials) {
         self.shown.to_archives = Some(credentials);
     }
 
-    /// Has the backup that [`Self::add_backup`] adds show these to members, and answer their challenges, in the place of `backup.credentials`.
+    /// Sets the credentials with which the backup that [`Self::add_backup`] adds later
+    /// authenticates to members and answers their challenges. They override `backup.credentials`.
     pub fn set_backup_credentials(&mut self, credentials: Credentials) {
         self.shown.to_members = Some(credentials);
     }
 
-    /// Guards with the users of the settings' file, unless the program has an authenticator of its own.
+    /// Adds an authenticator for the users in `file`, unless the application has set its own.
     fn with_users(
         &mut self,
         mut guards: AccessControl,
@@ -281,10 +301,12 @@ impl NodeBuilder {
         Ok(guards)
     }
 
-    /// Adds what makes a driver and an archive a member of a cluster: the consensus module and its service, unless one of them
-    /// is a process of its own. Where there are several services, [`Self::add_service_as`] adds the others. All are after
-    /// `add_driver` and `add_archive`: the order of parts is the order of turns where they share a thread, and the reverse order
-    /// of closing.
+    /// Adds the components that turn a driver and an archive into a cluster member: the consensus
+    /// module and its service. Either of them may run in a separate process instead.
+    ///
+    /// If there are several services, add the others with [`Self::add_service_as`]. Call both
+    /// methods after `add_driver` and `add_archive`, because components that share a thread run in
+    /// the order in which they were added, and close in the reverse order.
     ///
     /// # Errors
     /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Service`], [`NodeError::Mark`].
@@ -309,7 +331,7 @@ impl NodeBuilder {
         }
     }
 
-    /// The one place where the consensus module joins the parts, with a client of its own before it.
+    /// Adds the consensus module, preceded by its own Aeron client.
     fn add_module(
         &mut self,
         settings: &NodeSettings,
@@ -339,7 +361,8 @@ impl NodeBuilder {
         Ok(())
     }
 
-    /// Adds what makes a driver and an archive a backup of a cluster, in `cluster.dir`. Members start from that directory and the archive's.
+    /// Adds a cluster backup, which uses the node's driver and archive and keeps its files in
+    /// `cluster.dir`. A member can later start from that directory and the archive's directory.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
@@ -356,7 +379,8 @@ impl NodeBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Mark`] where a member lives or has lived, [`NodeError::Backup`].
+    /// [`NodeError::InUse`], [`NodeError::Client`], [`NodeError::Backup`], or [`NodeError::Mark`]
+    /// if a member uses or has used the directory.
     pub fn add_backup(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
         Role::Cluster.check(&*self.environment.disk, &settings.cluster.context.dir)?;
         let before = self.hold(&settings.cluster.context.dir)?;
@@ -379,8 +403,12 @@ impl NodeBuilder {
         Ok(())
     }
 
-    /// Adds the service alone, for a process beside that of its consensus module, Aeron's or ours (whose `cluster.service` is
-    /// `none`), on the same driver and the same `cluster.dir`. The process ends with the module. Its id is `cluster.service_id`.
+    /// Adds only a service, with the id `cluster.service_id`, for a process separate from the
+    /// consensus module's.
+    ///
+    /// The consensus module may be Aeron's, or a Taranis module whose `cluster.service` is `none`.
+    /// Both processes must use the same driver and the same `cluster.dir`. This process stops when
+    /// the consensus module does.
     ///
     /// # Errors
     /// As [`Self::add_member`].
@@ -392,9 +420,12 @@ impl NodeBuilder {
         self.add_service_as(settings, settings.cluster.parts.service_id, service)
     }
 
-    /// The same under an id of the program's choice, beside other services or in the process of the consensus module. A node has
-    /// `cluster.service_count` of them, with the ids from 0 on, in as many processes as you like. Where the service has a thread
-    /// of its own ([`ThreadingMode`](super::ThreadingMode)), each of them has.
+    /// Adds a service with the given id, next to other services or in the consensus module's
+    /// process.
+    ///
+    /// A node has `cluster.service_count` services, numbered from 0, in any number of processes. If
+    /// the [`ThreadingMode`](super::ThreadingMode) gives the service its own thread, every service
+    /// gets one.
     ///
     /// ```no_run
     /// # use taranis_cluster::{node::{NodeError, NodeSettings, NodeBuilder}, service::ClusteredService};
@@ -407,7 +438,8 @@ impl NodeBuilder {
     /// ```
     ///
     /// # Errors
-    /// As [`Self::add_member`]; [`NodeError::Settings`] for an id that another service of the process has, or that its consensus module does not know.
+    /// As [`Self::add_member`]. [`NodeError::Settings`] if another service in this process has the
+    /// id, or if the id is out of range for the consensus module in this process.
     pub fn add_service_as(
         &mut self,
         settings: &NodeSettings,
@@ -424,7 +456,8 @@ impl NodeBuilder {
         self.start_service(settings, context, service, before)
     }
 
-    /// Whether there is room for a service of that id.
+    /// Checks that the service id is unused in this process and, if the consensus module is in this
+    /// process, less than its service count.
     fn check_service(
         &self,
         settings: &NodeSettings,
@@ -468,24 +501,24 @@ impl NodeBuilder {
         Ok(())
     }
 
-    /// Agents more, and the way of their signs of life into a mark file.
+    /// Adds a component's agents, and the relay that carries its heartbeat to its mark file.
     fn add_marked(&mut self, (made, relay): (Agents, MarkRelay)) {
         self.agents.extend(made);
         self.marks.push(relay);
     }
 
-    /// One agent more.
+    /// Adds one agent.
     pub(crate) fn add(&mut self, role: &'static str, agent: Box<dyn Agent>) {
         self.agents.push((role, agent));
     }
 
-    /// The agents alone, for threads that are somebody else's business.
+    /// Returns the agents, for a caller that runs them itself.
     pub(crate) fn into_agents(mut self) -> Agents {
         self.add_marks();
         self.agents
     }
 
-    /// Somebody to store signs of life into files, once all are there that give some.
+    /// Adds the agent that writes heartbeats to mark files. Call it after adding all components.
     pub(super) fn add_marks(&mut self) {
         let marks = std::mem::take(&mut self.marks);
         if !marks.is_empty() {
@@ -493,7 +526,8 @@ impl NodeBuilder {
         }
     }
 
-    /// A client of the driver in the settings' directory. That of this process has its file by now; another's is waited for.
+    /// Connects a client to the driver that the settings name. A driver in this process has created
+    /// its CnC file already. For a driver in another process, this waits.
     pub(crate) fn connect(
         &self,
         settings: &NodeSettings,
@@ -502,14 +536,14 @@ impl NodeBuilder {
         let (context, names) = (client_context(settings, name), self.environment.names());
         let time = &self.environment.time;
         if let Some(driver_heartbeat) = &self.driver_heartbeat {
-            // Opening an archive may have taken longer than a driver may be silent.
+            // Opening an archive may have taken longer than the driver timeout.
             driver_heartbeat.beat(time.now().epoch_ms());
         }
         let mut connect = Connect::new(context, Handlers::default(), time.now())?;
         Ok(time.until(|now| connect.poll(now, &names))?)
     }
 
-    /// Makes a directory the process's until it ends; says whose it was.
+    /// Locks a directory until the node stops, and returns the previous holders of the lock.
     fn hold(&mut self, directory: &Path) -> Result<Predecessors, NodeError> {
         self.hold_as(directory, LOCK_FILE_NAME)
     }
@@ -521,7 +555,8 @@ impl NodeBuilder {
     }
 }
 
-/// Notes in the halt that it was a client's wish, before the conductor ends itself.
+/// Returns the driver's termination validator. If it allows a client's request, it records the
+/// client as the halt reason before the conductor stops itself.
 fn validator(rule: TerminationRule, halt: Halt) -> TerminationValidator {
     match rule {
         TerminationRule::Deny => Box::new(|_| false),
@@ -540,7 +575,7 @@ mod tests {
 
     use super::*;
 
-    /// An archive with many recordings takes its time.
+    /// Opening an archive with many recordings can take longer than the driver timeout.
     #[test]
     fn clients_find_the_driver_alive_however_long_the_process_takes_to_open() {
         let fresh = FreshDir::in_shm("parts-slow");

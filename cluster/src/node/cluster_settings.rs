@@ -16,41 +16,47 @@ use crate::{module::ModuleContext, service::ServiceContext};
 static ROWS: LazyLock<Vec<Row>> =
     LazyLock::new(|| [ModuleContext::rows(), MemberParts::rows()].concat());
 
-/// The two tables of a member; no key is in both.
+/// The `[cluster]` settings, made up of two tables. No key is in both.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterSettings {
-    /// The consensus module's, which the others follow.
+    /// The consensus module's settings, from which the other components derive theirs.
     pub context: ModuleContext,
-    /// What is in this process.
+    /// The components that run in this process, and the settings of its services.
     pub parts: MemberParts,
 }
 
 settings! {
-    /// Which parts of a member are in this process, beside its driver and archive.
+    /// The components of a member that run in this process, in addition to its driver and archive.
     pub struct MemberParts {
-        /// The service in this process; with `none` its container runs in a process of its own.
+        /// The service that runs in this process. With `none`, the service container runs in a
+        /// separate process.
         pub service: ServiceChoice = "auction", env "TARANIS_CLUSTER_SERVICE", allowed "auction or none";
-        /// The id of the service in this process, among the node's.
+        /// The id of this process's service among the node's services.
         pub service_id: i32 = "0", env "AERON_CLUSTER_SERVICE_ID",
             allowed "0 to 9, less than service_count" if |id: &i32| (0..=9).contains(id);
-        /// That service's name in counters and its mark file; empty: `clustered-service-<cluster>-<service>`.
+        /// The service's name in its counters and its mark file. Empty:
+        /// `clustered-service-<cluster>-<service>`.
         pub service_name: String = "", env "AERON_CLUSTER_SERVICE_NAME", allowed "text";
-        /// Whether services of this process answer clients; those that don't never open a way to them.
+        /// Whether the services in this process respond to clients. If false, they never open
+        /// egress publications.
         pub service_responder: bool = "true", env "AERON_CLUSTER_SERVICE_RESPONDER", allowed "true or false";
-        /// Their turns longer than this are counted.
+        /// Service duty cycles that take longer than this are counted.
         pub service_cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_SERVICE_CYCLE_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// Their snapshots longer than this are counted.
+        /// Service snapshots that take longer than this are counted.
         pub service_snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_SERVICE_SNAPSHOT_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// Room for errors in the mark file of each.
+        /// The length of the error log in each service's mark file.
         pub service_error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_SERVICE_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);
-        /// Bytes per second at which a service's snapshot in pieces is written while messages come; twice as many after each minute. 0: as many as go.
+        /// The rate, in bytes per second, at which a service's incremental snapshot is written
+        /// while messages arrive. The rate doubles after each minute. 0: no limit.
         pub snapshot_rate: Bytes = "32m", env "TARANIS_CLUSTER_SNAPSHOT_RATE", allowed "a number of bytes";
-        /// The consensus module in this process; with `none` it runs in a process of its own, which may be Aeron's.
+        /// The consensus module that runs in this process. With `none`, the module runs in a
+        /// separate process, and may be Aeron's.
         pub module: ModuleChoice = "own", env "TARANIS_CLUSTER_MODULE", allowed "own or none";
-        /// File of the users that may have a session, written by `htpasswd -B`, alike on all members; empty: anybody.
+        /// The file of users that may open a session, as written by `htpasswd -B`. It must be the
+        /// same on all members. Empty: no authentication.
         pub users: Option<PathBuf> = "", env "TARANIS_CLUSTER_USERS", allowed "a file of lines NAME:HASH, or nothing";
     }
 }
@@ -78,12 +84,12 @@ impl Settings for ClusterSettings {
     }
 }
 
-/// Which service a node's process has.
+/// The service that runs in a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceChoice {
-    /// The auction, the example of this crate.
+    /// The auction, which is this crate's example service.
     Auction,
-    /// None: its container is a process of its own.
+    /// No service. The service container runs in a separate process.
     None,
 }
 
@@ -105,12 +111,12 @@ impl Setting for ServiceChoice {
     }
 }
 
-/// Which consensus module a node's process has.
+/// The consensus module that runs in a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ModuleChoice {
-    /// This crate's.
+    /// This crate's consensus module.
     Own,
-    /// None: it is a process of its own.
+    /// No consensus module. It runs in a separate process.
     None,
 }
 
@@ -133,7 +139,8 @@ impl Setting for ModuleChoice {
 }
 
 impl ClusterSettings {
-    /// All contradictions between settings of a node; none where it is empty.
+    /// Returns all contradictions between the cluster settings. The list is empty if there are
+    /// none.
     pub fn contradictions(&self) -> Vec<ConfigError> {
         let mut faults = self.context.contradictions();
         if self.parts.service != ServiceChoice::None && self.parts.module == ModuleChoice::Own {
@@ -153,7 +160,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Why the consensus module of these settings has no service of that id, if it has none.
+    /// Returns an error message if `service_id` is out of range for `service_count`.
     pub(super) fn fault_of_service(&self, service_id: i32) -> Option<String> {
         let count = self.context.service_count;
         let is_there = usize::try_from(service_id).is_ok_and(|id| id < count);
@@ -164,7 +171,7 @@ impl ClusterSettings {
         })
     }
 
-    /// The settings of the service's container.
+    /// Returns the settings of the service container.
     pub fn service_context(&self) -> ServiceContext {
         let context = &self.context;
         ServiceContext {

@@ -16,15 +16,16 @@ use crate::recording_log;
 const CLEARED_UP_NS: i64 = 1_000_000_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// A directory that is this process's until the lock is dropped, or the process ends.
+/// A directory that this process owns until the lock is dropped or the process exits.
 pub(crate) struct Held {
-    /// `None` where the file system has no locks: then time stamps alone tell whether an owner lives.
+    /// The lock, or `None` if the file system does not support locks. In that case only timestamps
+    /// show whether an owner is alive.
     pub(crate) lock: Option<DirectoryLock>,
-    /// Who held the lock before.
+    /// The previous holders of the lock.
     pub(crate) before: Predecessors,
 }
 
-/// What a directory is used for.
+/// The purpose of a directory.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
     Archive,
@@ -54,7 +55,7 @@ impl Role {
     }
 }
 
-/// Makes the directory if need be, and locks it by the lock file of that name.
+/// Creates the directory if necessary, and locks it with the lock file `lock_name`.
 pub(super) fn hold(
     (directory, lock_name): (&Path, &str),
     environment: &mut Environment,
@@ -67,7 +68,8 @@ pub(super) fn hold(
     (environment.lock)(directory, lock_name, environment.me)
 }
 
-/// Locks a directory of the system's. The lock of a process that was killed is gone when the system has cleared up after it.
+/// Locks a directory in the real file system. It retries for up to a second, because the lock of a
+/// killed process is released only after the kernel has cleaned up.
 pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<Held, NodeError> {
     let deadline_ns = Now::read().mono_ns + CLEARED_UP_NS;
     let mut locked = DirectoryLock::acquire_named(directory, name, me);

@@ -15,36 +15,36 @@ use super::{
     error::NodeError,
 };
 
-/// Between two looks at what another process does.
+/// The interval between polls while waiting for another process.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
-/// All of the outside world that start-up code may touch.
+/// The only access that start-up code has to the outside world.
 pub(crate) struct Environment {
-    /// Shared memory by name.
+    /// The source of named shared-memory regions.
     pub(crate) names: Arc<dyn RegionSource>,
-    /// Durable files.
+    /// The file system for durable files.
     pub(crate) disk: Box<dyn Disk>,
     pub(crate) time: Time,
-    /// Where the agents' own random numbers come from.
+    /// The generator that seeds each agent's random number generator.
     pub(crate) rng: Rng,
-    /// The process, and when it started.
+    /// The id and start time of this process.
     pub(crate) me: Owner,
     pub(crate) lock: Lock,
 }
 
-/// Locks a directory that exists, by the lock file of that name, for a process.
+/// A function that locks an existing directory, given the lock file's name and the new owner.
 pub(crate) type Lock = Box<dyn Fn(&Path, &str, Owner) -> Result<Held, NodeError>>;
 
-/// The clocks, and how to wait for other processes.
+/// The clocks, and a way to wait for other processes.
 pub(crate) struct Time {
     /// Reads the clocks.
     pub(crate) read: Box<dyn Fn() -> Now>,
-    /// Lets others work for a moment.
+    /// Pauses briefly, so that other processes can make progress.
     pub(crate) pause: fn(),
 }
 
 impl Environment {
-    /// The system's, for this process.
+    /// Returns the operating system's environment for this process.
     pub(super) fn of_system() -> Self {
         let time = Time {
             read: Box::new(Now::read),
@@ -63,19 +63,19 @@ impl Environment {
         }
     }
 
-    /// The names that agents may open.
+    /// Returns a mapper through which agents open shared-memory regions.
     pub(super) fn names(&self) -> RegionMapper {
         RegionMapper::new(Arc::clone(&self.names))
     }
 }
 
 impl Time {
-    /// Now.
+    /// Returns the current time.
     pub(super) fn now(&self) -> Now {
         (self.read)()
     }
 
-    /// Polls for what depends on other processes until it is there.
+    /// Calls `poll`, with pauses in between, until it returns a value or an error.
     pub(super) fn until<T, E>(
         &self,
         mut poll: impl FnMut(Now) -> Result<Option<T>, E>,

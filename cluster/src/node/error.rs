@@ -17,83 +17,85 @@ use crate::{
     operator::OperatorError, service::ContainerError,
 };
 
-/// A process that can't start, or that a fault ended. The text has one line per fault.
+/// The reason why a process failed to start or stopped abnormally. The message has one line per
+/// error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// Settings that can't be taken: all of them.
+    /// The settings are invalid. The list contains every error that was found.
     #[error("{}", lines(.0))]
     Settings(Vec<ConfigError>),
-    /// Threads that don't fit the machine.
+    /// The thread layout is invalid, or does not fit the machine.
     #[error("{}", lines(.0))]
     Layout(Vec<LayoutError>),
-    /// The driver's directory.
+    /// The driver's directory could not be prepared or removed.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// A directory that a live process uses.
+    /// A directory is in use by a running process.
     #[error("{}: in use by {by}; allowed is a directory that no live process uses", directory.display())]
     InUse {
         /// The directory.
         directory: PathBuf,
-        /// Who uses it, as far as it says.
+        /// The process that uses it, as far as the lock file identifies it.
         by: String,
     },
-    /// A directory's lock file.
+    /// A directory could not be locked.
     #[error(transparent)]
     Lock(LockError),
-    /// What the archive found on disk.
+    /// The archive could not be opened.
     #[error(transparent)]
     Archive(#[from] SetupError),
-    /// The way to the process's own driver.
+    /// A component's Aeron client failed to connect to the driver.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The consensus module.
+    /// The consensus module failed to start.
     #[error(transparent)]
     Module(#[from] ModuleError),
-    /// The backup's agent.
+    /// The cluster backup failed to start.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The service's container.
+    /// The service container failed to start.
     #[error(transparent)]
     Service(#[from] ContainerError),
-    /// The mark file of the consensus module, or of the service.
+    /// The mark file of the consensus module, the backup or a service could not be created.
     #[error(transparent)]
     Mark(#[from] ClusterMarkError),
-    /// The driver.
+    /// The media driver failed to start.
     #[error(transparent)]
     Driver(#[from] StartError),
-    /// The kernel gives no ring, and nothing else is allowed.
+    /// The settings require `io_uring`, but the kernel does not provide it.
     #[error(transparent)]
     Ring(#[from] RingRefused),
-    /// There are no counters to show.
+    /// The driver's counters could not be read.
     #[error(transparent)]
     Stat(#[from] StatError),
-    /// An operator's order.
+    /// An admin command failed.
     #[error(transparent)]
     Operator(#[from] OperatorError),
-    /// Nobody can be told.
+    /// Writing to standard output failed.
     #[error(transparent)]
     Output(#[from] OutputError),
-    /// The system refuses.
+    /// A request to the operating system failed.
     #[error("{what}: {cause}")]
     System {
-        /// What was asked for.
+        /// The resource or operation that was requested.
         what: String,
-        /// What it says.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// It ran, and ended because of a fault.
+    /// The process started, but later stopped because of an error.
     #[error("{by}: {why}")]
     Fault {
-        /// The agent or thread.
+        /// The agent or thread that failed.
         by: String,
-        /// In words.
+        /// A description of the error.
         why: String,
     },
 }
 
 impl NodeError {
-    /// Whether the user's flags, files or environment are at fault, and not the machine or a peer.
+    /// Returns whether the cause is invalid configuration (flags, files or environment variables),
+    /// rather than the machine or a peer.
     pub fn is_of_settings(&self) -> bool {
         matches!(
             self,

@@ -14,15 +14,15 @@ use taranis_transport::driver::EventLogReader;
 
 use super::{error::NodeError, process::Process};
 
-/// It waits for its file, and so has a thread of its own in every layout.
+/// The writer's role. The writer blocks on its output, so it has its own thread in every layout.
 pub(super) const ROLE: &str = "event-log";
 const LINES_PER_TURN: usize = 256;
 
-/// The agent that writes.
+/// The agent that writes the driver's events.
 pub(super) struct EventWriter {
     events: EventLogReader,
     output: Box<dyn Write + Send>,
-    /// The file, and the length from which on it is put aside.
+    /// The path of the file, and the length at which the file is rotated.
     limit: Option<(PathBuf, u64)>,
 }
 
@@ -89,7 +89,7 @@ impl Agent for EventWriter {
         })
     }
 
-    /// A pipe that nobody reads must not keep a process from ending.
+    /// A write to a pipe that is not being read must not block the shutdown of the process.
     fn may_be_left(&self) -> bool {
         true
     }

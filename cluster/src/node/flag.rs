@@ -16,7 +16,7 @@ pub struct Flag {
 }
 
 impl Flag {
-    /// A flag with a name of its own, as `--dir`, for a setting.
+    /// Creates a setting from a dedicated flag such as `--dir`. Error messages use `spelling`.
     pub fn named(spelling: &str, (section, key): (&str, &str), value: &str) -> Self {
         Self {
             spelling: spelling.to_owned(),
@@ -26,10 +26,10 @@ impl Flag {
         }
     }
 
-    /// What follows `--set`: `section.key=value`.
+    /// Parses the argument of `--set`, which has the form `section.key=value`.
     ///
     /// # Errors
-    /// [`ConfigError::BadValue`] when it is not of this form.
+    /// [`ConfigError::BadValue`] if the text does not have this form.
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let parts = text.split_once('=').and_then(|(place, value)| {
             let (section, key) = place.split_once('.')?;
@@ -46,7 +46,7 @@ impl Flag {
         Ok(Self::named(&spelling, (section, key), value))
     }
 
-    /// The flag as the user gave it, without its value.
+    /// Returns the flag as the user wrote it, without its value.
     pub fn spelling(&self) -> &str {
         &self.spelling
     }
@@ -60,7 +60,7 @@ impl FromStr for Flag {
     }
 }
 
-/// Gives a setting a flag's value; returns its key.
+/// Applies a flag's value to its setting, and returns the setting's key.
 pub(super) fn take<S: Settings>(
     settings: &mut S,
     flag: &Flag,

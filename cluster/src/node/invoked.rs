@@ -12,19 +12,22 @@ use super::{
     agents::Agents, builder::NodeBuilder, error::NodeError, process::Process, run::Running,
 };
 
-/// How long [`Invoked::wait`] waits for something to come in, at most.
+/// The longest time for which [`Invoked::wait`] parks between duty cycles.
 const PARK_NS: u64 = 1_000_000;
 
-/// A running process whose caller gives some agents their turns: [`Self::cycle`], from a loop of its own.
+/// A running node in which the caller drives some agents, by calling [`Self::cycle`] from its own
+/// loop.
 ///
-/// The other agents run on threads. When the process is to end (a signal, a client, a fault, or [`Self::stop`]), everybody ends in
-/// the order in which they stand on each other: services, consensus module, archive, driver. So whoever turns the consensus
-/// module goes on until [`CycleStatus::Ended`], and then calls [`Self::wait`]. Dropping it instead ends the invoked agents as a kill
-/// would, and the others in order.
+/// The other agents run on their own threads. A signal, a client's request, an error or
+/// [`Self::stop`] starts the shutdown. The components then stop in dependency order: services,
+/// consensus module, archive, driver. The caller must therefore keep running duty cycles until
+/// [`CycleStatus::Ended`], and then call [`Self::wait`]. Dropping this value instead stops the
+/// invoked agents abruptly, as a kill would, and shuts down the others in order.
 ///
 /// # Threading
-/// Belongs to the thread of its first cycle. Agents live by their turns: one that has none for as long as the time-outs of its
-/// peers (the driver's for clients, the cluster's for leaders) is given up by them.
+/// The value is bound to the thread that runs its first duty cycle. Call `cycle` regularly: if an
+/// agent does not run for longer than its peers' timeout (the driver's client timeout, or the
+/// cluster's leader timeout), the peers consider it dead.
 #[must_use = "it stops as soon as it is dropped: call `cycle`"]
 pub struct Invoked {
     invoker: Invoker,
@@ -33,12 +36,16 @@ pub struct Invoked {
 }
 
 impl NodeBuilder {
-    /// As [`Self::run`], but the agents with these roles get no thread: whoever has what is returned gives them their turns.
+    /// Starts the node as [`Self::run`] does, except that the agents with the given roles get no
+    /// thread. The caller runs their duty cycles through the returned value.
     ///
-    /// Roles are those of layouts: `conductor`, `sender`, `receiver`, `chores`, `signals`, `archive-conductor`, `consensus-client`,
-    /// `consensus`, `service-client` and `service`, and of further services `service-1-client`, `service-1` and so on. One that
-    /// ends in `*` stands for all with that beginning. A client and whom it is for belong together: `consensus*`.
-    /// A dedicated archive has `archive-recorder` and `archive-replayer`, too.
+    /// The roles are those of thread layouts: `conductor`, `sender`, `receiver`, `chores`,
+    /// `signals`, `archive-conductor`, `consensus-client`, `consensus`, `service-client` and
+    /// `service`. Further services have `service-1-client`, `service-1` and so on. A dedicated
+    /// archive also has `archive-recorder` and `archive-replayer`.
+    ///
+    /// A role that ends in `*` matches all roles with that prefix. Keep a component together with
+    /// its Aeron client, as `consensus*` does.
     ///
     /// ```no_run
     /// use taranis_cluster::node::{NodeSettings, NodeBuilder};
@@ -63,7 +70,7 @@ impl NodeBuilder {
     /// ```
     ///
     /// # Errors
-    /// As [`Self::run`], and [`NodeError::Layout`] for a role that no agent has.
+    /// As [`Self::run`], and [`NodeError::Layout`] if a role matches no agent.
     pub fn invoke(mut self, process: &Process, roles: &[&str]) -> Result<Invoked, NodeError> {
         self.add_marks();
         let may_be_held_up = self.may_be_held_up();
@@ -77,7 +84,7 @@ impl NodeBuilder {
         })
     }
 
-    /// Takes the agents with these roles out, in their order.
+    /// Removes and returns the agents with the given roles, preserving their order.
     fn take(&mut self, roles: &[&str]) -> Result<Agents, NodeError> {
         let known: Vec<_> = self.agents.iter().map(|(role, _)| *role).collect();
         let nobodys = roles
@@ -101,18 +108,20 @@ impl NodeBuilder {
 }
 
 impl Invoked {
-    /// One turn of each invoked agent.
+    /// Runs one duty cycle of each invoked agent.
     ///
     /// # Errors
-    /// [`WrongThread`] when another thread made the first call.
+    /// [`WrongThread`] if the first call was made by another thread.
     pub fn cycle(&mut self) -> Result<CycleStatus, WrongThread> {
         self.running.end_down_to(self.layer);
         self.invoker.cycle()
     }
 
-    /// Waits until something comes in or a turn is due, for at most `max_ns`: for loops that may. Work that the process's threads do for
-    /// these agents ends it, too (`process.bells`); messages of other processes in shared memory do not. The agents have one more turn
-    /// before.
+    /// Runs one more duty cycle, and then blocks until I/O arrives or a duty cycle is due, for at
+    /// most `max_ns`. Use it in loops that can afford to block.
+    ///
+    /// The wait also ends when another thread of this process has work for the invoked agents
+    /// (`process.bells`). Shared-memory messages from other processes do not end it.
     ///
     /// # Errors
     /// As [`Self::cycle`].
@@ -120,22 +129,24 @@ impl Invoked {
         self.invoker.park(max_ns)
     }
 
-    /// The kind of their backend, and what the invoked agents have asked of the system; `None` before the first turn and after the end.
+    /// Returns the name of the invoked agents' I/O backend, and counts of the I/O that they have
+    /// performed. Returns `None` before the first duty cycle and after the agents have stopped.
     pub fn io_work(&self) -> Option<(&'static str, IoWork)> {
         self.invoker.io_work()
     }
 
-    /// Why the process ends, or should: a fault, or whoever asked for it. `None` as long as all is well.
+    /// Returns the error or request that stops the node, or `None` while the node runs normally.
     pub fn reason(&self) -> Option<HaltReason> {
         self.running.reason()
     }
 
-    /// Has the process end in order. The invoked agents need turns for that.
+    /// Requests an orderly shutdown. The caller must keep running duty cycles for it to complete.
     pub fn stop(&self, why: &str) {
         self.running.ask_to_end(why);
     }
 
-    /// Goes on with turns until the process is to end and the invoked agents have, waits for the others, and cleans up.
+    /// Runs duty cycles until the node shuts down and the invoked agents have stopped. It then
+    /// waits for the other agents and cleans up.
     ///
     /// # Errors
     /// As [`Running::wait`].
@@ -153,7 +164,7 @@ impl Invoked {
     }
 }
 
-/// Whether an entry of a layout takes a role.
+/// Returns whether a layout entry, which may end in `*`, matches a role.
 fn stands_for(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),

@@ -29,13 +29,13 @@ use taranis_transport::tools::{prometheus, stat::Stat};
 use super::{error::NodeError, process::Process};
 
 const NAME: &str = "metrics";
-/// Between two looks at the sockets.
+/// The interval between polls of the sockets.
 const PAUSE_NS: u64 = 20_000_000;
-/// One more takes the place of the oldest.
+/// The maximum number of open connections. A further connection evicts the oldest.
 const SCRAPES_MAX: usize = 16;
-/// For a request and its answer: Prometheus' own default.
+/// The timeout for a request and its response. It equals Prometheus' default scrape timeout.
 const TIMEOUT_NS: i64 = 10_000_000_000;
-/// Most bytes of a request.
+/// The maximum length of a request, in bytes.
 const REQUEST_MAX: usize = 8_192;
 
 pub(super) fn is_endpoint(text: &str) -> bool {
@@ -45,7 +45,7 @@ pub(super) fn is_endpoint(text: &str) -> bool {
     })
 }
 
-/// Serves where the settings say, if anywhere, until the result is dropped.
+/// Starts the server if `metrics_endpoint` is set. The server runs until the result is dropped.
 pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runners>, NodeError> {
     let Some(endpoint) = &process.metrics_endpoint else {
         return Ok(None);
@@ -59,7 +59,7 @@ pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runner
     let names = RegionMapper::of_files_to_read();
     let server = Server {
         listener,
-        // Once: unmapping interrupts every core of the process.
+        // Map the counters only once, because unmapping interrupts every core of the process.
         stat: Stat::open(&names, aeron_dir)?,
         scrapes: VecDeque::new(),
     };
@@ -78,7 +78,7 @@ pub(super) fn serve(process: &Process, aeron_dir: &Path) -> Result<Option<Runner
         core: usize::try_from(process.chores_core).ok().map(Core),
         idle: IdleStrategy::Sleeping { park_ns: PAUSE_NS },
     };
-    // A runner's thread does not stay on the core of a caller that is pinned.
+    // Unlike a plain thread, a runner's thread does not inherit the core of a pinned caller.
     let mut runners = Runners::new(halt);
     runners.start(plan, invoker).map_err(refused)?;
     Ok(Some(runners))
@@ -114,17 +114,17 @@ impl Agent for Server {
                 .is_err_and(|it| it.kind() == ErrorKind::WouldBlock);
             waits && now.mono_ns < scrape.deadline_ns
         });
-        // It pauses after every turn, however many ask.
+        // Report no work, so that the thread sleeps after every duty cycle whatever the load.
         Ok(WorkStatus::Worked(0))
     }
 }
 
-/// One connection, for one request.
+/// A connection that serves a single HTTP request.
 struct Scrape {
     socket: TcpStream,
     deadline_ns: i64,
     request: Vec<u8>,
-    /// Empty until the request is whole.
+    /// The response. It is empty until the whole request has arrived.
     answer: String,
     sent: usize,
 }
@@ -141,7 +141,7 @@ impl Scrape {
         })
     }
 
-    /// To its end, or until the socket would block.
+    /// Reads the request and writes the response, until done or until the socket would block.
     fn go_on(&mut self, stat: &Stat, now: Now) -> io::Result<()> {
         while self.answer.is_empty() {
             let mut bytes = [0; REQUEST_MAX];

@@ -5,15 +5,15 @@
 //!        │
 //!        ▼
 //!   NodeSettings ──► NodeBuilder (role, agent) ──layout──┬─► threads ──► Running
-//!                                                  └─► the caller's loop ──► Invoked
+//!                                                        └─► the caller's loop ──► Invoked
 //!
 //!   SIGTERM, SIGINT, a client's request, a fault ──► Halt ──► orderly shutdown of either
 //! ```
 //!
-//! Start with [`NodeSettings`], and then read the builder, [`NodeBuilder`]. [`NodeBuilder::run`] runs all
-//! agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to be driven by
-//! the caller's loop. The components reach the outside world only through an environment, which is
-//! either the operating system or a simulated host ([`sim`](crate::sim)).
+//! Start with [`NodeSettings`], and then read the builder, [`NodeBuilder`]. [`NodeBuilder::run`]
+//! runs all agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to
+//! be driven by the caller's loop. The components reach the outside world only through an
+//! environment, which is either the operating system or a simulated host ([`sim`](crate::sim)).
 
 mod aeron_forms;
 mod agents;

@@ -7,16 +7,17 @@ use taranis_runtime::config::{ConfigError, Settings, TomlFile};
 
 use super::flag::Flag;
 
-/// The place of each setting that was given: a file's line, a variable or a flag. Of several the last, whose value holds.
+/// The origin of each setting that was given: a line of a file, a variable or a flag. If a setting
+/// was given several times, the last origin is kept, because its value applies.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Origins {
     files: Vec<String>,
-    /// By section and key.
+    /// The origins, by section and key.
     places: BTreeMap<(&'static str, &'static str), String>,
 }
 
 impl Origins {
-    /// All that was taken from a file.
+    /// Records the origin of every setting that was read from a file.
     pub(super) fn take_file(&mut self, path: &Path, file: &TomlFile<'_>) {
         let name = path.display().to_string();
         for taken in file.taken() {
@@ -26,7 +27,7 @@ impl Origins {
         self.files.push(name);
     }
 
-    /// All of a section that has a variable.
+    /// Records the origin of every setting in a section whose environment variable is set.
     pub(super) fn take_env<S: Settings>(
         &mut self,
         section: &'static str,
@@ -40,14 +41,14 @@ impl Origins {
         }
     }
 
-    /// A flag for a key of that section.
+    /// Records a flag as the origin of a setting.
     pub(super) fn take_flag(&mut self, section: &'static str, key: &'static str, flag: &Flag) {
         self.places
             .insert((section, key), flag.spelling().to_owned());
     }
 
-    /// Puts the places of the settings that a contradiction names before it. Where none of them was given, one is missing, and
-    /// the files are where it could stand.
+    /// Prefixes a contradiction with the origins of the settings that it names. If none of them was
+    /// given, a setting is missing, so the prefix lists the files to which it could be added.
     pub(super) fn place(&self, contradiction: &ConfigError) -> ConfigError {
         let text = contradiction.to_string();
         let (section, _) = text.split_once('.').unwrap_or_default();
@@ -64,7 +65,8 @@ impl Origins {
     }
 }
 
-/// The different words of a text that may be keys, in its order: not those of values, which stand in backticks.
+/// Returns the distinct words of a message that could be keys, in order. It skips values, which are
+/// in backticks.
 fn words(text: &str) -> Vec<&str> {
     let outside = text.split('`').step_by(2);
     let all = outside.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));

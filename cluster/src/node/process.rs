@@ -20,32 +20,36 @@ use super::{
     metrics::is_endpoint,
 };
 
-/// Which agents share a thread. Aeron's modes; its INVOKER, which belongs to programs that embed a driver, is [`Self::Shared`] here, as in
-/// `aeronmd`.
+/// The assignment of agents to threads.
+///
+/// The first three modes are Aeron's. Aeron's `INVOKER` mode is meant for applications that embed a
+/// driver. As in `aeronmd`, it is treated as [`Self::Shared`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ThreadingMode {
-    /// Conductor, sender and receiver on a thread each.
+    /// The conductor, the sender and the receiver each have their own thread.
     #[default]
     Dedicated,
-    /// Sender and receiver on one thread, the conductor on another.
+    /// The sender and the receiver share a thread, and the conductor has another.
     SharedNetwork,
-    /// The driver on one thread, but for making logs and sockets and looking up names.
+    /// The driver runs on one thread, except for creating log buffers and sockets and resolving
+    /// names.
     Shared,
-    /// The whole process on one thread: a name server that is slow to answer holds up all of it.
+    /// The whole process runs on one thread. A slow DNS server stalls all of it.
     OneCore,
-    /// The whole process on one thread but for what may block, where there are fewer cores than [`Self::Dedicated`] has threads:
-    /// there each message would wait for threads to take turns on a core. Else as that. A service that is slow to return holds up
-    /// its node.
+    /// Behaves as [`Self::Dedicated`] if there is a core for each thread on a message's path.
+    ///
+    /// With fewer cores, every message would wait for context switches. The whole process then runs
+    /// on one thread, except for blocking operations, and a slow service callback stalls its node.
     Auto,
 }
 
-/// Threads of [`ThreadingMode::Dedicated`] that a message goes through.
+/// The number of threads that a message passes through in [`ThreadingMode::Dedicated`].
 const DEDICATED_THREADS: usize = 6;
-/// What may block, by its role.
+/// The roles of the agents that may block.
 const HELPERS: [&str; 3] = ["chores", "resolver", "flushes"];
 
 impl ThreadingMode {
-    /// The layout's name for it.
+    /// Returns the name of this mode's thread layout.
     pub fn layout_name(self) -> &'static str {
         match self {
             Self::Dedicated => "dedicated",
@@ -56,7 +60,7 @@ impl ThreadingMode {
         }
     }
 
-    /// Aeron's word for it, which its driver's counters have in their labels.
+    /// Returns Aeron's name for this mode, as it appears in the labels of the driver's counters.
     pub(crate) fn aeron_name(self) -> &'static str {
         match self {
             Self::Dedicated => "DEDICATED",
@@ -65,7 +69,7 @@ impl ThreadingMode {
         }
     }
 
-    /// The threads on that many cores.
+    /// Returns this mode's thread layout for the given number of cores.
     fn layout(self, cores: usize, idle: IdleStrategy) -> Option<Layout> {
         let dedicated = || Layout::named(Self::Dedicated.layout_name(), idle);
         if self != Self::Auto {
@@ -86,7 +90,8 @@ impl ThreadingMode {
     }
 }
 
-/// A thread for one agent: who looks after threads that are held up needs one that is not, and who writes a log may be held up.
+/// Returns a sleeping thread for a single agent. The heartbeat agent needs one because it must run
+/// while other threads are stalled. The event log writer needs one because it may stall.
 fn apart(role: &str) -> ThreadSpec {
     ThreadSpec {
         name: role.to_owned(),
@@ -98,7 +103,8 @@ fn apart(role: &str) -> ThreadSpec {
     }
 }
 
-/// Where the service has a thread of its own, each further one of the process has, too. The core is the first one's.
+/// If the layout gives the service its own thread, adds a thread for each further service in the
+/// process. Only the first service's thread is pinned.
 fn spread_services(layout: &mut Layout, roles: &[&'static str]) {
     let is_its = |thread: &ThreadSpec| thread.roles == ["service*"];
     let Some(at) = layout.threads.iter().position(is_its) else {
@@ -166,127 +172,138 @@ impl Setting for Io {
     }
 }
 
-/// The agents of one thread, in the order of their turns.
+/// The agents of one thread, in the order in which they run.
 pub(crate) struct AgentGroup {
-    /// The thread.
+    /// The thread's name, core and idle strategy.
     pub(crate) thread: ThreadSpec,
-    /// With their roles.
+    /// The agents, with their roles.
     pub(crate) agents: Agents,
 }
 
 settings! {
-    /// How a process runs its parts (spec 04 §3.1, 01 §13.4).
+    /// The settings for how a process runs its components (spec 04 §3.1, 01 §13.4).
     pub struct Process {
-        /// Which agents share a thread.
+        /// The assignment of agents to threads.
         pub threading_mode: ThreadingMode = "DEDICATED", env "AERON_THREADING_MODE",
             allowed "DEDICATED, SHARED_NETWORK, SHARED, ONE_CORE or AUTO";
-        /// What the conductor's thread does without work.
+        /// The idle strategy of the driver conductor's thread.
         pub conductor_idle_strategy: IdleStrategy = "backoff", env "AERON_CONDUCTOR_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the sender's thread does without work.
+        /// The idle strategy of the sender's thread.
         pub sender_idle_strategy: IdleStrategy = "backoff", env "AERON_SENDER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the receiver's thread does without work.
+        /// The idle strategy of the receiver's thread.
         pub receiver_idle_strategy: IdleStrategy = "backoff", env "AERON_RECEIVER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the thread of sender and receiver does without work, where they share one.
+        /// The idle strategy of the thread that the sender and the receiver share in
+        /// `SHARED_NETWORK` mode.
         pub sharednetwork_idle_strategy: IdleStrategy = "backoff", env "AERON_SHAREDNETWORK_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the thread of the whole driver does without work, where there is one.
+        /// The idle strategy of the thread that runs the whole driver, in the modes that have one.
         pub shared_idle_strategy: IdleStrategy = "backoff", env "AERON_SHARED_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What `conductor_idle_strategy` is tuned by. Empty: its defaults.
+        /// The arguments of `conductor_idle_strategy`. Empty: the strategy's defaults.
         pub conductor_idle_args: Option<IdleArgs> = "", env "AERON_CONDUCTOR_IDLE_STRATEGY_INIT_ARGS",
             allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
-        /// What `sender_idle_strategy` is tuned by. Empty: its defaults.
+        /// The arguments of `sender_idle_strategy`. Empty: the strategy's defaults.
         pub sender_idle_args: Option<IdleArgs> = "", env "AERON_SENDER_IDLE_STRATEGY_INIT_ARGS",
             allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
-        /// What `receiver_idle_strategy` is tuned by. Empty: its defaults.
+        /// The arguments of `receiver_idle_strategy`. Empty: the strategy's defaults.
         pub receiver_idle_args: Option<IdleArgs> = "", env "AERON_RECEIVER_IDLE_STRATEGY_INIT_ARGS",
             allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
-        /// What `sharednetwork_idle_strategy` is tuned by. Empty: its defaults.
+        /// The arguments of `sharednetwork_idle_strategy`. Empty: the strategy's defaults.
         pub sharednetwork_idle_args: Option<IdleArgs> = "", env "AERON_SHAREDNETWORK_IDLE_STRATEGY_INIT_ARGS",
             allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
-        /// What `shared_idle_strategy` is tuned by. Empty: its defaults.
+        /// The arguments of `shared_idle_strategy`. Empty: the strategy's defaults.
         pub shared_idle_args: Option<IdleArgs> = "", env "AERON_SHARED_IDLE_STRATEGY_INIT_ARGS",
             allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
-        /// What the archive's thread does without work, where it has one.
+        /// The idle strategy of the archive's thread, in the modes that have one.
         pub archive_idle_strategy: IdleStrategy = "backoff", env "AERON_ARCHIVE_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What a dedicated archive's recorder does without work. Empty: as `archive_idle_strategy`.
+        /// The idle strategy of a dedicated archive's recorder. Empty: `archive_idle_strategy`.
         pub recorder_idle_strategy: Option<IdleStrategy> = "", env "AERON_ARCHIVE_RECORDER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What a dedicated archive's replayer does without work. Empty: as `archive_idle_strategy`.
+        /// The idle strategy of a dedicated archive's replayer. Empty: `archive_idle_strategy`.
         pub replayer_idle_strategy: Option<IdleStrategy> = "", env "AERON_ARCHIVE_REPLAYER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the consensus module's thread does without work, where it has one.
+        /// The idle strategy of the consensus module's thread, in the modes that have one.
         pub consensus_idle_strategy: IdleStrategy = "backoff", env "AERON_CLUSTER_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// What the service's thread does without work, where it has one.
+        /// The idle strategy of the service's thread, in the modes that have one.
         pub service_idle_strategy: IdleStrategy = "backoff", env "TARANIS_SERVICE_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
-        /// Core of the conductor's thread, and of the one the whole driver shares; -1: any.
+        /// The CPU core of the conductor's thread, or of the thread that runs the whole driver. -1:
+        /// not pinned.
         pub conductor_core: i32 = "-1", env "AERON_CONDUCTOR_CPU_AFFINITY",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the sender's thread, shared with the receiver or not; -1: any.
+        /// The CPU core of the sender's thread, even if the receiver shares it. -1: not pinned.
         pub sender_core: i32 = "-1", env "AERON_SENDER_CPU_AFFINITY",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the receiver's own thread; -1: any.
+        /// The CPU core of the receiver's thread, if it has its own. -1: not pinned.
         pub receiver_core: i32 = "-1", env "AERON_RECEIVER_CPU_AFFINITY",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the threads that do what may block, where they have one of their own; -1: any.
+        /// The CPU core of the threads for blocking operations, in the modes that have them. -1:
+        /// not pinned.
         pub chores_core: i32 = "-1", env "AERON_DRIVER_NATIVE_RESOURCE_AGENT_CPU_AFFINITY",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the archive's thread, and of one it shares with consensus module and service; -1: any.
+        /// The CPU core of the archive's thread, even if the consensus module and the service share
+        /// it. -1: not pinned.
         pub archive_core: i32 = "-1", env "TARANIS_ARCHIVE_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of a dedicated archive's recorder; -1: any.
+        /// The CPU core of a dedicated archive's recorder. -1: not pinned.
         pub recorder_core: i32 = "-1", env "TARANIS_ARCHIVE_RECORDER_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of a dedicated archive's replayer; -1: any.
+        /// The CPU core of a dedicated archive's replayer. -1: not pinned.
         pub replayer_core: i32 = "-1", env "TARANIS_ARCHIVE_REPLAYER_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the consensus module's own thread; -1: any.
+        /// The CPU core of the consensus module's thread, if it has its own. -1: not pinned.
         pub consensus_core: i32 = "-1", env "TARANIS_CONSENSUS_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Core of the service's own thread, of several the first one's; -1: any.
+        /// The CPU core of the first service's thread, if it has its own. -1: not pinned.
         pub service_core: i32 = "-1", env "TARANIS_SERVICE_CORE",
             allowed "-1 to 255" if |core: &i32| (-1..=255).contains(core);
-        /// Whether threads with `backoff` wake each other when there is work, and wait until then. Without, they look for it again and again,
-        /// at first at once and then every millisecond.
+        /// Whether idle threads with the `backoff` strategy park until another thread wakes them
+        /// with work. If false, they poll for work, at first continuously and then every
+        /// millisecond.
         pub bells: bool = "true", env "TARANIS_BELLS", allowed "true or false";
-        /// Whether clients of other users and in other containers can wake the driver, too: by a named pipe in its directory, at which programs that
-        /// copy the directory may hang.
+        /// Whether clients of other users and in other containers can also wake the driver. They
+        /// use a named pipe in the driver's directory, on which programs that copy the directory
+        /// may hang.
         pub named_bell: bool = "false", env "TARANIS_NAMED_BELL", allowed "true or false";
-        /// Further threads that look up a driver's names: so many slow look-ups at once keep no other name waiting.
+        /// The number of extra threads for the driver's hostname lookups. This many slow lookups
+        /// can be in progress without delaying other lookups.
         pub spare_resolvers: u8 = "1", env "TARANIS_SPARE_RESOLVERS", allowed "0 to 16" if |count: &u8| *count <= 16;
-        /// Whether the command prints the settings of process and driver when it starts.
+        /// Whether the command prints the process and driver settings at start-up.
         pub print_configuration: bool = "false", env "AERON_PRINT_CONFIGURATION", allowed "true or false";
-        /// The file that the events of `driver.event_log` are appended to. Empty: standard output.
+        /// The file to which the events of `driver.event_log` are appended. Empty: standard output.
         pub event_log_filename: Option<PathBuf> = "", env "AERON_EVENT_LOG_FILENAME", allowed "a path";
-        /// From which length on that file gets a number behind its name, and a new one is begun. Empty: never.
+        /// The length at which the event log file is rotated: it gets a numeric suffix, and a new
+        /// file is started. Empty: no rotation.
         pub event_log_file_max_length: Option<Bytes> = "", env "AERON_EVENT_LOG_FILE_MAX_LENGTH",
             allowed "a number of bytes from 1" if |v: &Option<Bytes>| *v != Some(Bytes(0));
-        /// Through io_uring, through plain system calls, or io_uring where the kernel allows it.
+        /// The I/O backend: io_uring, plain system calls, or (`auto`) io_uring if the kernel allows
+        /// it.
         pub io: Io = "auto", env "TARANIS_IO", allowed "auto, io_uring or plain";
-        /// Whether a thread asks the system which sockets have something, and receives from those. Without, it tries each in every cycle.
+        /// Whether a thread polls the kernel for readable sockets and receives only from those. If
+        /// false, it tries every socket in every duty cycle.
         pub ask_first: bool = "true", env "TARANIS_ASK_FIRST", allowed "true or false";
-        /// Where a process with a driver serves all its counters to Prometheus, over HTTP and to whoever asks; empty: nowhere.
+        /// The endpoint on which a process with a driver serves all its counters to Prometheus,
+        /// over HTTP and without authentication. Empty: disabled.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
             allowed "host:port with a port from 1 to 65535, or nothing" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
     }
 }
 
 impl Process {
-    /// The layout that these settings describe.
+    /// Returns the thread layout that these settings describe.
     ///
     /// # Errors
-    /// When no layout has the mode's name.
+    /// Fails if there is no layout with the threading mode's name.
     pub fn layout(&self) -> Result<Layout, ConfigError> {
         self.layout_on(pin::allowed_cores())
     }
 
-    /// The same for a process that has these cores.
+    /// Returns the thread layout for a process that may use the given cores.
     fn layout_on(&self, cores: &[Core]) -> Result<Layout, ConfigError> {
         let mode = self.threading_mode;
         let name = mode.layout_name();
@@ -320,7 +337,7 @@ impl Process {
         pinned.map(Core).collect()
     }
 
-    /// Puts agents on threads, of which some may be bound to one of these cores.
+    /// Assigns agents to threads. A pinned thread must use one of `cores`.
     pub(crate) fn place(
         &self,
         agents: Agents,
@@ -346,7 +363,8 @@ impl Process {
         Ok(assignment.threads.into_iter().map(group).collect())
     }
 
-    /// Whether this process may run where its threads are to: before it touches a directory.
+    /// Checks that the process may use the cores that its threads are pinned to. This runs before
+    /// any directory is touched.
     pub(super) fn check_cores(&self) -> Result<(), NodeError> {
         let cores = pin::allowed_cores();
         let mut layout = self
@@ -361,7 +379,8 @@ impl Process {
         }
     }
 
-    /// The threads of recorder and replayer, in every mode. They start only for an archive that has such agents.
+    /// Returns the threads of the recorder and the replayer, which are the same in every mode. They
+    /// start only if the archive is dedicated.
     fn archive_workers(&self) -> [ThreadSpec; 2] {
         let [recorder, replayer] = ARCHIVE_WORKERS;
         let thread = |role, idle: Option<IdleStrategy>, core: i32| ThreadSpec {
@@ -375,7 +394,7 @@ impl Process {
         ]
     }
 
-    /// Gives a thread its core and idling, by the roles it has (01 §13.4).
+    /// Sets a thread's core and idle strategy according to its roles (01 §13.4).
     fn fit(&self, thread: &mut ThreadSpec) {
         let has = |role: &str| has_role(thread, role);
         let (conductor, sender, receiver) = (has("conductor"), has("sender"), has("receiver"));
@@ -444,7 +463,7 @@ mod tests {
         }
     }
 
-    /// Of a node and of a simulated one alike: a client is on the thread of whom it is for.
+    /// In both real and simulated nodes, a component shares its thread with its Aeron client.
     #[test]
     fn agents_share_threads_as_the_mode_says() {
         let roles = "chores conductor sender receiver archive-conductor consensus-client consensus \
@@ -502,7 +521,8 @@ mod tests {
             .collect()
     }
 
-    /// 01 §13.4: the composite of SHARED goes where the conductor would, that of SHARED_NETWORK where the sender would.
+    /// 01 §13.4: the `SHARED` thread uses the conductor's core, and the `SHARED_NETWORK` thread
+    /// uses the sender's.
     #[test]
     fn cores_and_idling_follow_the_roles() {
         let (backoff, chores) = (

@@ -11,22 +11,24 @@ use taranis_runtime::config::ConfigError;
 
 use super::error::NodeError;
 
-/// Properties by the names of their variables: `aeron.mtu.length` is `AERON_MTU_LENGTH`.
+/// A set of Aeron properties, keyed by the equivalent environment variable. For example,
+/// `aeron.mtu.length` is stored as `AERON_MTU_LENGTH`.
 #[derive(Clone, Debug, Default)]
 pub struct Properties(BTreeMap<String, Property>);
 
 #[derive(Clone, Debug)]
 struct Property {
     value: String,
-    /// Where it stands, as the user spelled it.
+    /// The property's origin and name as the user wrote it, for error messages.
     place: String,
 }
 
 impl Properties {
-    /// Definitions `name=value`, and over them the files in their order, as in Aeron. Reads files: for start-up.
+    /// Loads `name=value` definitions, and then the files in order. As in Aeron, later values
+    /// override earlier ones. This blocks on file I/O, so call it at start-up.
     ///
     /// # Errors
-    /// [`NodeError::Settings`] for a definition without `=`, or a file that can't be read.
+    /// [`NodeError::Settings`] if a definition has no `=`, or if a file cannot be read.
     pub fn load(definitions: &[String], files: &[PathBuf]) -> Result<Self, NodeError> {
         let refused = |fault| NodeError::Settings(vec![fault]);
         let mut properties = Self::default();
@@ -46,17 +48,19 @@ impl Properties {
         Ok(properties)
     }
 
-    /// What they say of a variable; an empty text takes back what the environment says.
+    /// Returns the value of the property that corresponds to an environment variable. An empty
+    /// value cancels the value in the environment.
     pub fn get(&self, variable: &str) -> Option<String> {
         self.0.get(variable).map(|property| property.value.clone())
     }
 
-    /// The variables they name.
+    /// Returns the names of the environment variables that correspond to the properties.
     pub fn variables(&self) -> impl Iterator<Item = String> {
         self.0.keys().cloned()
     }
 
-    /// The error, with a value that was refused named by its property and line.
+    /// Rewrites an error so that it names the property and line of each invalid value, instead of
+    /// the equivalent environment variable.
     pub fn place(&self, mut error: NodeError) -> NodeError {
         if let NodeError::Settings(faults) = &mut error {
             for fault in faults {
@@ -96,7 +100,7 @@ impl Properties {
             let (name, rest) = line.split_at(line.find(is_end).unwrap_or(line.len()));
             let rest = rest.trim_start();
             let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
-            // So Java stores channels.
+            // Java escapes these characters when it stores a channel URI.
             let value = value.replace("\\:", ":").replace("\\=", "=");
             self.put(&format!("{}:{number}: ", given.display()), name, &value);
         }
@@ -120,7 +124,8 @@ pub(super) fn is_properties_file(path: &Path, text: &str) -> bool {
     !has_line("[") && (has_line("aeron.") || path.extension().is_some_and(|it| it == "properties"))
 }
 
-/// Lines with their numbers, without comments, and joined where one ends with a backslash.
+/// Returns the lines with their line numbers. It drops comments, and joins a line that ends in a
+/// backslash with the next.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     // As in Java, a line ends with LF, CR or CR LF.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");

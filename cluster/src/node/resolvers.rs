@@ -6,12 +6,12 @@ use taranis_runtime::{idle::IdleStrategy, io::BlockingOpCounter, layout::ThreadS
 use super::process::AgentGroup;
 
 const ROLE: &str = "spare-resolver";
-/// Between two looks for names that lie waiting.
+/// The idle strategy of a spare thread, which sets how often it checks for pending lookups.
 const IDLE: IdleStrategy = IdleStrategy::Sleeping {
     park_ns: 50_000_000,
 };
 
-/// Adds that many beside the thread that looks up names, where there is one for that.
+/// Adds `count` spare resolver threads, if the layout has a separate thread for name resolution.
 pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, chores: &BlockingOpCounter, count: u8) {
     let Some(first) = groups.iter().find(|it| it.thread.name == "name-resolver") else {
         return;

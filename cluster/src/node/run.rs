@@ -35,12 +35,13 @@ use super::{
 };
 use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
 
-/// Roles by what stands on what: a thread stops before those that its agents need. Whatever has another role is below.
+/// The role prefixes of the layers above the driver, in dependency order. A thread stops before the
+/// threads that its agents depend on. All other roles belong to the driver's layer.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
-/// Between two looks whether the process is to end.
+/// The interval between checks for a shutdown request or a failure.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// A process that runs. Dropping it stops it, so the compiler warns of one that is not kept:
+/// A running node. Dropping it stops the node, so the compiler warns if it is discarded:
 ///
 /// ```compile_fail
 /// # use taranis_cluster::node::{NodeError, NodeBuilder, Process};
@@ -52,31 +53,34 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// ```
 #[must_use = "it stops as soon as it is dropped: call `wait`"]
 pub struct Running {
-    /// Threads by their lowest agent, the highest first: so they are stopped, also when this is dropped.
+    /// The threads, grouped by the layer of their lowest agent. The highest layer is first, so that
+    /// it stops first, even on drop.
     layers: Vec<Layer>,
     wish: Halt,
     departure: Departure,
-    /// Why it ends, once it does.
+    /// The cause of the shutdown, once the shutdown has begun.
     ending: Option<Ending>,
-    /// What failed when it was asked to end.
+    /// The first failure that occurred during the shutdown.
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
     wakers: Wakers,
     chores: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
-    /// Of each thread, too: one that was left when the process ended may still write.
+    /// The directory locks. Each thread shares them, because a stalled thread that was abandoned at
+    /// shutdown may still write.
     locks: Arc<Vec<DirectoryLock>>,
-    /// The driver's, for its thread.
+    /// The driver's heartbeat handle, which is passed to the driver conductor's thread.
     driver_heartbeat: Option<DriverHeartbeat>,
     signals: Option<Signals>,
-    /// The thread that serves counters. Nothing stands on it, and its end ends nothing.
+    /// The Prometheus server's thread. Nothing depends on it, and the node keeps running if it
+    /// stops.
     _metrics: Option<Runners>,
 }
 
 #[derive(Clone, Debug)]
 struct Ending {
     reason: HaltReason,
-    /// Somebody wished it, and nothing failed.
+    /// Whether the shutdown was requested, rather than caused by a failure.
     is_wished: bool,
 }
 
@@ -86,17 +90,17 @@ struct Layer {
 }
 
 impl NodeBuilder {
-    /// Starts the threads.
+    /// Starts the node's threads.
     ///
     /// # Errors
-    /// [`NodeError`] when the layout does not fit the machine, or the system refuses threads or rings. Everything that had
-    /// started is stopped again.
+    /// [`NodeError`] if the thread layout does not fit the machine, or if a thread or an `io_uring`
+    /// instance cannot be created. Any threads that have already started are stopped.
     pub fn run(self, process: &Process) -> Result<Running, NodeError> {
         let may_be_held_up = self.may_be_held_up();
         self.start(process, may_be_held_up)
     }
 
-    /// The same where some agents are somebody else's already.
+    /// Starts threads for the agents that remain in the builder. `invoke` removes its agents first.
     pub(super) fn start(
         mut self,
         process: &Process,
@@ -167,13 +171,13 @@ impl NodeBuilder {
         Ok(running)
     }
 
-    /// Whether an application or a disk may hold up a thread.
+    /// Returns whether application code or disk I/O may stall any agent's thread.
     pub(super) fn may_be_held_up(&self) -> bool {
         let mut agents = self.agents.iter();
         agents.any(|(_, agent)| agent.may_be_held_up())
     }
 
-    /// Somebody to look after such threads.
+    /// Adds the agent that keeps up the heartbeats of stalled threads.
     fn add_heartbeats(&mut self) -> Heartbeats {
         let (heartbeats, keeper) = Heartbeats::new();
         self.add("pulse", Box::new(keeper));
@@ -190,13 +194,14 @@ impl Layer {
         }
     }
 
-    /// What failed in it. Until it is stopped, nobody else asks its halt.
+    /// Returns the failure in this layer, if any. Before the shutdown, only a failure sets a
+    /// layer's halt.
     fn fault(&self) -> Option<&HaltReason> {
         self.halt.reason()
     }
 }
 
-/// How far above the driver an agent of that role stands.
+/// Returns the layer of an agent with this role, counted upwards from the driver's layer, 0.
 fn height(role: &str) -> usize {
     let at = ABOVE_DRIVER
         .iter()
@@ -205,20 +210,21 @@ fn height(role: &str) -> usize {
 }
 
 impl Running {
-    /// `io_uring` or `plain`.
+    /// Returns the name of the I/O backend: `io_uring` or `plain`.
     pub fn backend(&self) -> &'static str {
         self.backends.kind()
     }
 
-    /// What its threads wake each other by, for threads of the program around it that offer messages to its driver.
+    /// Returns the wakers of the node's threads. Application threads that offer messages can use
+    /// them to wake the node's driver.
     pub fn wakers(&self) -> &Wakers {
         &self.wakers
     }
 
-    /// Why it ends, or should: a fault, or whoever asked for it. `None` as long as all is well.
+    /// Returns the error or request that stops the node, or `None` while the node runs normally.
     pub fn reason(&self) -> Option<HaltReason> {
         self.look_for_signals();
-        // Looked at before the reasons, which are there when threads are at their end.
+        // Check this before reading the reasons: a thread sets its reason before it finishes.
         let is_over = self.layers.iter().all(|layer| layer.runners.is_finished());
         let by_itself = || HaltReason {
             by: "process".to_owned(),
@@ -228,7 +234,7 @@ impl Running {
         cause.or_else(|| is_over.then(by_itself))
     }
 
-    /// Ends it in order, and cleans up.
+    /// Shuts the node down in order, and cleans up.
     ///
     /// # Errors
     /// As [`Self::wait`].
@@ -237,12 +243,12 @@ impl Running {
         self.wait().map(drop)
     }
 
-    /// Waits for the end, and cleans up. Returns who asked for it: a signal, a client, or the
-    /// consensus module.
+    /// Waits until the node has stopped, and cleans up. Returns the reason for the shutdown, such
+    /// as a signal, a client's request or a decision of the consensus module.
     ///
     /// # Errors
-    /// [`NodeError::Fault`] when a fault ended it, or kept it from ending in order; [`NodeError::Directory`] when its directory
-    /// can't be removed.
+    /// [`NodeError::Fault`] if an error stopped the node or prevented an orderly shutdown.
+    /// [`NodeError::Directory`] if the driver's directory cannot be removed.
     pub fn wait(mut self) -> Result<HaltReason, NodeError> {
         let reason = self.stop_when_asked();
         match &self.driver_directory {
@@ -250,12 +256,12 @@ impl Running {
             Some((directory, false)) => directory::remove_log_buffers(directory)?,
             None => {}
         }
-        // Only now may another process have the directories.
+        // Another process may take the directories only after the clean-up.
         drop(self.locks);
         let is_wished = self.ending.is_some_and(|ending| ending.is_wished);
         let fault = match self.unclean.get() {
             _ if !is_wished => reason,
-            // Without their driver, which goes first there, the others can't end in order.
+            // A client's request stops the driver first, so the others cannot stop cleanly then.
             Some(unclean) if reason.by != BY_CLIENT => unclean.clone(),
             _ => return Ok(reason),
         };
@@ -265,9 +271,11 @@ impl Running {
 }
 
 impl Running {
-    /// A thread's turns, and the layer they belong to: that of the lowest agent.
+    /// Builds the invoker for one thread's agents. Also returns the index of the thread's layer,
+    /// which is the layer of its lowest agent.
     pub(super) fn invoker(&self, agents: Agents) -> Result<(usize, Invoker), NodeError> {
-        // On threads of their own these end last: their conductor may share the driver's.
+        // A recorder or replayer on its own thread stops last, because the archive's conductor may
+        // share the driver's thread.
         let roles = agents.iter().map(|(role, _)| *role);
         let lowest = roles
             .filter(|role| !ARCHIVE_WORKERS.contains(role))
@@ -301,7 +309,8 @@ impl Running {
         }
     }
 
-    /// Whether a planned stop still waits for a leader to hand over, with all agents running.
+    /// Returns whether a planned shutdown is still waiting for a leadership transfer. All agents
+    /// keep running meanwhile.
     fn awaits_departure(&self) -> bool {
         let is_planned = |ending: Ending| ending.is_wished && ending.reason.by != BY_CLIENT;
         self.ending.is_none()
@@ -309,13 +318,14 @@ impl Running {
             && !self.departure.request(Now::read().mono_ns)
     }
 
-    /// Keeps why it is to end, once it is. After a fault all threads are ending by then.
+    /// Records and returns the cause of the shutdown, if there is one. After a failure, it also
+    /// tells all threads to stop.
     fn begin_to_end(&mut self) -> Option<&HaltReason> {
         if self.ending.is_none() {
             self.ending = self.cause();
             let is_fault = self.layers.iter().any(|layer| layer.fault().is_some());
             if let (Some(Ending { reason, .. }), true) = (&self.ending, is_fault) {
-                // Nobody can count on anybody any more.
+                // After a failure no layer can rely on another, so all of them stop at once.
                 for layer in &self.layers {
                     layer.halt.request(&reason.by, &reason.why);
                 }
@@ -328,12 +338,13 @@ impl Running {
         if self.ending.is_some() {
             return self.ending.clone();
         }
-        // The lowest first: what fails below is the cause of what fails above. The exception is a
-        // consensus module that stops because a service has failed.
+        // Search from the lowest layer, because its failure causes the failures above it. The
+        // exception is a consensus module that stops because a service has failed.
         let faults = self.layers.iter().rev().filter_map(Layer::fault);
         let fault = faults.min_by_key(|fault| is_loss_of_service(&fault.why));
         let wish = self.wish.reason();
-        // A conductor that a client may end does so as by a fault, after it has said who asked.
+        // On a client's termination request, the driver conductor records the request and then
+        // stops as if it had failed. The request therefore takes precedence.
         let asked = wish.filter(|wish| wish.by == BY_CLIENT);
         let reason = asked.or(fault).or(wish)?.clone();
         Some(Ending {
@@ -342,7 +353,8 @@ impl Running {
         })
     }
 
-    /// Once the process is to end: has a layer end when all above it have, the highest first.
+    /// Advances a shutdown, if one is due, without blocking. It stops the layers from the highest
+    /// down to `layer`, each after those above it have finished.
     pub(super) fn end_down_to(&mut self, layer: usize) {
         if self.cause().is_none() || self.awaits_departure() {
             return;
@@ -358,19 +370,20 @@ impl Running {
         }
     }
 
-    /// The agent that looks for signals may be on a thread that is held up.
+    /// Checks for signals directly, because the signal agent's thread may be stalled.
     fn look_for_signals(&self) {
         if let Some(signal) = self.signals.as_ref().and_then(Signals::raised) {
             self.wish.request(SignalAgent::NAME, signal);
         }
     }
 
-    /// Has the process end, as the program around it wishes.
+    /// Requests a shutdown on behalf of the embedding application.
     pub(super) fn ask_to_end(&self, why: &str) {
         self.wish.request(BY_PROGRAM, why);
     }
 
-    /// One layer after the other, so that what ends can say good-bye to what it stands on.
+    /// Stops one layer at a time, so that each component can close while its dependencies still
+    /// run.
     fn stop_in_order(&mut self, reason: &HaltReason) {
         for Layer { runners, .. } in self.layers.drain(..) {
             for Left { thread, held_ns } in runners.end(&reason.by, &reason.why) {
@@ -386,8 +399,10 @@ impl Running {
     }
 }
 
-/// The first fault that stops agents is their halt's reason; the first of those that are ending already is kept for the end.
-/// The others go to the log.
+/// Returns the handler for one thread's faults. It logs non-fatal faults, with a rate limit.
+///
+/// The first fatal fault becomes the halt's reason without this handler. A fatal fault during the
+/// shutdown is logged, and the first of those is stored in `unclean`.
 fn fault_handler(
     halt: Halt,
     unclean: Arc<OnceLock<HaltReason>>,
@@ -395,7 +410,7 @@ fn fault_handler(
 ) -> FaultHandler {
     let mut said = LogLimiter::default();
     Box::new(move |agent: &str, fault: &Fault| {
-        // With the thread's agents, which have the handler as long as they live.
+        // Capture the locks, so that they are held for as long as the thread's agents exist.
         let _locks = &locks;
         match fault.class() {
             FaultClass::Count => {
@@ -416,8 +431,11 @@ fn fault_handler(
     })
 }
 
-/// Whether a process has ended only to be started again on its directories: its cluster has purged the log that it lacked, and it has taken its leader's snapshot
-/// instead. `taranis node` does so by itself; who runs [`NodeBuilder`] makes them anew, with a new service.
+/// Returns whether the node stopped in order to be restarted on the same directories.
+///
+/// This happens after a snapshot install: the cluster had purged log entries that the node lacked,
+/// so the node fetched the leader's snapshot instead. `taranis node` restarts automatically. An
+/// application that embeds a node must create a new [`NodeBuilder`] with a new service instance.
 pub fn needs_restart(reason: &HaltReason) -> bool {
     reason.why == NEEDS_RESTART
 }
@@ -431,7 +449,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes the conductor's place, and fails in its first turn.
+    /// A stand-in for the conductor that fails in its first duty cycle.
     struct Failing(fn() -> Result<WorkStatus, Fault>);
 
     impl Agent for Failing {
@@ -444,7 +462,7 @@ mod tests {
         }
     }
 
-    /// Whoever runs parts in a program of its own does not wait for their end, but must learn of it.
+    /// An application that embeds a node does not call `wait` at once, but must learn of failures.
     #[test]
     fn a_fault_and_a_panic_are_told_while_nobody_waits_for_the_end() {
         let fault: fn() -> Result<WorkStatus, Fault> = || Err(Fault::stop("out of counters"));
@@ -471,7 +489,7 @@ mod tests {
         }
     }
 
-    /// Wishes the end, and can't save what it has when it comes.
+    /// An agent that requests a shutdown, and then fails while closing.
     struct FailingAtTheEnd(Halt);
 
     impl Agent for FailingAtTheEnd {

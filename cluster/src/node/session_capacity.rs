@@ -21,7 +21,7 @@ const COUNTERS_PER_UDP_SESSION: u64 = 12;
 /// The fewest counters that a session with streams of its own takes: two IPC streams.
 const COUNTERS_PER_IPC_SESSION: u64 = 6;
 
-// What is left to the member itself, for consensus, the log, replays and the archive.
+// The resources reserved for the member itself: consensus, the log, replays and the archive.
 const OWN_SOCKETS: u64 = 192;
 const OWN_FILES: u64 = 128;
 const OWN_COUNTERS: u64 = 512;

@@ -35,21 +35,23 @@ const CLUSTER: &str = "cluster";
 const BACKUP: &str = "backup";
 pub(super) const SECTIONS: [&str; 5] = [PROCESS, DRIVER, ARCHIVE, CLUSTER, BACKUP];
 
-/// All settings of a process, one section of the file each. Equal are those with equal values, wherever they came from.
+/// All settings of a process, with one field for each section of the TOML file.
+///
+/// Equality compares only the values, not where they came from.
 #[derive(Clone, Debug, Default)]
 pub struct NodeSettings {
-    /// `[process]`
+    /// The `[process]` section: threads, CPU affinity, idle strategies and I/O.
     pub process: Process,
-    /// `[driver]`
+    /// The `[driver]` section: the media driver.
     pub driver: DriverSettings,
-    /// `[archive]`
+    /// The `[archive]` section: the archive.
     pub archive: ArchiveSection,
-    /// `[cluster]`
+    /// The `[cluster]` section: the consensus module and the services.
     pub cluster: ClusterSettings,
-    /// `[backup]`
+    /// The `[backup]` section: the cluster backup.
     pub backup: BackupContext,
     origins: Origins,
-    /// Aeron's variable says INVOKER, which runs as SHARED.
+    /// Whether `AERON_THREADING_MODE` is `INVOKER`, which runs as `SHARED`.
     is_invoker: bool,
 }
 
@@ -63,21 +65,23 @@ impl PartialEq for NodeSettings {
     }
 }
 
-/// Which parts a process has, and so which of its settings must fit each other.
+/// The set of components in a process, which determines the settings that must be consistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessRole {
     /// A media driver.
     Driver,
     /// A media driver and an archive.
     Archive,
-    /// A member of a cluster: these two, consensus module and service.
+    /// A cluster member: a media driver, an archive, a consensus module and a service.
     Node,
-    /// A backup of a cluster: these two, and who copies.
+    /// A cluster backup: a media driver, an archive and the backup agent.
     Backup,
 }
 
 impl NodeSettings {
-    /// A program's own defaults, each `section.key=value`, and over them the process's variables. Those that nothing takes are named in a warning.
+    /// Loads the application's `defaults`, each in the form `section.key=value`, and overrides them
+    /// with environment variables. It logs a warning for each Aeron or Taranis variable that
+    /// matches no setting.
     ///
     /// # Errors
     /// As [`Self::load`].
@@ -98,11 +102,14 @@ impl NodeSettings {
             .ok_or(NodeError::Settings(faults))
     }
 
-    /// Defaults, over them the files in their order, then the environment, then the flags in theirs. `lookup` is
-    /// [`system_environment`], outside tests. Reads files: for start-up.
+    /// Loads settings. In increasing order of precedence, the sources are the defaults, the files,
+    /// the environment and the flags. Later files and flags override earlier ones.
+    ///
+    /// Outside tests, pass [`system_environment`] as `lookup`. This blocks on file I/O, so call it
+    /// at start-up.
     ///
     /// # Errors
-    /// [`NodeError::Settings`], with every fault of all of them.
+    /// [`NodeError::Settings`], with every error from every source.
     pub fn load(
         files: &[PathBuf],
         lookup: impl Fn(&str) -> Option<String> + Copy,
@@ -115,7 +122,8 @@ impl NodeSettings {
         Ok(settings)
     }
 
-    /// As [`Self::load`], with the driver's directory left open where nothing names one: for printing.
+    /// Loads settings as [`Self::load`] does, but leaves the driver's directory unset if no source
+    /// names one. This is useful for printing the settings.
     ///
     /// # Errors
     /// As [`Self::load`].
@@ -141,12 +149,14 @@ impl NodeSettings {
         Ok(settings)
     }
 
-    /// Finds settings that contradict each other, or are needed and not there, and names them by where they came from.
+    /// Checks for settings that contradict each other, or that are required but missing. Each error
+    /// names the file, variable or flag that the settings came from.
     ///
     /// # Errors
-    /// [`NodeError::Settings`], with all of them.
+    /// [`NodeError::Settings`], with all such errors. [`NodeError::Layout`] if a thread is pinned
+    /// to a core that the process may not use.
     pub fn check(&self, purpose: ProcessRole) -> Result<(), NodeError> {
-        // They begin with the name of a key.
+        // These messages begin with a key, so prefix them with the section.
         let of = |section, fault| ConfigError::Contradiction(format!("{section}.{fault}"));
         let driver = self.driver.contradictions().into_iter();
         let mut faults: Vec<_> = driver.map(|fault| of(DRIVER, fault)).collect();
@@ -193,8 +203,8 @@ impl NodeSettings {
         Err(NodeError::Settings(placed.collect()))
     }
 
-    /// Puts what a member's list of endpoints says where settings leave it open: the control channel of its archive, and the
-    /// channels on which other archives send it what it lacks. Parts do so by themselves.
+    /// Derives unset channels from this member's entry in `cluster.members`: the archive's control
+    /// channel and the replication channels. The builder does this automatically.
     pub fn fill_from_members(&mut self) {
         let members = self.cluster.context.members.as_ref();
         let me = members.and_then(|members| members.get(self.cluster.context.member_id));
@@ -208,7 +218,7 @@ impl NodeSettings {
         let Some((host, _)) = endpoint.rsplit_once(':') else {
             return;
         };
-        // The defaults are Aeron's, and reach nobody but who is on the same machine.
+        // Aeron's default channels are reachable only from the same machine.
         let own = format!("aeron:udp?endpoint={host}:0");
         if server.replication_channel == ArchiveSettings::default().replication_channel {
             server.replication_channel.clone_from(&own);
@@ -219,8 +229,11 @@ impl NodeSettings {
         }
     }
 
-    /// Makes these a backup node's: members, if they are named, are who may be asked, and none of them is this node; channels of its archive that are left open are where
-    /// it is reached, `backup.endpoint`. Call it before parts are added.
+    /// Adapts the settings for a backup node. Call it before adding components.
+    ///
+    /// It clears `cluster.members`, because a backup is not a member, and uses their consensus
+    /// endpoints if `backup.consensus_endpoints` is unset. Unset archive channels get the host of
+    /// `backup.endpoint`.
     pub fn fill_for_backup(&mut self) {
         let members = self.cluster.context.members.take();
         if let Some(members) = members.filter(|_| self.backup.consensus_endpoints.is_empty()) {
@@ -237,14 +250,15 @@ impl NodeSettings {
         }
     }
 
-    /// These, with what the list of members says.
+    /// Returns a copy of the settings with `fill_from_members` applied.
     pub(super) fn filled(&self) -> Self {
         let mut settings = self.clone();
         settings.fill_from_members();
         settings
     }
 
-    /// All settings as the text of a file with these values, each with its sentence and what is allowed.
+    /// Formats all settings as a TOML file. A comment describes each setting and its allowed
+    /// values.
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
         toml_text::section(PROCESS, &self.process, &mut text);
@@ -255,13 +269,13 @@ impl NodeSettings {
         text
     }
 
-    /// The driver's directory.
+    /// Returns the driver's directory.
     pub fn aeron_dir(&self) -> PathBuf {
         let dir = self.driver.dir.clone();
         dir.unwrap_or_else(|| default_aeron_dir(|_| None))
     }
 
-    /// The threading mode as the driver's counters name it.
+    /// Returns the threading mode as it appears in the labels of the driver's counters.
     pub(super) fn threading_label(&self) -> &'static str {
         match self.process.threading_mode {
             ThreadingMode::Shared if self.is_invoker => "INVOKER",
@@ -351,7 +365,8 @@ impl NodeSettings {
     }
 }
 
-/// A program may have clients, too, whose variables are not a node's.
+/// Logs a warning for each unused variable. Client variables are exempt, because the application
+/// may run clients as well as a node.
 fn warn_of_unused_variables() -> Result<(), NodeError> {
     let of_clients = [Context::rows(), ClusterContext::rows()].concat();
     let mut names = system_variables();
@@ -398,7 +413,7 @@ mod tests {
         assert_eq!(settings.aeron_dir(), Path::new("/dev/shm/aeron-me"));
     }
 
-    /// What is printed reads back as what it was printed of, also where values need quotes.
+    /// Printed settings parse back to the same values, including values that need escaping.
     #[test]
     fn all_settings_go_through_a_file() {
         let fresh = FreshDir::on_disk("node-print");
@@ -449,7 +464,8 @@ mod tests {
         }
     }
 
-    /// What others send to is on the member's own address, or they would send to themselves.
+    /// The channels must use the member's own address. With the default, other members would send
+    /// to themselves.
     #[test]
     fn a_members_archive_listens_where_the_list_of_members_says() {
         let mut settings = NodeSettings::default();

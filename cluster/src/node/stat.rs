@@ -12,23 +12,26 @@ use taranis_transport::tools::stat::Stat;
 
 use super::error::NodeError;
 
-/// Clears the screen, and puts the cursor in its corner.
+/// The escape sequence that clears the screen and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// How often to show them.
+/// How often a report is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatView {
-    /// Once.
+    /// Print the report once.
     Once,
-    /// On a cleared screen each time, until a signal ends the process or nobody reads any more.
+    /// Clear the screen and print the report at this interval, until a signal stops the process or
+    /// the output is closed.
     Every(Duration),
 }
 
-/// Writes the counters of the driver in `aeron_dir`. The file is opened anew each time, so that a restarted driver
-/// is followed; one that has removed its directory ends it.
+/// Writes the counters of the driver in `aeron_dir`.
+///
+/// The CnC file is reopened for each report, so the output follows a restarted driver. It ends with
+/// an error if the driver has removed its directory.
 ///
 /// # Errors
-/// [`NodeError::Stat`] when there is no driver, [`NodeError::System`] when the output fails.
+/// [`NodeError::Stat`] if there is no driver, and [`NodeError::System`] if writing fails.
 pub fn show_counters(
     aeron_dir: &Path,
     view: StatView,
@@ -40,10 +43,10 @@ pub fn show_counters(
 }
 
 impl StatView {
-    /// Writes any report that often.
+    /// Writes the text that `report` returns, once or periodically.
     ///
     /// # Errors
-    /// The report's; [`NodeError::System`] when the output fails.
+    /// The error of `report`, or [`NodeError::System`] if writing fails.
     pub fn show(
         self,
         output: &mut dyn Write,
@@ -54,7 +57,7 @@ impl StatView {
             let clear = if self == Self::Once { "" } else { CLEAR };
             let written = write!(output, "{clear}{report}").and_then(|()| output.flush());
             match written {
-                // As of `taranis stat | head`.
+                // The reader has exited, as in `taranis stat | head`.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
                 Err(cause) => {
                     let what = "output".to_owned();

@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 
 use taranis_runtime::config::{Row, Settings};
 
-/// Columns of a comment.
+/// The width at which comments are wrapped.
 const WIDTH: usize = 110;
 
-/// A section: for each setting its sentence, what is allowed and its environment variable as comments, and its value.
+/// Appends a section to `text`. Each setting is preceded by a comment with its description, its
+/// allowed values and its environment variable.
 pub(super) fn section<S: Settings>(name: &str, settings: &S, text: &mut String) {
     // Writing into a string can't fail.
     let _ = writeln!(text, "[{name}]");
@@ -36,7 +37,7 @@ fn comment(row: &Row, text: &mut String) {
     let _ = writeln!(text, "{line}");
 }
 
-/// Numbers and truths as they are, everything else in quotes.
+/// Formats a TOML value. Integers and booleans are bare, and everything else is quoted.
 fn value_of(value: &str) -> String {
     let is_plain = value == "true"
         || value == "false"

@@ -12,11 +12,13 @@ use super::{
 };
 use crate::backup::BackupContext;
 
-/// Ends of names that ask for a protection by classes of Java's: nobody may believe in it.
+/// The suffixes of variables that configure Java authentication or authorisation classes. They are
+/// errors, so that no operator relies on a protection that is not in effect.
 const PROTECTION: [&str; 2] = ["_AUTHENTICATOR_SUPPLIER", "_AUTHORISATION_SERVICE_SUPPLIER"];
 
-/// Variables of Aeron's that ask for nothing that is missed here: how its loops batch, how its helpers idle, how it keeps timers (09 §8), and
-/// what only its clients read (04 §4.2). Scripts for Aeron set them by the dozen.
+/// Aeron variables that can be ignored safely. They configure its batching, the idling of its
+/// helper threads, its timer implementation (09 §8), or only its clients (04 §4.2). Scripts written
+/// for Aeron set many of them.
 const NEEDLESS: &[&str] = &[
     "AERON_CLIENT_IDLE_SLEEP_DURATION",
     "AERON_CLIENT_NAME",
@@ -52,13 +54,13 @@ const NEEDLESS: &[&str] = &[
     "AERON_UNICAST_FLOWCONTROL_SUPPLIER",
 ];
 
-/// Aeron's name of a setting, and the one that it has had here from the start.
+/// The two names of the session limit: Aeron's, and the one that Taranis has always used.
 const MAX_SESSIONS: (&str, &str) = (
     "AERON_CLUSTER_MAX_SESSIONS",
     "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
 );
 
-/// Looks variables up by both of their names.
+/// Wraps `lookup` so that a variable with two names is found under either.
 pub(super) fn by_any_name(
     lookup: impl Fn(&str) -> Option<String> + Copy,
 ) -> impl Fn(&str) -> Option<String> + Copy {
@@ -68,14 +70,14 @@ pub(super) fn by_any_name(
     }
 }
 
-/// A variable that is set, looks as if it were for us, and changes nothing.
+/// An environment variable that has an Aeron or Taranis prefix but matches no setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnusedVariable {
-    /// Its name.
+    /// The variable's name.
     pub name: String,
-    /// Whether nothing is missed by that.
+    /// Whether it is a known Aeron variable that can be ignored safely.
     pub is_needless: bool,
-    /// The variable that may have been meant.
+    /// The most similar known variable, in case the name is misspelled.
     pub nearest: Option<&'static str>,
 }
 
@@ -93,10 +95,10 @@ impl fmt::Display for UnusedVariable {
     }
 }
 
-/// Of the variables that are set, those with a name of Aeron's or ours that no setting has.
+/// Returns the variables in `names` that begin with `AERON_` or `TARANIS_` but match no setting.
 ///
 /// # Errors
-/// [`NodeError::Settings`] for one that asks for authentication.
+/// [`NodeError::Settings`] if a variable configures a Java authenticator or authorisation service.
 pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeError> {
     let known: Vec<_> = rows()
         .filter_map(|row| row.env)
@@ -125,7 +127,7 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
     Ok(judged.collect())
 }
 
-/// The names of those by which something may be missed.
+/// Returns the names of the unused variables, except those that can be ignored safely.
 ///
 /// # Errors
 /// As [`unused_variables`].
@@ -148,7 +150,7 @@ fn rows() -> impl Iterator<Item = &'static Row> {
     .flatten()
 }
 
-/// The known variable with the same name behind the other prefix, or else the nearest.
+/// Suggests a known variable: one that differs only in its prefix, or else the most similar one.
 fn meant(name: &str, known: &[&'static str]) -> Option<&'static str> {
     let rest = |name: &str| name.split_once('_').map(|(_, rest)| rest.to_owned());
     let same = known.iter().find(|other| rest(other) == rest(name));
@@ -164,7 +166,7 @@ mod tests {
         unused_variables(names.iter().map(|name| (*name).to_owned()).collect())
     }
 
-    /// 08 §8: each is taken, or not needed, or the manual says that it is missing.
+    /// 08 §8: each property is supported, can be ignored safely, or is documented as missing.
     #[test]
     fn no_property_of_aerons_cluster_is_passed_over_in_silence() {
         let spec = include_str!("../../../docs/spec/08-cluster-protocol.md");

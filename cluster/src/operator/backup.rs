@@ -19,14 +19,15 @@ const HEADS: [&str; 5] = [
     "next_query_ms",
 ];
 
-/// A backup of a cluster, ours or Aeron's, seen through its driver.
+/// A view of a Taranis or Aeron cluster backup through its driver's counters.
 #[derive(Debug)]
 pub struct Backup {
     view: View,
 }
 
 impl Backup {
-    /// The backup on the driver in `aeron_dir`; of that cluster, where there are several.
+    /// Finds the backup on the driver in `aeron_dir`. If there are several, `cluster_id` selects
+    /// one.
     ///
     /// # Errors
     /// [`OperatorError::NoDriver`], [`OperatorError::NoMember`].
@@ -35,8 +36,11 @@ impl Backup {
         Ok(Self { view })
     }
 
-    /// What it does at present: all that it has can be started from in `BACKING_UP`. Snapshots are those that it has copied since its start, the next question for
-    /// newer ones is in milliseconds since 1970.
+    /// Returns the backup's current state and progress.
+    ///
+    /// In the state `BACKING_UP`, a member can start from the backup's files. `snapshots` counts
+    /// the snapshots copied since the backup started. `next_query_ms` is the time of the next query
+    /// for newer snapshots, in milliseconds since the Unix epoch.
     pub fn describe(&self) -> Table {
         let mut table = Table::new(&HEADS);
         let state = usize::try_from(self.view.state()).ok();

@@ -16,28 +16,30 @@ use super::{
 };
 use crate::{backup::BackupState, election::Code, module::counters::FOLLOWER_LAG};
 
-/// The state of a consensus module that takes a snapshot (08 §6.1).
+/// The state code of a consensus module that is taking a snapshot (08 §6.1).
 const SNAPSHOT: i64 = 3;
 
-/// How an archive, a member or a backup is, ours or Aeron's. Over a dead driver: how it was.
+/// The health of a Taranis or Aeron archive, member or backup. If the driver is dead, this is the
+/// last recorded state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Condition {
-    /// `archive`, `member` or `backup`.
+    /// The kind of component: `archive`, `member` or `backup`.
     pub part: &'static str,
-    /// Whether it does its work.
+    /// Whether the component is working normally.
     pub is_healthy: bool,
-    /// Whether it is an elected leader.
+    /// Whether the component is an elected leader.
     pub leads: bool,
-    /// What it does, in a line.
+    /// A one-line summary of the component's state.
     pub state: String,
 }
 
 impl Condition {
-    /// Of all parts that are on a driver.
+    /// Returns the condition of every archive, member and backup in a sample of a driver's
+    /// counters.
     pub fn all_of(sample: &Sample) -> Vec<Self> {
         let part = |counter: &Reading| {
-            // Keys begin with the id of cluster or archive.
+            // Counter keys begin with the cluster id or the archive id.
             let is_its = |it: &&Reading| cluster_of(&it.key) == cluster_of(&counter.key);
             let value = |type_id| {
                 let its = sample.of_type(type_id).filter(is_its);

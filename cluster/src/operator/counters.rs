@@ -18,11 +18,12 @@ use taranis_transport::{
 use super::{CLOSED, error::OperatorError, outcome::Seen};
 use crate::module::{ORDER_OUTCOME, OrderOutcome};
 
-/// Codes of counters 201 and 207.
+/// The leader's value of the node role counter (type 201), and the value of the election state
+/// counter (type 207) once the election is closed.
 const LEADER: i64 = 2;
 const ELECTED: i64 = 17;
 
-/// For how long a driver that lives may be silent.
+/// The heartbeat age at which a driver is considered dead.
 const SILENCE_MS: i64 = 10_000;
 
 /// The counters of a consensus module, or of a backup.
@@ -32,27 +33,28 @@ pub(super) struct View {
     counters: CountersReader,
     cluster_id: i32,
     state: ReadableCounter,
-    /// Its last value stays readable after the module has freed it. Aeron's modules lack it.
+    /// The counter with the outcome of the last admin command. Its last value stays readable after
+    /// the module has freed it. Aeron's modules do not have it.
     outcome: Option<ReadableCounter>,
 }
 
-/// What a service's container shows.
+/// The counter values of a service container.
 #[derive(Debug)]
 pub(super) struct Service {
     pub(super) service_id: i32,
-    /// Up to where it has read the log.
+    /// The position up to which the service has read the log.
     pub(super) log_position: Option<i64>,
     pub(super) errors: i64,
     pub(super) max_cycle_ns: i64,
 }
 
 impl View {
-    /// A consensus module's.
+    /// Opens the counters of a consensus module.
     pub(super) fn open(aeron_dir: &Path, cluster_id: Option<i32>) -> Result<Self, OperatorError> {
         Self::open_by(type_id::CONSENSUS_MODULE_STATE, aeron_dir, cluster_id)
     }
 
-    /// Those of who has a state of that type.
+    /// Opens the counters of the component whose state counter has the type id `state`.
     pub(super) fn open_by(
         state: i32,
         aeron_dir: &Path,
@@ -95,8 +97,8 @@ impl View {
         Ok(view)
     }
 
-    /// Reads the counters that tell of an order. The module writes the outcome before the toggle
-    /// and the state, and ends its term last, so they are read in this order.
+    /// Reads the counters that show an admin command's progress. The module writes the outcome
+    /// before the toggle and the state, and ends its term last, so they are read in this order.
     pub(super) fn look(&self) -> Seen {
         let (state, toggle) = (self.state(), self.toggle());
         Seen {
@@ -110,7 +112,7 @@ impl View {
         }
     }
 
-    /// Whether the module has its counters still.
+    /// Returns whether the module's counters are still allocated.
     pub(super) fn is_there(&self) -> bool {
         self.state.is_alive()
     }
@@ -147,7 +149,7 @@ impl View {
         self.value(type_id::SNAPSHOT_COUNT)
     }
 
-    /// The services that are there, by id.
+    /// Returns the running services, sorted by id.
     pub(super) fn services(&self) -> Vec<Service> {
         let of = |type_id| {
             let all = self.counters.iter();
@@ -172,7 +174,8 @@ impl View {
         services
     }
 
-    /// Up to where a client has read the log. Aeron's containers and ours subscribe to it under the same alias (09 §14.3).
+    /// Returns the position up to which a service's client has read the log. Aeron's and Taranis's
+    /// containers subscribe to the log with the same alias (09 §14.3).
     fn read_by(&self, client_id: i64, service_id: i32) -> Option<i64> {
         let alias = format!("alias=log-sc-{service_id}");
         let positions = self.counters.iter().filter(|one| {
@@ -187,12 +190,13 @@ impl View {
         self.value(type_id::CLUSTER_CONTROL_TOGGLE)
     }
 
-    /// Whether it was `before`.
+    /// Sets the cluster control toggle if its value is `before`. Returns whether it was set.
     pub(super) fn set_toggle(&self, before: i64, toggle: i64) -> bool {
         self.swap(type_id::CLUSTER_CONTROL_TOGGLE, before, toggle)
     }
 
-    /// The same for a toggle of that type.
+    /// Sets the toggle counter of the given type if its value is `before`. Returns whether it was
+    /// set.
     pub(super) fn swap(&self, type_id: i32, before: i64, toggle: i64) -> bool {
         let id = self.find(type_id);
         let counter = id.and_then(|id| self.counters.atomic(id));
@@ -220,7 +224,7 @@ pub(super) fn role_name(role: i64) -> &'static str {
     }
 }
 
-/// One that was killed has left its files behind.
+/// Returns whether the driver's heartbeat is recent. A killed driver leaves its files behind.
 fn is_alive(heartbeat_ms: i64) -> bool {
     Now::read().epoch_ms().saturating_sub(heartbeat_ms) < SILENCE_MS
 }
@@ -229,7 +233,7 @@ pub(super) fn cluster_of(key: &[u8]) -> i32 {
     key.first_chunk().map_or(0, |id| i32::from_le_bytes(*id))
 }
 
-/// Of a container's counters.
+/// Returns the service id in the key of a service container's counter.
 fn service_of(key: &[u8]) -> i32 {
     let id = key.get(4..).and_then(<[u8]>::first_chunk);
     id.map_or(0, |id| i32::from_le_bytes(*id))

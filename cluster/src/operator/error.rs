@@ -4,39 +4,39 @@ use std::path::{Path, PathBuf};
 
 use taranis_transport::{client::ClientError, cnc::AttachError};
 
-/// An order that is refused, or has failed.
+/// The reason why an admin command was rejected or failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OperatorError {
-    /// The driver's files can't be read.
+    /// The driver's files cannot be read.
     #[error("{}: {source}", aeron_dir.display())]
     Attach {
-        /// Its directory.
+        /// The driver's directory.
         aeron_dir: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: AttachError,
     },
-    /// There is no driver.
+    /// No driver is running in the directory.
     #[error(
         "{}: there is no driver; needed is the driver's directory of a node that runs",
         aeron_dir.display()
     )]
     NoDriver {
-        /// Where it was looked for.
+        /// The directory that was checked.
         aeron_dir: PathBuf,
     },
-    /// There is no consensus module.
+    /// No consensus module is running on the driver.
     #[error("{}: no consensus module runs on this driver{}", aeron_dir.display(), of_cluster(*cluster_id))]
     NoMember {
         /// The driver's directory.
         aeron_dir: PathBuf,
-        /// Which one was looked for.
+        /// The cluster id that was requested, if any.
         cluster_id: Option<i32>,
     },
-    /// The client that asks.
+    /// The Aeron client that sends the query failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The member does not answer.
+    /// The member did not respond within the timeout.
     #[error(
         "{}: no answer from the consensus module within {waited_ms} ms; in an election it may not listen",
         aeron_dir.display()
@@ -44,18 +44,18 @@ pub enum OperatorError {
     Silent {
         /// The driver's directory.
         aeron_dir: PathBuf,
-        /// How long it was waited for.
+        /// The time waited, in milliseconds.
         waited_ms: i64,
     },
-    /// A file of the cluster's directory.
+    /// One of the node's files cannot be read or written.
     #[error("{}: {cause}", path.display())]
     File {
-        /// Which.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// Why it can't be read.
+        /// The underlying error.
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Only a leader takes orders.
+    /// The node is not the leader, and only the leader accepts this command.
     #[error(
         "{}: this node does not lead its cluster, and only a leader takes orders; `taranis cluster leader` says who leads",
         aeron_dir.display()
@@ -64,87 +64,87 @@ pub enum OperatorError {
         /// The driver's directory.
         aeron_dir: PathBuf,
     },
-    /// The cluster is in no state for it.
+    /// The consensus module is in the wrong state for the command.
     #[error("unable to {order}: the consensus module is {state}, and needs to be {needed}")]
     State {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
-        /// Its state.
+        /// The module's current state.
         state: &'static str,
-        /// What it should be.
+        /// The state that the command requires.
         needed: &'static str,
     },
-    /// The leadership is not where it was to be.
+    /// The leadership was not transferred as requested.
     #[error("{} does not lead: {why}", member(*to))]
     NotTransferred {
-        /// Who was to lead; any other member if nobody was named.
+        /// The requested leader, or `None` for any other member.
         to: Option<i32>,
-        /// What is in the way.
+        /// The reason for the failure.
         why: String,
     },
-    /// Another order is not done.
+    /// Another admin command is still in progress.
     #[error("unable to {order}: another order is not done yet, toggle={toggle}")]
     Busy {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
-        /// What the toggle says.
+        /// The current value of the control toggle.
         toggle: i64,
     },
-    /// Nobody is there to follow it any more.
+    /// The node lost the leadership before the command was confirmed, so the outcome is unknown.
     #[error(
         "{order} was given, and then the node stopped leading: look whether it was done, at the node that leads now"
     )]
     LeaderGone {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
     },
-    /// A node's service, or its archive, has failed.
+    /// The snapshot failed in a service or in the archive.
     #[error(
         "the snapshot failed, and the cluster goes on without it; the log of the leader says why"
     )]
     SnapshotFailed,
-    /// It is still being followed.
+    /// The command did not complete within the timeout. It is still in progress.
     #[error("{order} is not done after {waited_ms} ms; it goes on")]
     Timeout {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
-        /// How long it was waited for.
+        /// The time waited, in milliseconds.
         waited_ms: i64,
     },
-    /// A node has not done what it alone was to do.
+    /// A command for a single node failed.
     #[error("{order} has failed; `taranis cluster errors` says why")]
     Failed {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
     },
-    /// Files are changed only while their node is down.
+    /// The node is running, and its files can be changed only while it is stopped.
     #[error(
         "{}: in use by {}; end the node first. One of Aeron's that was killed counts as running for 10 s",
         cluster_dir.display(), pid.map_or_else(|| "a process".to_owned(), |pid| format!("pid {pid}"))
     )]
     Running {
-        /// The node's directory.
+        /// The node's cluster directory.
         cluster_dir: PathBuf,
-        /// Its process, if that is known.
+        /// The node's process id, if it is known.
         pid: Option<i64>,
     },
-    /// The leader has ended, but not in the way that the order asked for.
+    /// The leader has stopped, but not in the way that the command requested.
     #[error("{order} is not confirmed: the leader has ended, but {why}")]
     Unconfirmed {
-        /// What was wanted.
+        /// The name of the command.
         order: &'static str,
-        /// What is missing.
+        /// How the outcome differs from the request.
         why: &'static str,
     },
-    /// There is none to be invalidated, or to begin with.
+    /// The recording log has no valid snapshot to invalidate or to seed from.
     #[error("{}: recording.log names no valid snapshot; nothing was changed", cluster_dir.display())]
     NoSnapshot {
-        /// The node's directory.
+        /// The node's cluster directory.
         cluster_dir: PathBuf,
     },
 }
 
-/// Makes a cause one of that file.
+/// Returns a function that wraps an error in `OperatorError::File` for the given path.
 pub(super) fn of_file<E>(path: &Path) -> impl FnOnce(E) -> OperatorError
 where
     E: Into<Box<dyn std::error::Error + Send + Sync>>,

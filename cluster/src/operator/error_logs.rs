@@ -20,7 +20,7 @@ use super::{
 };
 use crate::module::SERVICES_MAX;
 
-/// Which of a mark file's texts they are (08 §2.2).
+/// The indexes of two directory names among a mark file's variable-length fields (08 §2.2).
 const AERON_DIR: usize = 0;
 const SERVICES_DIR: usize = 5;
 
@@ -29,7 +29,8 @@ const SERVICES_DIR: usize = 5;
 pub struct ErrorLogs(Vec<(String, ErrorLogReader)>);
 
 impl ErrorLogs {
-    /// Finds them by the mark files of a `cluster.dir`, ours or Aeron's. A driver whose directory is gone is left out.
+    /// Finds the error logs through the mark files in a Taranis or Aeron `cluster.dir`. The
+    /// driver's log is omitted if its directory no longer exists.
     ///
     /// # Errors
     /// [`OperatorError::File`].
@@ -61,7 +62,7 @@ impl ErrorLogs {
         Ok(Self(logs.collect()))
     }
 
-    /// Whether anything went wrong.
+    /// Returns whether any log has an entry, including a warning.
     pub fn has_errors(&self) -> bool {
         self.0.iter().any(|(_, log)| log.has_errors())
     }
@@ -76,7 +77,7 @@ impl ErrorLogs {
         entries.any(|entry| !is_warning(&entry.text))
     }
 
-    /// Part by part, each error once, with how often and when it was seen.
+    /// Formats the distinct errors of each component, with their counts and times.
     pub fn to_text(&self) -> String {
         let of_part = |(part, log): &(String, ErrorLogReader)| {
             format!(
@@ -87,7 +88,7 @@ impl ErrorLogs {
         self.0.iter().map(of_part).collect::<Vec<_>>().join("\n")
     }
 
-    /// The same as rows.
+    /// Returns a table with one row for each distinct error of each component.
     pub fn to_table(&self) -> Table {
         let mut table = Table::new(&["part", "count", "first_ms", "last_ms", "text"]);
         for (part, log) in &self.0 {
@@ -116,7 +117,7 @@ pub fn is_warning(entry: &str) -> bool {
     message.starts_with("WARN - ")
 }
 
-/// The text of that number, if the file has it.
+/// Returns the path in the mark file's variable-length field with index `number`, if it is set.
 fn directory(mark: &MarkFileReader, number: usize) -> Option<PathBuf> {
     let mut texts = vec![0; layout::HEADER_LEN - layout::VARIABLE_DATA_OFFSET];
     mark.region()

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::recording_log::layout::{self, Entry, Kind};
 
-/// Name of a consensus module's mark file, without its ending.
+/// The name of a consensus module's mark file, without the extension.
 pub(super) const MODULE_MARK: &str = "cluster-mark";
 
 const HEADS: [&str; 9] = [
@@ -29,7 +29,7 @@ const HEADS: [&str; 9] = [
     "archive_endpoint",
 ];
 
-/// The entries of `recording.log` in the order of the file. Changes nothing.
+/// Returns the entries of `recording.log` in file order. It does not modify the file.
 ///
 /// # Errors
 /// [`OperatorError::File`].
@@ -46,14 +46,15 @@ pub(super) fn entries_in(cluster_dir: &Path) -> Result<Vec<Entry>, OperatorError
     layout::entries(&file).map_err(of_file(&path))
 }
 
-/// The mark file of that name, if there is one: in the directory, or where a link file of Aeron's says (08 §2.3).
+/// Opens the named mark file, if it exists. The file is in `dir`, unless an Aeron link file there
+/// points to another directory (08 §2.3).
 pub(super) fn mark_at(dir: &Path, name: &str) -> Result<Option<MarkFileReader>, OperatorError> {
     let link = fs::read_to_string(dir.join(format!("{name}.lnk")));
     let dir = link.as_ref().map_or(dir, |link| Path::new(link.trim()));
     let path = dir.join(format!("{name}.dat"));
     match RegionMapper::of_files_to_read().open(&path) {
         Ok(region) => Ok(MarkFileReader::open(region, mark_file::Kind::Cluster).ok()),
-        // A power cut may leave an empty one.
+        // A power failure may leave an empty mark file.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
             Ok(None)
         }

@@ -23,7 +23,7 @@ use crate::{
     module::ModuleContext,
 };
 
-/// Between two questions: a member in the middle of an election does not hear all of them.
+/// The interval at which the query is resent. A member in an election may miss a query.
 const AGAIN_NS: i64 = 200_000_000;
 const HEADS: [&str; 7] = [
     "id",
@@ -35,35 +35,35 @@ const HEADS: [&str; 7] = [
     "archive_endpoint",
 ];
 
-/// Columns of these.
+/// The indexes of columns in `HEADS`.
 const ID: usize = 0;
 const LOG_POSITION: usize = 3;
 const SILENT_MS: usize = 4;
 
-/// What a member knows of all.
+/// The cluster's members, as one member sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
-    /// The member that was asked.
+    /// The id of the member that was queried.
     pub member_id: i32,
-    /// Who leads, as far as it knows.
+    /// The id of the leader, if the queried member knows one.
     pub leader: Option<i32>,
-    /// A row for each.
+    /// A table with one row for each member.
     pub table: Table,
 }
 
-/// Where a consensus module hears its services and tools, and answers them.
+/// The channel and streams on which a consensus module communicates with its services and tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Control {
-    /// `cluster.control_channel`.
+    /// The value of `cluster.control_channel`.
     pub channel: String,
-    /// `cluster.consensus_module_stream_id`.
+    /// The value of `cluster.consensus_module_stream_id`.
     pub module_stream_id: i32,
-    /// `cluster.service_stream_id`.
+    /// The value of `cluster.service_stream_id`.
     pub service_stream_id: i32,
 }
 
 impl Default for Control {
-    /// Aeron's.
+    /// Returns Aeron's defaults.
     fn default() -> Self {
         let context = ModuleContext::default();
         Self {
@@ -74,7 +74,7 @@ impl Default for Control {
     }
 }
 
-/// The way to a member, for one question after the other.
+/// A connection to a member, for sending one membership query at a time.
 pub(super) struct Asker {
     aeron_dir: PathBuf,
     answers: Subscription,
@@ -137,10 +137,11 @@ impl Asker {
 }
 
 impl Members {
-    /// Asks the member on the driver in `aeron_dir`.
+    /// Queries the member that uses the driver in `aeron_dir`.
     ///
     /// # Errors
-    /// [`OperatorError::Client`]; [`OperatorError::Silent`] if nobody answers within `timeout`.
+    /// [`OperatorError::Client`], or [`OperatorError::Silent`] if there is no response within
+    /// `timeout`.
     pub fn ask(
         aeron_dir: &Path,
         control: &Control,
@@ -149,7 +150,7 @@ impl Members {
         Asker::connect(aeron_dir, control)?.ask(timeout)
     }
 
-    /// Why the leadership can't go from the member that was asked to that one.
+    /// Returns the reason, if any, why the queried member cannot transfer the leadership to `to`.
     pub(super) fn objection(&self, to: Option<i32>) -> Option<String> {
         let own = i64::from(self.member_id);
         let ids = || self.table.numbers(ID);
@@ -164,7 +165,8 @@ impl Members {
         }
     }
 
-    /// How far the logs of those are that could have led, and for how long they have been silent.
+    /// Describes the log position and the time since the last report of the leader and of each
+    /// possible successor.
     pub(super) fn standing(&self, to: Option<i32>) -> String {
         let rows = (self.table.numbers(ID))
             .zip(self.table.numbers(LOG_POSITION))

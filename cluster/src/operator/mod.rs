@@ -37,30 +37,30 @@ pub use plan::recovery_plan;
 pub use stopped::Stopped;
 pub use table::{Cell, Table};
 
-/// Between two looks.
+/// The interval between polls while waiting for a result.
 const LOOK: Duration = Duration::from_millis(5);
-/// Toggles, and states of a consensus module (08 §6.1).
+/// Values of the control toggle, and state codes of a consensus module (08 §6.1).
 const NEUTRAL: i64 = 1;
 const ACTIVE: i64 = 1;
 const SUSPENDED: i64 = 2;
 const CLOSED: i64 = 6;
 const SUSPEND_TOGGLE: i64 = 2;
 
-/// What a cluster can be made to do.
+/// An admin command for the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
     /// Take a snapshot.
     Snapshot,
-    /// Take nothing more from clients.
+    /// Stop accepting messages from clients.
     Suspend,
-    /// Take it again.
+    /// Resume a suspended cluster.
     Resume,
-    /// Take a snapshot, and end all nodes.
+    /// Take a snapshot, and then stop all nodes.
     Shutdown,
-    /// End all nodes.
+    /// Stop all nodes without taking a snapshot.
     Abort,
-    /// Have standby nodes take a snapshot, and no member.
+    /// Take a snapshot on standby nodes only.
     StandbySnapshot,
 }
 
@@ -76,7 +76,7 @@ impl Order {
         }
     }
 
-    /// Aeron's name of it.
+    /// Returns Aeron's name for the command.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Suspend => "SUSPEND",
@@ -100,14 +100,15 @@ impl Order {
     }
 }
 
-/// A member of a cluster, seen through its driver.
+/// A handle for inspecting and controlling a cluster member through its driver's counters.
 #[derive(Debug)]
 pub struct Member {
     view: View,
 }
 
 impl Member {
-    /// The consensus module on the driver in `aeron_dir`; of that cluster, where there are several.
+    /// Finds the consensus module on the driver in `aeron_dir`. If there are several, `cluster_id`
+    /// selects one.
     ///
     /// # Errors
     /// [`OperatorError::NoDriver`], [`OperatorError::NoMember`].
@@ -117,12 +118,13 @@ impl Member {
         })
     }
 
-    /// Whether it leads, and is out of its election.
+    /// Returns whether the member is the leader and its election has completed.
     pub fn leads(&self) -> bool {
         self.view.leads()
     }
 
-    /// What it does at present, and its services, those in other processes too.
+    /// Returns the current state of the member and of its services, including services in other
+    /// processes.
     pub fn describe(&self) -> Table {
         let view = &self.view;
         let mut table = Table::new(&[
@@ -151,7 +153,8 @@ impl Member {
         table
     }
 
-    /// Those that are there: how far each has read the log, -1 while it reads none.
+    /// Returns a row for each running service. Its log position is -1 while it is not reading the
+    /// log.
     fn services(&self) -> Table {
         let mut table = Table::new(&["service_id", "log_position", "errors", "max_cycle_ns"]);
         for service in self.view.services() {
@@ -167,10 +170,11 @@ impl Member {
         table
     }
 
-    /// Has the cluster do something, and waits until it is done, for `timeout` at most; says what came of it.
+    /// Sends an admin command to this member, which must be the leader, and waits up to `timeout`
+    /// for it to complete. Returns a description of the result.
     ///
     /// # Errors
-    /// [`OperatorError`]: it is refused, has failed, or is not done in that time.
+    /// [`OperatorError`] if the command is rejected, fails or times out.
     pub fn order(&self, order: Order, timeout: Duration) -> Result<String, OperatorError> {
         if !self.leads() {
             return Err(OperatorError::NotLeader {
@@ -211,7 +215,7 @@ impl Member {
     }
 }
 
-/// One pause, unless it has taken too long.
+/// Sleeps for one polling interval, or returns an error if the timeout has passed.
 fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), OperatorError> {
     let waited_ns = Now::read().mono_ns - began_ns;
     if u128::try_from(waited_ns).unwrap_or(0) > timeout.as_nanos() {

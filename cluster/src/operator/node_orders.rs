@@ -10,7 +10,8 @@ use super::{ACTIVE, Member, NEUTRAL, error::OperatorError, wait};
 use crate::module::{NodeToggle, OrderOutcome, VALIDATION_OUTCOME};
 
 impl Member {
-    /// Has the node mark snapshots as invalid that its archive has lost; says what came of it. A node of Aeron's answers when it begins.
+    /// Makes the node invalidate the snapshots that are missing from its archive, and returns a
+    /// description of the result. With an Aeron node, this returns as soon as the work begins.
     ///
     /// # Errors
     /// As [`Self::order`].
@@ -27,7 +28,8 @@ impl Member {
         })
     }
 
-    /// Has the node copy the newest snapshot that a standby node has told it of; says what came of it. A node of Aeron's answers when it begins.
+    /// Makes the node copy the latest snapshot that a standby node has announced to it, and returns
+    /// a description of the result. With an Aeron node, this returns as soon as the work begins.
     ///
     /// # Errors
     /// As [`Self::order`].
@@ -48,7 +50,8 @@ impl Member {
         }
     }
 
-    /// Whether the node has recorded an error until it was done.
+    /// Sets the node's control toggle and waits for the command to finish. Returns whether the node
+    /// logged an error meanwhile.
     fn order_node(
         &self,
         (order, toggle): (&'static str, NodeToggle),

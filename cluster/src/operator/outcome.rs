@@ -9,7 +9,8 @@ pub(super) struct Seen {
     pub(super) state: i64,
     pub(super) toggle: i64,
     pub(super) has_ended: bool,
-    /// Aeron's consensus modules, and older ones of ours, show none.
+    /// The outcome of the last admin command. Aeron's consensus modules and older Taranis modules
+    /// do not report one.
     pub(super) outcome: Option<OrderOutcome>,
     pub(super) snapshots: i64,
     pub(super) commit_position: i64,
@@ -20,7 +21,8 @@ pub(super) struct Seen {
 type Verdict = Result<&'static str, OperatorError>;
 
 impl Seen {
-    /// Returns how an order has ended, once it has. `before` was read before the order was given.
+    /// Returns the result of an admin command, or `None` while it is in progress. `before` is the
+    /// reading from before the command was sent.
     pub(super) fn outcome_of(&self, order: Order, before: &Self) -> Option<Verdict> {
         // Without an outcome, the best evidence is that anything has been committed since.
         let has_advanced = self.commit_position > before.commit_position;
@@ -82,7 +84,8 @@ mod tests {
         led_term: Some(3),
     };
 
-    /// Whether the order counts as a success, in a cluster that keeps committing and snapshotting.
+    /// Returns whether the command counts as a success in a cluster that keeps committing and
+    /// snapshotting.
     fn succeeds(order: Order, outcome: OrderOutcome, change: impl Fn(&mut Seen)) -> Option<bool> {
         let mut seen = Seen {
             outcome: Some(outcome),

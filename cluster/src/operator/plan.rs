@@ -18,7 +18,7 @@ use super::{
 };
 use crate::recording_log::{RecordingLog, SnapshotSet};
 
-/// The recordings of an archive, which need not run.
+/// The catalog of a running or stopped archive, as read from its file.
 pub(super) struct Archived {
     path: PathBuf,
     catalog: Catalog,
@@ -44,15 +44,18 @@ impl Archived {
             .map_err(of_file(&self.path))
     }
 
-    /// Whether a recording is there, and not known to stop before `end`.
+    /// Returns whether the recording exists and is not known to stop before `end`.
     pub(super) fn has(&self, recording_id: i64, end: Option<i64>) -> bool {
         let recording = self.catalog.get(recording_id);
         recording.is_some_and(|it| it.stop.is_none_or(|stop| Some(stop.position) >= end))
     }
 }
 
-/// The snapshot that a node of so many services would load, and the log that it would apply behind that. The log's end is -1 while it is recorded, and after a
-/// crash until the archive has started again. Changes nothing.
+/// Returns the snapshot that a node with `services` services would load, and the part of the log
+/// that it would then replay. It does not modify any file.
+///
+/// The log's end position is -1 while the log is being recorded, and after a crash until the
+/// archive has restarted.
 ///
 /// # Errors
 /// [`OperatorError::File`].
@@ -61,7 +64,7 @@ pub fn recovery_plan(
     archive_dir: &Path,
     services: usize,
 ) -> Result<Table, OperatorError> {
-    // A file that is missing would be made by opening it.
+    // Check that the file exists, because opening the recording log would create it.
     entries_in(cluster_dir)?;
     let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
     let files = files.map_err(of_file(cluster_dir))?;

@@ -29,24 +29,28 @@ use crate::{
     },
 };
 
-/// The `cluster.dir` of a node that is down. No node of ours starts on it while this lives.
+/// The locked `cluster.dir` of a stopped node. No Taranis node can start in the directory while
+/// this value exists.
 ///
-/// Each change writes a new `recording.log`, so that a power cut leaves that or the old one, and keeps the old one as `recording.log.bak`.
+/// Each change replaces `recording.log` atomically, so a power failure leaves either the old or the
+/// new file. The old file is kept as `recording.log.bak`.
 #[derive(Debug)]
 pub struct Stopped {
     dir: PathBuf,
     entries: Vec<Entry>,
-    /// `None` where the file system has no locks.
+    /// The directory lock, or `None` if the file system does not support locks.
     _lock: Option<DirectoryLock>,
 }
 
 impl Stopped {
-    /// Takes the directory.
+    /// Locks the directory and reads its recording log.
     ///
     /// # Errors
-    /// [`OperatorError::Running`] if a node lives there, ours or Aeron's; [`OperatorError::File`].
+    /// [`OperatorError::Running`] if a Taranis or Aeron node is running there, and
+    /// [`OperatorError::File`].
     pub fn hold(cluster_dir: &Path) -> Result<Self, OperatorError> {
-        // A directory that is no cluster's gets no lock file.
+        // Check for the recording log first, so that no lock file is left in an unrelated
+        // directory.
         let path = cluster_dir.join(FILE_NAME);
         fs::metadata(&path).map_err(of_file(&path))?;
         let running = |pid| OperatorError::Running {
@@ -65,7 +69,8 @@ impl Stopped {
             }
             Err(error) => return Err(of_file(cluster_dir)(error)),
         };
-        // Aeron's nodes hold no lock. One of ours that has held it is dead, however fresh its mark is.
+        // Aeron's nodes take no lock, so check the mark file too. A Taranis node that held the lock
+        // before is dead, however recent its heartbeat is.
         if let Some(mark) = mark_at(cluster_dir, MODULE_MARK)? {
             let signed = (mark.get64(PID), mark.get64(START_TIMESTAMP));
             let previous = lock
@@ -86,7 +91,8 @@ impl Stopped {
         })
     }
 
-    /// Marks the newest snapshot as invalid: the node starts from the one before, or from the log's beginning.
+    /// Marks the latest snapshot as invalid, so that the node starts from the previous snapshot or
+    /// from the beginning of the log.
     ///
     /// # Errors
     /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
@@ -95,7 +101,8 @@ impl Stopped {
         self.write(&["changed", "invalidated"], &[self.found(position)?])
     }
 
-    /// Has the node begin a new log with the state of its newest snapshot. What came after that is lost.
+    /// Makes the node begin a new log from the state in its latest snapshot. All later log entries
+    /// are lost.
     ///
     /// # Errors
     /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
@@ -104,7 +111,7 @@ impl Stopped {
         self.write(&["changed", "seeds"], &[self.found(position)?])
     }
 
-    /// Puts the entries in the order of the log.
+    /// Sorts the entries of the recording log into log order.
     ///
     /// # Errors
     /// [`OperatorError::File`].
@@ -115,10 +122,11 @@ impl Stopped {
         Ok(table)
     }
 
-    /// Marks snapshots as invalid of which the archive in that directory lacks something, and drops what a crash has left of a last entry.
+    /// Invalidates the snapshots that are missing or incomplete in the archive in `archive_dir`,
+    /// and drops a last entry that a crash left partly written.
     ///
     /// # Errors
-    /// [`OperatorError::File`], also for an archive without this node's log.
+    /// [`OperatorError::File`], also if the archive does not contain this node's log.
     pub fn repair(mut self, archive_dir: &Path) -> Result<Table, OperatorError> {
         let archive = Archived::read(archive_dir)?;
         if let Some(term) = self.entries.iter().find(|entry| entry.is_valid_term()) {
@@ -135,7 +143,8 @@ impl Stopped {
         })
     }
 
-    /// Stores the entries, and tells of the snapshots at these positions.
+    /// Stores the entries, and returns a table of whether the file changed and of the affected
+    /// snapshot positions.
     fn write(
         &self,
         heads: &'static [&'static str; 2],
@@ -150,12 +159,13 @@ impl Stopped {
         Ok(table)
     }
 
-    /// Whether the file is another one now. A command that is given twice keeps the copy of its first time.
+    /// Stores the entries if they differ from the file, and returns whether they did. Repeating a
+    /// command that changes nothing therefore keeps the earlier backup file.
     fn store(&self) -> Result<bool, OperatorError> {
         let path = self.dir.join(FILE_NAME);
         let old = fs::read(&path).map_err(of_file(&path))?;
         let new = image(&self.entries);
-        // Entries are compared, and not bytes: Aeron leaves anything in their padding.
+        // Compare entries rather than bytes, because Aeron leaves arbitrary bytes in the padding.
         if old.len() == new.len() && entries_in(&self.dir)? == self.entries {
             return Ok(false);
         }
@@ -166,7 +176,8 @@ impl Stopped {
         Ok(true)
     }
 
-    /// The bytes are on the disk before they have the name, and that before this returns. The file stays the node's, also if root does this.
+    /// Replaces a file atomically and durably: it syncs the data, renames the file, and syncs the
+    /// directory. The file keeps the owner and permissions of `like`, even if root runs this.
     fn replace(&self, path: &Path, bytes: &[u8], like: &Metadata) -> io::Result<()> {
         let draft = self.dir.join(FILE_NAME).with_extension("log.tmp");
         match fs::remove_file(&draft) {

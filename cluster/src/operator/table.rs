@@ -4,33 +4,33 @@ use std::fmt::Write as _;
 
 use serde_core::{Serialize, Serializer};
 
-/// Rows with a name for each column.
+/// A table with named columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     heads: &'static [&'static str],
     rows: Vec<Vec<Cell>>,
 }
 
-/// A value of a row.
+/// A value in a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cell {
-    /// A whole number.
+    /// An integer.
     Number(i64),
-    /// Any text; people see it on one line.
+    /// A string. The text format shows it on one line.
     Text(String),
-    /// Yes or no.
+    /// A boolean. The text format shows `yes` or `no`.
     Is(bool),
-    /// People see how many there are, and then them.
+    /// A nested table. The text format shows its row count, and prints it below the outer table.
     Rows(Table),
-    /// Values with names, in this order.
+    /// An ordered list of named values.
     Fields(Vec<(&'static str, Self)>),
-    /// There is none in this row.
+    /// An absent value.
     Nothing,
 }
 
 impl Table {
-    /// No rows yet.
+    /// Creates an empty table with the given column names.
     pub fn new(heads: &'static [&'static str]) -> Self {
         Self {
             heads,
@@ -38,12 +38,12 @@ impl Table {
         }
     }
 
-    /// Adds a row, which has a value for each column.
+    /// Adds a row, which must have a value for each column.
     pub fn add(&mut self, row: Vec<Cell>) {
         self.rows.push(row);
     }
 
-    /// A column's numbers, row by row.
+    /// Returns the numbers in a column, skipping cells of other kinds.
     pub(super) fn numbers(&self, column: usize) -> impl Iterator<Item = i64> {
         self.rows
             .iter()
@@ -53,7 +53,7 @@ impl Table {
             })
     }
 
-    /// Columns under their names, as wide as they have to be; tables of a row come after all.
+    /// Formats the table as aligned columns under a header line. Nested tables follow the last row.
     pub fn to_text(&self) -> String {
         let heads = self.heads.iter().map(|head| (*head).to_owned()).collect();
         let cells = |row: &Vec<Cell>| row.iter().map(Cell::to_text).collect();
@@ -86,9 +86,9 @@ impl Table {
         text
     }
 
-    /// An array with an object for each row.
-    // Not by `serde_json`, which only the command links: wherever it is, numbers compare with one more type, and users' lines like
-    // `assert_eq!(numbers, [])` no longer compile.
+    /// Formats the table as a JSON array with one object per row.
+    // This avoids `serde_json`, which only the command links. That crate adds `PartialEq` impls to
+    // the integers, which break type inference in user code such as `assert_eq!(numbers, [])`.
     pub fn to_json(&self) -> String {
         format!("[\n{}\n]\n", self.json_rows("  ").join(",\n"))
     }
@@ -99,14 +99,15 @@ impl Table {
             .collect()
     }
 
-    /// Its rows with the names of their columns, for any format of serde's.
+    /// Returns each row as a serializable map from column names to values.
     pub fn objects(&self) -> impl Iterator<Item = impl Serialize> {
         self.rows.iter().map(|row| Object(self.heads, row))
     }
 }
 
 impl Cell {
-    /// As people see it. Labels and errors are written by any client, and must not steer a terminal.
+    /// Formats the value for display. Control characters become spaces, because any client can put
+    /// text into labels and errors, and must not be able to control the terminal.
     pub fn to_text(&self) -> String {
         match self {
             Self::Number(number) => number.to_string(),

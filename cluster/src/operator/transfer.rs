@@ -15,10 +15,12 @@ use crate::module::transfer_toggle;
 const ORDER: &str = "TRANSFER";
 
 impl Member {
-    /// Has this leader hand over to a member, or to any that has the whole log; gives who leads then. `control` is where the node is asked who its members are.
+    /// Transfers the leadership from this member to the member `to`, or to any member that has the
+    /// whole log if `to` is `None`. Returns the new leader's id. Membership queries use `control`.
     ///
     /// # Errors
-    /// [`OperatorError::NotTransferred`] names the member that does not lead, and why; the others are as those of [`Self::order`].
+    /// [`OperatorError::NotTransferred`] if the requested member did not become the leader. The
+    /// other errors are those of [`Self::order`].
     pub fn transfer(
         &self,
         to: Option<i32>,
@@ -30,7 +32,7 @@ impl Member {
             return Err(OperatorError::NotLeader { aeron_dir });
         }
         self.check_state(ORDER, ACTIVE)?;
-        // Once: a client that connects takes processor time from the members, and they are in a hurry.
+        // Connect only once: connecting takes CPU time from the members during the transfer.
         let mut asker = Asker::connect(&self.view.aeron_dir, control)?;
         let members = asker.ask(timeout)?;
         if let Some(why) = members.objection(to) {
@@ -46,7 +48,8 @@ impl Member {
         let began_ns = Now::read().mono_ns;
         while self.leads() {
             if self.view.toggle() == NEUTRAL {
-                // Between the two looks it may have stepped aside, and another order come.
+                // The member may have stepped down between the two reads, and another command
+                // arrived.
                 let why = asker.ask(timeout)?.standing(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }

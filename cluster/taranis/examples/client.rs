@@ -1,4 +1,4 @@
-// Asks `service` or `own_loop`, over that node's driver.
+// Sends requests to the `service` or `own_loop` example, through that node's driver.
 use std::error::Error;
 
 use taranis::client::SharedClient;

@@ -1,4 +1,4 @@
-// A cluster of one that echoes. Its consensus module has no thread but this program's.
+// A single-member echo cluster. The consensus module runs on this program's main thread.
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};
@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         NodeBuilder::of_node(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
     let mut idle = taranis::IdleStrategy::BACKOFF;
     while let taranis::CycleStatus::Worked(work) = node.cycle()? {
-        // Your own work has its place here.
+        // Do the application's own work here.
         idle.pause(work);
     }
     println!("ended by {}", node.wait()?.why);

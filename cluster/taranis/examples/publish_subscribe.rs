@@ -1,4 +1,4 @@
-// A message through a driver in this process. Beside a driver that runs, the client is enough.
+// Sends a message through an embedded driver. With an external driver, only the client is needed.
 use std::{error::Error, time::Duration};
 
 use taranis::node::{NodeBuilder, NodeSettings};

@@ -1,4 +1,4 @@
-// A cluster of one that numbers messages. Ctrl-C ends it; started again, it counts on.
+// A single-member cluster that numbers messages. After Ctrl-C and a restart, the count continues.
 use std::{error::Error, time::Duration};
 
 use taranis::cluster::{ClientSession, Cluster, ClusteredService, ServiceError};

@@ -67,7 +67,7 @@ pub use taranis_runtime::{
 pub use taranis_transport::driver;
 pub use taranis_transport::{self as transport, client, security, uri};
 
-/// Recording and replay: read [`Archive`](archive::Archive) first.
+/// Recording and replay of streams. Start with [`Archive`](archive::Archive).
 #[cfg(feature = "archive")]
 pub mod archive {
     pub use taranis_archive::{
@@ -78,7 +78,8 @@ pub mod archive {
     };
 }
 
-/// Replicated services and their clients: read [`ClusteredService`](cluster::ClusteredService) and [`AeronCluster`](cluster::AeronCluster) first.
+/// Replicated services and their clients. Start with
+/// [`ClusteredService`](cluster::ClusteredService) and [`AeronCluster`](cluster::AeronCluster).
 #[cfg(feature = "cluster")]
 pub mod cluster {
     pub use taranis_cluster::{

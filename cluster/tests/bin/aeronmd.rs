@@ -1,4 +1,5 @@
-//! The command in the place of `aeronmd`: its name, arguments, properties and variables (spec 04 §4).
+//! Tests of the command as a replacement for `aeronmd`: its name, arguments, properties and
+//! variables (spec 04 §4).
 
 use std::{fs, os::unix::process::CommandExt};
 

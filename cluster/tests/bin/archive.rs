@@ -1,4 +1,4 @@
-//! `taranis archive`: a driver and an archive in one process, or an archive over a driver that is there.
+//! Tests of `taranis archive`, with its own driver or an external one, and of its subcommands.
 
 use std::fs;
 
@@ -45,7 +45,7 @@ fn start(test: &str, dir: &FreshDir) -> DriverProcess {
     DriverProcess::start_command(test, "archive", &arguments)
 }
 
-/// Records one message, and gives the recording's position.
+/// Records one message, and returns the recording's position.
 fn record(process: &DriverProcess) -> i64 {
     let (mut client, mut application) = (process.client(), process.client());
     let mut archive = Archive::connect(&mut client, context()).unwrap();
@@ -64,7 +64,7 @@ fn record(process: &DriverProcess) -> i64 {
     })
 }
 
-/// A killed archive's directory is taken over at once, with what it recorded.
+/// A new archive takes over a killed archive's directory and recordings immediately.
 #[test]
 fn it_records_and_its_directory_is_its_own_until_it_dies() {
     let disk = FreshDir::on_disk("bin-archive");
@@ -168,7 +168,7 @@ fn a_dedicated_archive_has_two_more_threads_and_ends_in_order() {
     let all = Vec::from_iter(modes.split(' ').chain(common.iter().map(String::as_str)));
     let mut process = DriverProcess::start_command("bin-archive-dedicated", "archive", &all);
     record(&process);
-    // The kernel keeps 15 bytes of a name.
+    // The kernel truncates thread names to 15 bytes.
     for name in ["archive-recorde", "archive-replaye"] {
         until(name, || process.threads().into_iter().find(|it| it == name));
     }

@@ -1,4 +1,4 @@
-//! `taranis cluster`: orders to a node, and what it tells (08 §7.1, §7.2).
+//! Tests of `taranis cluster`: admin commands and reports (08 §7.1, §7.2).
 
 use std::process::Stdio;
 

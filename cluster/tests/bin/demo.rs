@@ -1,4 +1,4 @@
-//! `taranis demo`: nothing is left behind, however it ends.
+//! Tests that `taranis demo` works, and that it cleans up however it ends.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _},
@@ -10,12 +10,12 @@ use taranis_runtime::testing::FreshDir;
 
 use crate::harness::{output, taranis, text, until};
 
-/// A demo whose three nodes were started. Killed when dropped.
+/// A demo process that has started its three nodes. It is killed on drop.
 struct Demo {
     child: Child,
     output: BufReader<ChildStdout>,
     nodes: Vec<u32>,
-    /// For shared memory, where that is not with the rest.
+    /// The shared-memory directory, if it is separate from the other files.
     aeron: Option<PathBuf>,
     temporary: FreshDir,
 }
@@ -57,7 +57,7 @@ impl Demo {
         assert!(sent.unwrap().success());
     }
 
-    /// Waits for its end; gives its status and what it complained of.
+    /// Waits for the demo to exit, and returns its exit code and standard error.
     fn ended(&mut self) -> (Option<i32>, String) {
         let status = until("the demo ends", || self.child.try_wait().unwrap());
         let mut complaint = String::new();
@@ -83,7 +83,7 @@ impl Demo {
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // It may have ended long ago.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if let Some(aeron) = &self.aeron {
@@ -110,7 +110,7 @@ fn interrupted_by(signal: &str) -> String {
     )
 }
 
-/// Who presses Ctrl-C again while it cleans up does not stop it from that.
+/// Pressing Ctrl-C again does not interrupt the clean-up.
 #[test]
 fn more_signals_leave_no_more_behind_than_one() {
     let mut demo = Demo::start("bin-demo-signals");
@@ -123,7 +123,7 @@ fn more_signals_leave_no_more_behind_than_one() {
     demo.nothing_is_left();
 }
 
-/// Its directories stay, the nodes do not.
+/// After SIGKILL the demo's directories remain, but its nodes exit.
 #[test]
 fn a_killed_demo_leaves_no_process_behind() {
     let mut demo = Demo::start("bin-demo-killed");
@@ -155,11 +155,11 @@ fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
     demo.nothing_is_left();
 }
 
-/// All of it, with nodes that are wholly ours.
+/// The complete demo, with only Taranis components.
 #[test]
 fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     let temporary = FreshDir::on_disk("bin-demo-whole");
-    // The result may lie beside what the nodes write.
+    // The result file may be inside the nodes' directory.
     let dir = temporary.join("kept");
     let json = dir.join("result.json");
     let [kept, file] = [&dir, &json].map(|path| path.to_str().unwrap());

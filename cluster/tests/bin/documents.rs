@@ -1,8 +1,8 @@
-//! What the pages say of the repository.
+//! Tests of the documentation's links into the repository.
 
 use std::{fs, path::Path};
 
-/// Targets of `[text](target)` outside the web, without their anchors.
+/// Returns the targets of the local `[text](target)` links in a page, without their anchors.
 fn links(page: &str) -> impl Iterator<Item = &str> {
     let targets = page.split("](").skip(1);
     let targets = targets.filter_map(|rest| rest.split(')').next());

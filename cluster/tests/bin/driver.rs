@@ -1,4 +1,4 @@
-//! `taranis driver`: starting, serving, and each way to end (spec 04 §3).
+//! Tests of `taranis driver`: starting, serving clients, and each way to stop (spec 04 §3).
 
 use std::{
     collections::BTreeSet,
@@ -39,7 +39,7 @@ fn a_message_goes_through(driver: &DriverProcess, channel: &str) {
     });
 }
 
-/// 04 §3.1: in every mode and over every backend.
+/// 04 §3.1: messages are delivered in every threading mode and with every I/O backend.
 #[test]
 fn clients_exchange_messages_in_every_threading_mode() {
     for (mode, threads) in [
@@ -87,8 +87,8 @@ fn clients_exchange_messages_in_every_threading_mode() {
     a_message_goes_through(&driver, "aeron:udp?endpoint=127.0.0.1:0");
 }
 
-/// 02 §1.7: a driver that ends says so by its heartbeat; its directory stays unless asked otherwise, but no log buffer in it. 04
-/// §3.3: it exits with the signal's number.
+/// 02 §1.7: a stopping driver marks its heartbeat as inactive. By default its directory remains,
+/// without log buffers. 04 §3.3: it exits with the signal's number.
 #[test]
 fn a_signal_ends_it_in_order() {
     for (signal, number) in [("TERM", 15), ("INT", 2)] {
@@ -135,7 +135,8 @@ fn a_client_may_end_it_where_that_is_allowed() {
     a_message_goes_through(&driver, IPC);
 }
 
-/// 02 §1.5: also when all is to be deleted on start, which Aeron would do under the running driver.
+/// 02 §1.5: this holds even with `dir_delete_on_start`, with which Aeron would delete the running
+/// driver's files.
 #[test]
 fn a_second_driver_in_its_directory_is_refused() {
     let first = DriverProcess::start("bin-second", &[]);
@@ -151,14 +152,15 @@ fn a_second_driver_in_its_directory_is_refused() {
     a_message_goes_through(&first, IPC);
 }
 
-/// 02 §1.5: what a killed driver of ours left is taken over at once, however fresh its heartbeat is: its lock is free.
+/// 02 §1.5: a killed Taranis driver's directory is taken over immediately, however recent its
+/// heartbeat is, because its lock is free.
 #[test]
 fn a_killed_drivers_directory_is_taken_over_at_once() {
     let mut first = DriverProcess::start("bin-killed", &[]);
     let stray = first.dir.join("publications/77.logbuffer");
     fs::write(&stray, b"left behind").unwrap();
     first.kill();
-    // So is what stayed with one that died before it came to take it over.
+    // This also works after a successor locked the directory and died before taking it over.
     let next = Owner {
         pid: 1,
         start_ms: 1,
@@ -168,7 +170,7 @@ fn a_killed_drivers_directory_is_taken_over_at_once() {
     assert!(!stray.exists());
     a_message_goes_through(&first, IPC);
 
-    // Without the lock file it might be a driver that knows nothing of locks: the heartbeat decides.
+    // Without a lock file the owner might be a driver that takes no lock, so its heartbeat decides.
     first.kill();
     fs::remove_file(first.dir.join("taranis.lock")).unwrap();
     let refused = output(&["driver", "--dir", first.dir()]);
@@ -240,7 +242,7 @@ fn the_wake_up_slots_of_killed_clients_go_to_living_ones() {
     });
 }
 
-/// A Java client on the process: reads a counter, and its messages reach a client of ours.
+/// A Java client reads a counter of the driver, and its messages reach a Taranis client.
 #[test]
 fn a_java_client_uses_it() {
     const MESSAGES: usize = 1_000;

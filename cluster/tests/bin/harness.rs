@@ -1,4 +1,4 @@
-//! The command as a process of its own, and waiting for conditions.
+//! Helpers that run the command as a child process and wait for conditions.
 
 #![expect(
     clippy::disallowed_methods,
@@ -22,7 +22,8 @@ use taranis_transport::{
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, until};
 
-/// The command with no setting from the tests' own environment, and small logs. It ends with this thread at the latest.
+/// Returns the `taranis` command with a cleared environment and small term buffers. The process
+/// ends at the latest when this thread does.
 pub(crate) fn taranis(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
     end_with_this_thread(&mut command);
@@ -37,7 +38,7 @@ pub(crate) fn taranis(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs the command, which must end by itself, to its end.
+/// Runs the command, which must exit by itself, and returns its output.
 pub(crate) fn output(arguments: &[&str]) -> Output {
     let mut command = taranis(arguments);
     let mut child = command
@@ -60,7 +61,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// `taranis driver` in a directory of its own. Killed when dropped.
+/// A `taranis driver` process with its own directory. It is killed on drop.
 pub(crate) struct DriverProcess {
     pub(crate) dir: PathBuf,
     child: Child,
@@ -68,12 +69,12 @@ pub(crate) struct DriverProcess {
 }
 
 impl DriverProcess {
-    /// Starts it and waits until clients can attach.
+    /// Starts the driver, and waits until clients can attach.
     pub(crate) fn start(test: &str, arguments: &[&str]) -> Self {
         Self::start_command(test, "driver", arguments)
     }
 
-    /// The same with another subcommand, which has a driver, too.
+    /// Starts any subcommand that includes a driver, and waits until clients can attach.
     pub(crate) fn start_command(test: &str, command: &str, arguments: &[&str]) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
@@ -87,13 +88,13 @@ impl DriverProcess {
         driver
     }
 
-    /// Kills it as a crash would.
+    /// Kills the process, to simulate a crash.
     pub(crate) fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Starts another one in the directory of one that was killed.
+    /// Starts a new driver in the directory of the killed one.
     pub(crate) fn start_again(&mut self) {
         self.child = spawn(&self.dir, &[]);
         let pid = i64::from(self.child.id());
@@ -114,7 +115,7 @@ impl DriverProcess {
         self.dir.to_str().unwrap()
     }
 
-    /// Names of its threads but the main one, sorted.
+    /// Returns the sorted names of the process's threads, except the main thread.
     pub(crate) fn threads(&self) -> Vec<String> {
         let pid = self.child.id().to_string();
         let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
@@ -141,7 +142,7 @@ impl DriverProcess {
         assert!(sent.unwrap().success());
     }
 
-    /// Waits for its end; returns its status, standard output and standard error.
+    /// Waits for the process to exit, and returns its status, standard output and standard error.
     pub(crate) fn ended(&mut self) -> (ExitStatus, String, String) {
         let status = until("the driver ends", || self.child.try_wait().unwrap());
         let read = |stream: Option<&mut dyn std::io::Read>| {
@@ -164,7 +165,7 @@ impl DriverProcess {
 
 impl Drop for DriverProcess {
     fn drop(&mut self) {
-        // It may have ended long ago.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -1,5 +1,5 @@
-//! The demo over nodes of ours whose consensus modules are Aeron's: drivers, archives and services survive what the demo does to
-//! them, and the demo's client follows and verifies.
+//! Runs the demo on Taranis nodes with Aeron's Java consensus modules. The drivers, archives and
+//! services must survive the failover, and the demo's client must follow it and verify the result.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The demo with its nodes' agents on other threads: who shares a thread with whom changes nothing.
+//! Tests that the demo passes in different threading modes.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -10,9 +10,10 @@ use crate::application::auction;
 const BIDS: u32 = 1_000;
 const BIDS_PER_SECOND: u32 = 2_000;
 
-/// A run whose nodes have these settings besides, in `demo` of the directory.
+/// Returns options for a demo in the subdirectory `demo` of `fresh`, whose nodes have the given
+/// extra settings.
 pub(crate) fn options(fresh: &FreshDir, settings: &[&str], messages: u32) -> Options {
-    // Takes the place of `taranis`: flags win over the configuration that the demo writes.
+    // A wrapper script for `taranis`. Its flags override the configuration that the demo writes.
     let program = fresh.join("taranis");
     let flags: String = settings.iter().map(|one| format!(" --set {one}")).collect();
     let command = env!("CARGO_BIN_EXE_taranis");

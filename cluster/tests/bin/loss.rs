@@ -7,7 +7,8 @@ use taranis_runtime::testing::{FreshDir, peer::Java};
 
 use crate::harness::{DriverProcess, TIMEOUT, output, text, until};
 
-/// A dead driver that lost the first 64 bytes of streams 1 and 2, whose session is -7.
+/// Returns a killed driver that lost the first 64 bytes of streams 1 and 2, both with session id
+/// -7.
 fn after_losses() -> DriverProcess {
     let lossy = [
         "--set=driver.incoming_interceptors=fixed-loss",
@@ -29,7 +30,7 @@ fn after_losses() -> DriverProcess {
             (subscription.poll(1, |_| {}) > 0).then_some(())
         });
     }
-    // Answered in a later turn of the conductor than the one that noted the loss.
+    // The conductor answers this in a later duty cycle than the one that recorded the loss.
     client.add_counter(1001, b"", "any").unwrap();
     drop(client);
     driver.kill();

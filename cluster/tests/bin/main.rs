@@ -1,4 +1,4 @@
-//! The command `taranis`, as processes that users and Aeron's clients meet.
+//! End-to-end tests of the `taranis` command, as users and Aeron's clients see it.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,4 @@
-//! `taranis node`: its settings, its directories, and its end.
+//! Tests of `taranis node`: its settings, its directories and its shutdown.
 
 use std::{fs, process::Stdio};
 
@@ -91,8 +91,8 @@ fn unknown_and_bad_keys_name_file_key_value_and_what_is_allowed() {
     }
 }
 
-/// In every layout: driver, archive and service on their threads; SIGTERM ends it in order with status 0, and a live node's
-/// directories are refused with its process id.
+/// In each layout, the components run on the expected threads, a second node on the same
+/// directories fails with the first node's pid, and SIGTERM causes a clean exit with status 0.
 #[test]
 fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
     for (mode, threads) in [
@@ -158,7 +158,7 @@ fn its_parts_go_where_the_layout_says_and_a_signal_ends_it() {
     }
 }
 
-/// By a NEUTRAL toggle Aeron's tools see that a node takes orders (08 §6).
+/// Aeron's tools take a `NEUTRAL` toggle to mean that a node accepts admin commands (08 §6).
 #[test]
 fn an_operator_finds_both_toggles_neutral() {
     let disk = FreshDir::on_disk("bin-toggles");
@@ -176,7 +176,7 @@ fn an_operator_finds_both_toggles_neutral() {
     });
 }
 
-/// A log on a full disk, or one that nobody reads, costs lines and nothing else.
+/// If standard error is a full disk or an unread pipe, the node only loses log lines.
 #[test]
 #[expect(
     clippy::disallowed_types,

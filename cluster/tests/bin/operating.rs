@@ -1,4 +1,5 @@
-//! What stands around a node: scrapers, health checks, its log, manuals, and the files in `deploy/`.
+//! Tests of operational features: metrics, health checks, logging, man pages and the files in
+//! `deploy/`.
 
 use std::{
     collections::BTreeSet,
@@ -102,7 +103,8 @@ fn an_endpoint_that_is_none_or_is_taken_is_named() {
     }
 }
 
-/// The lines of unit and container file, with directories and ports of the test's own.
+/// Runs the command lines from the systemd unit and the Containerfile, with the test's own
+/// directories and ports.
 #[test]
 fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
     let deploy = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy");
@@ -164,7 +166,7 @@ fn a_deployed_node_gets_healthy_and_says_that_it_leads() {
 #[test]
 fn a_member_without_a_majority_is_not_healthy_and_says_whom_it_waits_for() {
     let disk = FreshDir::on_disk("bin-alone");
-    // No driver sends to port 0, so the stream to the other member is refused.
+    // A driver cannot send to port 0, so it rejects the publication to the other member.
     let members = format!("cluster.members={MEMBERS}|1{}", &MEMBERS[1..]);
     let mut node = DriverProcess::start_command(
         "bin-alone",
@@ -180,7 +182,7 @@ fn a_member_without_a_majority_is_not_healthy_and_says_whom_it_waits_for() {
         told.contains("electing (CANVASS)")
             .then(|| assert_eq!(status, 1))
     });
-    // Tries are a second apart at least, so that by now it has waited long enough to say so.
+    // Retries are at least a second apart, so after four the member has logged that it is waiting.
     until("it has tried four times", || {
         let counts = rows(node.dir(), &marks)
             .into_iter()

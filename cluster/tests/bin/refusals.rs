@@ -1,4 +1,5 @@
-//! What can't be taken is named in one line, with what is allowed, and ends with status 2. What to try stands in another.
+//! Tests that invalid input exits with status 2 and a one-line error that lists the allowed values.
+//! A suggestion may follow on a second line.
 
 use std::fs;
 
@@ -44,7 +45,7 @@ fn a_bad_setting_is_named_by_the_spelling_it_had() {
         &["driver", "--set", "driver.client_liveness_timeout=20s"],
         "--set driver.client_liveness_timeout: driver.publication_unblock_timeout must be longer than client_liveness_timeout: 15s is not longer than 20s",
     );
-    // Before it touches a directory that may be in use.
+    // The core is rejected before the driver touches its directory, which may be in use.
     let fresh = FreshDir::in_shm("bin-core");
     let directory = fresh.join("driver");
     let arguments = ["driver", "--dir", directory.to_str().unwrap()];

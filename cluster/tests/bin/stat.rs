@@ -1,4 +1,5 @@
-//! `taranis stat`, `taranis errors`: the counters of a running driver, and what went wrong in it (spec 04 §5.1).
+//! Tests of `taranis stat` and `taranis errors`, which show a driver's counters and errors (spec
+//! 04 §5.1).
 
 use std::{io::Read, process::Stdio};
 

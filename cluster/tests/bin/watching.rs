@@ -18,7 +18,7 @@ use taranis_transport::{
 
 use crate::harness::{DriverProcess, TIMEOUT, output, text, until};
 
-/// Status and standard output of a command line over a driver.
+/// Runs a command line against the driver in `dir`, and returns its exit code and standard output.
 pub(crate) fn look(dir: &str, line: &str) -> (i32, String) {
     let words: Vec<_> = line.split(' ').chain(["--dir", dir]).collect();
     let shown = output(&words);
@@ -29,7 +29,7 @@ pub(crate) fn rows(dir: &str, line: &str) -> Vec<Value> {
     serde_json::from_str(&look(dir, &format!("{line} --json")).1).unwrap()
 }
 
-/// Some columns of all rows.
+/// Returns the named columns of all rows.
 fn columns(rows: &[Value], names: &[&str]) -> Value {
     let of = |row: &Value| {
         names
@@ -47,7 +47,8 @@ fn frames(file: &str, flags: &[&str]) -> Vec<Value> {
     log[0]["frames"].as_array().unwrap().clone()
 }
 
-/// Of two subscribers one reads ten messages, and one none.
+/// Checks that the tools name the slow subscriber, when one of two reads ten messages and the other
+/// reads none.
 fn the_slow_subscriber_is_named(dir: &str) {
     let context = Context {
         client_name: "ticker".to_owned(),
@@ -134,7 +135,7 @@ fn streams_of_a_java_driver_are_shown() {
     the_slow_subscriber_is_named(dir);
 }
 
-/// Such moments pass on a real network, so the counters are the test's own.
+/// These states are transient on a real network, so the test creates the counters itself.
 #[test]
 fn gaps_full_windows_and_slow_senders_are_told_apart() {
     use type_id::{

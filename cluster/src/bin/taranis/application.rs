@@ -8,13 +8,14 @@ use crate::auction::{
     bid::{Answer, BID_LENGTH, Bid, SESSIONS_OWN, digest},
 };
 
-/// What is added to the number of a request for its id: it may be sent again over another session.
+/// The offset that turns a request number into a global bid id, so that the bid can be resent over
+/// another session.
 const EVERYBODYS: i64 = SESSIONS_OWN;
 
-/// Bidders, by turns.
+/// The number of customers, which bid in rotation.
 const CUSTOMERS: i64 = 7;
 
-/// Its messages and counters.
+/// Returns the auction's message codecs and counter types.
 pub(crate) fn auction() -> Application {
     Application {
         request_min: BID_LENGTH,

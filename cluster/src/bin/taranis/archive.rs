@@ -8,10 +8,11 @@ use taranis_runtime::config::Setting;
 
 use crate::{archive_tool::Tool, settings::SettingsFlags};
 
-/// Run an archive, with a media driver of its own, until SIGTERM, SIGINT or a client ends it.
+/// Run an archive and its media driver until SIGTERM, SIGINT or a client stops it.
 ///
-/// Settings come from the files, over them the AERON_* variables, over them the flags.
-/// It needs a channel to be controlled by. With a command it runs none, and works on an archive's directory.
+/// Flags override AERON_* variables, which override configuration files. A control channel is
+/// required. With a subcommand, no archive runs, and the subcommand works on an archive's
+/// directory.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -23,7 +24,7 @@ pub(crate) struct Archive {
     tool: Option<Tool>,
     #[command(flatten)]
     settings: SettingsFlags,
-    /// Use the driver that runs in the driver's directory, and start none.
+    /// Use the driver that is running in the driver directory instead of starting one.
     #[arg(long)]
     no_driver: bool,
 }

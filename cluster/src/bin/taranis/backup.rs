@@ -8,10 +8,10 @@ use taranis_runtime::config::Setting;
 
 use crate::settings::SettingsFlags;
 
-/// Copy snapshots and log of a running cluster, and follow it, until SIGTERM, SIGINT or a client ends it.
+/// Back up a running cluster's snapshots and log until SIGTERM, SIGINT or a client stops it.
 ///
-/// A member starts from archive.dir and cluster.dir of a backup that has ended.
-/// Settings come from the files, over them the AERON_* variables, over them the flags.
+/// A member can start from the archive.dir and cluster.dir of a stopped backup.
+/// Flags override AERON_* variables, which override configuration files.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,

@@ -16,37 +16,40 @@ use taranis_transport::client::{Client, Context, Handlers};
 
 use crate::bidder;
 
-/// Where the cluster of one in the help of `taranis node` is.
+/// The ingress endpoint of the single-member cluster that `taranis node --help` gives as an
+/// example.
 const ALONE: &str = "0=localhost:9002";
 
-/// Talk to the auction, the service of `taranis node`.
+/// Use the auction, the example service that `taranis node` runs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auction {
     Bid(Bid),
 }
 
-/// Bid over a driver that runs, and print what came of each bid.
+/// Send bids through a running driver, and print the result of each.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example: taranis auction bid --ingress-endpoints 0=localhost:9002 --customer 7 --bids 5"
 )]
 pub(crate) struct Bid {
-    /// The driver's directory; that of AERON_DIR, or /dev/shm/aeron-$USER, unless given.
+    /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The members; those of AERON_CLUSTER_INGRESS_ENDPOINTS, or 0=localhost:9002, unless given.
+    /// The members' ingress endpoints. Default: AERON_CLUSTER_INGRESS_ENDPOINTS, or else
+    /// 0=localhost:9002.
     #[arg(long, value_name = "ID=HOST:PORT,…")]
     ingress_endpoints: Option<Endpoints>,
-    /// Where members on other machines answer, as aeron:udp?endpoint=THIS-HOST:0.
+    /// The channel for responses, needed if members are on other machines. Example:
+    /// aeron:udp?endpoint=THIS-HOST:0.
     #[arg(long, value_name = "CHANNEL")]
     egress_channel: Option<String>,
-    /// Who bids.
+    /// The id of the customer that bids.
     #[arg(long, value_name = "ID", default_value_t = 1)]
     customer: i64,
-    /// The first bid's price; each further one is one more than the best.
+    /// The price of the first bid. Each further bid is one more than the best price.
     #[arg(long, default_value_t = 1)]
     price: i64,
-    /// How many bids.
+    /// The number of bids to send.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = number::<u32>(1..=1_000_000_000))]
     bids: u32,
 }
@@ -77,7 +80,7 @@ impl Bid {
             .egress_channel
             .clone()
             .unwrap_or(cluster.egress_channel);
-        // What is wrong with them is said before a driver is waited for.
+        // Validate the context now, so that errors are reported before waiting for a driver.
         Connect::new(cluster.clone(), Now::read())?;
         Ok((client, cluster))
     }

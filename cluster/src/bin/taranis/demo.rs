@@ -15,43 +15,47 @@ use crate::application::auction;
 const MESSAGES: u32 = 50_000;
 const MESSAGES_QUICK: u32 = 5_000;
 
-/// Run a cluster of three nodes on this machine, bid, kill the leader half-way, and verify that nothing was lost.
+/// Run a local three-node cluster, kill its leader under load, and verify that nothing is lost.
 ///
-/// Each node is a process with a media driver, an archive, a consensus module and an auction. The killed one is started
-/// again and catches up. The exit status is 0 only if every answered bid is on all three nodes, exactly once and in one
-/// order. Ctrl-C stops everything and leaves nothing behind.
+/// Each node is a process with a media driver, an archive, a consensus module and an auction
+/// service. The leader is killed halfway through the bids, and is then restarted and catches up.
+///
+/// The exit status is 0 only if every acknowledged bid is on all three nodes, exactly once and in
+/// the same order. Ctrl-C stops all nodes and cleans up.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
     after_help = "Example: taranis demo --quick --json result.json"
 )]
 pub(crate) struct Demo {
-    /// Bids to send; 50000, or 5000 with --quick. With --minutes: bids that are sent at once, before the others.
+    /// The number of bids to send. Default: 50000, or 5000 with --quick. With --minutes, the number
+    /// of bids in an initial burst.
     #[arg(long, value_name = "N", value_parser = number::<u32>(10..=1_000_000))]
     messages: Option<u32>,
     /// Bids per second.
     #[arg(long, value_name = "R", default_value_t = 5_000, value_parser = number::<u32>(1..=1_000_000))]
     rate: u32,
-    /// Go on for so long, with a kill every minute, and verify that neither memory nor log grow.
+    /// Run for this many minutes, kill a node every minute, and verify that neither memory use nor
+    /// the log grows.
     #[arg(long, value_name = "M", value_parser = number::<u32>(1..=1_440), conflicts_with_all = ["quick", "json"])]
     minutes: Option<u32>,
-    /// Bytes of a bid, the shortest and the longest.
+    /// The minimum and maximum size of a bid, in bytes.
     #[arg(long, value_name = "MIN..MAX", default_value = "32..288", value_parser = Sizes::parse)]
     size: Sizes,
-    /// The same in a few seconds, with fewer bids.
+    /// Send fewer bids, to finish in a few seconds.
     #[arg(long)]
     quick: bool,
-    /// Keep what the nodes write, in this directory, which must be empty or not there.
+    /// Keep the nodes' files in this directory, which must be empty or not exist.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Write the result into this file, as JSON.
+    /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
 impl Demo {
     pub(crate) fn run(self) -> Result<ExitCode, DemoError> {
-        // Before there is anything that a signal could leave behind.
+        // Install the handlers first, so that a signal cannot leave processes or files behind.
         let signals = Signals::take_over().map_err(DemoError::system("signal handlers"))?;
         let program = std::env::current_exe().map_err(DemoError::system("this program's path"))?;
         let messages = match self.minutes {

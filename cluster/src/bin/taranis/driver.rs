@@ -9,11 +9,13 @@ use taranis_runtime::{config::Setting, signals::signal_number};
 
 use crate::settings::SettingsFlags;
 
-/// Run a media driver until SIGTERM, SIGINT or a client ends it.
+/// Run a media driver until SIGTERM, SIGINT or a client stops it.
 ///
-/// Settings come from the files, over them the AERON_* variables, over them properties, over them the flags.
-/// Under the name `aeronmd` the program is this command. As Aeron's driver, it exits with the number of the signal
-/// that ended it, and with 0 when a client did.
+/// Settings come from configuration files, AERON_* variables, properties and flags, in increasing
+/// order of precedence.
+///
+/// The program runs this command when it is invoked as `aeronmd`. Like Aeron's driver, it exits
+/// with the number of the signal that stopped it, or with 0 if a client stopped it.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -22,12 +24,13 @@ use crate::settings::SettingsFlags;
 pub(crate) struct Driver {
     #[command(flatten)]
     settings: SettingsFlags,
-    /// Print which version of Aeron it speaks, as `aeronmd -v`, and do nothing else.
+    /// Print the compatible Aeron version, as `aeronmd -v` does, and exit.
     #[arg(short = 'v')]
     aeron_version: bool,
 }
 
-/// The program's arguments: those of `taranis driver` where it is called `aeronmd`, or `aeronmd_s` as Aeron's static build.
+/// Returns the program's arguments. If the program was invoked as `aeronmd`, or as `aeronmd_s`
+/// (Aeron's static build), the name is replaced with `taranis driver`.
 pub(crate) fn arguments() -> Vec<OsString> {
     let mut arguments: Vec<_> = env::args_os().collect();
     let name = arguments.first().and_then(|it| Path::new(it).file_name());

@@ -24,25 +24,26 @@ use taranis_transport::tools::errors::{DistinctError, text};
 
 use crate::stat::{Place, has};
 
-/// Show what went wrong in a driver, also in one that has ended: each error once, with how often and when it was seen.
+/// Show the distinct errors of a running or stopped driver, with their counts and times.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis errors --dir /dev/shm/aeron-mine")]
 pub(crate) struct Errors {
     #[command(flatten)]
     place: Place,
-    /// Errors in the mark files of this archive.dir or cluster.dir; the driver's then only with --dir.
+    /// Show the errors in the mark files of this archive.dir or cluster.dir. The driver's errors
+    /// are then included only with --dir.
     #[arg(long, value_name = "DIR")]
     marks: Vec<PathBuf>,
-    /// Only those seen within this time, as 30s or 10min.
+    /// Show only errors seen within this time, such as 30s or 10min.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     since: Option<Nanos>,
-    /// Only those with this in their text, in capitals or not.
+    /// Show only errors that contain this text, ignoring case.
     #[arg(long, value_name = "TEXT")]
     text: Option<String>,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
-    /// End with status 1 if there are any, not counting warnings.
+    /// Exit with status 1 if there are errors other than warnings.
     #[arg(long)]
     check: bool,
 }
@@ -78,14 +79,15 @@ fn table(errors: Vec<DistinctError>) -> Table {
     table
 }
 
-/// A parser for `clap`. A bare number would be nanoseconds, which nobody means here.
+/// Parses a duration flag. The unit is required, because a bare number would mean nanoseconds.
 pub(crate) fn duration(text: &str) -> Result<Nanos, &'static str> {
     let duration = <Nanos as Setting>::parse(text)
         .filter(|it| it.0 >= 1_000_000 && text.ends_with(char::is_alphabetic));
     duration.ok_or("allowed is 1ms or more, with its unit: 500ms, 30s, 10min")
 }
 
-/// The errors of archives, consensus modules, services and backups, each behind the name of its file.
+/// Returns the errors in the mark files of archives, consensus modules, services and backups. Each
+/// is prefixed with the name of its file.
 pub(crate) fn of_marks(dirs: &[PathBuf]) -> Result<Vec<DistinctError>, NodeError> {
     let failed = |path: &Path, cause| NodeError::System {
         what: path.display().to_string(),

@@ -12,16 +12,18 @@ use taranis_transport::tools::sample::Life;
 
 use crate::stat::{Place, sure_sample};
 
-/// End with status 0 if a driver lives and all parts on it do their work, and say how each is.
+/// Check the health of a driver and the components that use it. Exits with status 0 if all are
+/// healthy.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis health --dir /dev/shm/aeron-0 --expect member")]
 pub(crate) struct Health {
     #[command(flatten)]
     place: Place,
-    /// What has to be there. A part that has not started yet, or has ended, is not missed otherwise.
+    /// The components that must be present. Without this flag, a component that has not started or
+    /// has stopped goes unnoticed.
     #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = ["archive", "member", "leader", "backup"])]
     expect: Vec<String>,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }

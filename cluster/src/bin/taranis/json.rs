@@ -7,7 +7,7 @@ use serde_core::Serialize;
 use serde_json::{Serializer, ser::Formatter};
 use taranis_cluster::operator::Table;
 
-/// An array with an object for each row.
+/// Formats a table as a JSON array with one object per row.
 pub(crate) fn table(table: &Table) -> String {
     let rows: Vec<_> = table
         .objects()
@@ -18,12 +18,12 @@ pub(crate) fn table(table: &Table) -> String {
 
 pub(crate) fn line(value: &impl Serialize) -> String {
     let mut bytes = Vec::new();
-    // All keys are texts, and writing into memory does not fail.
+    // This cannot fail: all keys are strings, and the output is in memory.
     let _ = value.serialize(&mut Serializer::with_formatter(&mut bytes, Spaced));
     String::from_utf8(bytes).unwrap_or_default() + "\n"
 }
 
-/// One line, with a blank after each comma and colon.
+/// A JSON formatter that writes a single line, with a space after each comma and colon.
 struct Spaced;
 
 impl Formatter for Spaced {

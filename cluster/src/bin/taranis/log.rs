@@ -12,12 +12,12 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-/// Lines that wait for a slow reader. Those beyond are lost.
+/// The maximum number of lines queued for a slow reader. Further lines are dropped.
 const LINES_WAITING: usize = 4_096;
 
 /// The queue of the `log` thread.
 static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
-/// The core for that thread. It is known only after the thread has started.
+/// The core for the `log` thread. It is known only after the thread has started.
 static CORE: OnceLock<Core> = OnceLock::new();
 
 /// Standard error as the `log` thread writes to it.
@@ -55,8 +55,10 @@ pub(crate) fn pin_to(core: i32) {
     }
 }
 
-/// Begins to log. No agent waits for whoever reads, and a full disk ends nobody: a thread of its own writes, and loses what
-/// can't be written. Dropping the guard has the last lines written, where that takes no more than a moment.
+/// Starts logging. A dedicated thread writes the lines and drops those that it cannot write, so
+/// neither a slow reader nor a full disk affects the agents.
+///
+/// Dropping the returned guard flushes the remaining lines, with a short timeout.
 pub(crate) fn begin(level: Option<LevelFilter>) -> WorkerGuard {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)

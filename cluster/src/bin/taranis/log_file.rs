@@ -14,25 +14,26 @@ use taranis_transport::{
     tools::log_file::{LogFile, LoggedFrame},
 };
 
-/// Show what is in the log buffer of a publication or an image: its stream, and its frames.
+/// Show the stream details and the frames in the log buffer of a publication or an image.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis log /dev/shm/aeron-mine/publications/3.logbuffer --ascii")]
 pub(crate) struct Log {
-    /// In publications/ or images/ of a driver's directory, named after the registration_id that `taranis streams` shows.
+    /// A file in publications/ or images/ of a driver's directory. It is named after the
+    /// registration_id that `taranis streams` shows.
     file: PathBuf,
-    /// Only frames from this position on.
+    /// Start at this position.
     #[arg(long, value_name = "POSITION", default_value_t = 0)]
     from: i64,
-    /// At most so many frames.
+    /// Show at most this many frames.
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = number::<usize>(0..=1_000_000))]
     frames: usize,
-    /// At most so many bytes of each payload.
+    /// Show at most this many bytes of each payload.
     #[arg(long, value_name = "COUNT", default_value_t = 32, value_parser = number::<usize>(0..=65_536))]
     bytes: usize,
-    /// Payloads as text, not in hexadecimal.
+    /// Show payloads as text instead of hexadecimal.
     #[arg(long)]
     ascii: bool,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -122,7 +123,7 @@ fn describe(log: &LogFile, frames: Table) -> Table {
         .map(|it| Cell::Number(it.into())),
     );
     row.extend([log.producer_position(), end].map(|it| it.map_or(Cell::Nothing, Cell::Number)));
-    // Only a publication is told.
+    // The driver maintains the connected flag only for publications.
     let connected = if its.kind == Kind::Image {
         Cell::Nothing
     } else {

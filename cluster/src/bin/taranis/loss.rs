@@ -12,7 +12,8 @@ use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
 use crate::stat::{Place, StreamFilter, driver_dir, has};
 
-/// Show which streams came to a driver with gaps, also to one that has ended: how often, how many bytes, and when.
+/// Show the loss report of a running or stopped driver: which streams arrived with gaps, how often,
+/// how many bytes, and when.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis loss --dir /dev/shm/aeron-mine --stream 1001 --check")]
 pub(crate) struct Loss {
@@ -20,13 +21,13 @@ pub(crate) struct Loss {
     place: Place,
     #[command(flatten)]
     filter: StreamFilter,
-    /// Only those whose sender's address and port contain this.
+    /// Show only entries whose sender address and port contain this text.
     #[arg(long, value_name = "TEXT")]
     source: Option<String>,
-    /// Print them as a JSON array.
+    /// Print the entries as a JSON array.
     #[arg(long)]
     json: bool,
-    /// End with status 1 if there are any.
+    /// Exit with status 1 if there are any entries.
     #[arg(long)]
     check: bool,
 }

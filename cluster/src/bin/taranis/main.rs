@@ -40,7 +40,7 @@ use clap::{Parser, Subcommand};
 use taranis_cluster::{command_line::CliOutput, demo::DemoError, node::NodeError};
 use tracing_subscriber::filter::LevelFilter;
 
-/// How the command speaks.
+/// The command's output, which prefixes error messages with `taranis`.
 const CLI: CliOutput = CliOutput("taranis");
 
 /// Aeron Transport, Archive and Cluster.
@@ -53,8 +53,8 @@ const CLI: CliOutput = CliOutput("taranis");
     after_help = "To see what it does: taranis demo --quick"
 )]
 struct Command {
-    /// How much the process tells of itself on standard error: error, warn, info, debug or trace. Unless given: warnings, who leads,
-    /// who is waited for, and what is tried again.
+    /// The level of logging to standard error: error, warn, info, debug or trace. By default, the
+    /// log has warnings, leader changes, members being waited for, and retries.
     #[arg(long, global = true, value_name = "LEVEL")]
     log_level: Option<LevelFilter>,
     #[command(subcommand)]
@@ -89,7 +89,7 @@ fn main() -> ExitCode {
         Ok(command) => command,
         Err(error) => return CLI.refuse(&error),
     };
-    // The elections of a simulation are no operator's.
+    // Omit the notices about elections in a simulation, because they are meant for operators.
     let quiet = matches!(command.subcommand, Sub::Sim(_)).then_some(LevelFilter::WARN);
     let log = log::begin(command.log_level.or(quiet));
     let done = match command.subcommand {
@@ -116,7 +116,7 @@ fn main() -> ExitCode {
         Sub::Streams(streams) => streams.run(),
         Sub::Top(top) => top.run(),
     };
-    // What was logged comes before what is said last.
+    // Flush the log before printing the final message.
     drop(log);
     CLI.conclude(done, NodeError::is_of_settings)
 }

@@ -9,11 +9,11 @@ use taranis_cluster::{command_line::OutputError, node::NodeError};
 
 use crate::{CLI, Command};
 
-/// Print the script by which a shell completes commands and flags.
+/// Print a shell completion script.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: source <(taranis completions bash)")]
 pub(crate) struct Completions {
-    /// The shell.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Man {
 
 impl Completions {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        // Into memory: the generator panics where a reader is gone.
+        // Generate into memory, because the generator panics on a broken pipe.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Command::command(), CLI.0, &mut script);
         CLI.say(&String::from_utf8_lossy(&script))?;

@@ -11,10 +11,13 @@ use taranis_runtime::{config::Setting, halt::HaltReason};
 
 use crate::{auction::Auction, settings::SettingsFlags};
 
-/// Run a member of a cluster until SIGTERM, SIGINT, a client or its consensus module ends it.
+/// Run a cluster member until SIGTERM, SIGINT, a client or its consensus module stops it.
 ///
-/// A node is a media driver, an archive, a consensus module and a service, placed on threads by process.threading_mode.
-/// Settings come from the files (--print-config prints one), over them the AERON_* variables, over them the flags.
+/// A node consists of a media driver, an archive, a consensus module and a service. The setting
+/// process.threading_mode assigns them to threads.
+///
+/// Flags override AERON_* variables, which override configuration files. Use --print-config to
+/// generate such a file.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -42,7 +45,7 @@ impl Node {
     }
 }
 
-/// From its start to its end; who or what has ended it.
+/// Starts a node, waits until it stops, and returns the reason.
 fn run_once(settings: &NodeSettings) -> Result<HaltReason, NodeError> {
     let service: Option<Box<dyn ClusteredService>> = match settings.cluster.parts.service {
         ServiceChoice::Auction => Some(Box::new(Auction::new())),

@@ -8,31 +8,34 @@ use taranis_cluster::node::{
 };
 use taranis_runtime::config::{Settings, system_environment, system_variables};
 
-/// Where settings come from: files, over them the AERON_* variables, over them properties, over them flags.
+/// The sources of settings. In increasing order of precedence, they are configuration files,
+/// environment variables, properties and flags.
 #[derive(Debug, Args)]
 pub(crate) struct SettingsFlags {
-    /// The driver's directory; /dev/shm/aeron-$USER unless another setting names one.
+    /// The driver's directory. Default: driver.dir, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     dir: Option<String>,
-    /// A TOML file with sections `process`, `driver`, `archive`, `cluster` and `backup`; of several, the later win.
+    /// A TOML file with the sections `process`, `driver`, `archive`, `cluster` and `backup`. Later
+    /// files override earlier ones.
     #[arg(long, value_name = "FILE")]
     config: Vec<PathBuf>,
-    /// Any setting, as driver.mtu_length=8k or process.threading_mode=SHARED.
+    /// Set any setting, such as driver.mtu_length=8k or process.threading_mode=SHARED.
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<String>,
-    /// Print all settings as a file, each with what it means and what is allowed, and do nothing else.
+    /// Print all settings as a TOML file, with descriptions and allowed values, and exit.
     #[arg(long)]
     print_config: bool,
-    /// One of Aeron's properties, as -Daeron.mtu.length=8k.
+    /// Set an Aeron property, such as -Daeron.mtu.length=8k.
     #[arg(short = 'D', value_name = "NAME=VALUE")]
     define: Vec<String>,
-    /// Files of Aeron's properties; they win over -D, and the later over the earlier.
+    /// Aeron properties files. They override -D, and later files override earlier ones.
     #[arg(value_name = "PROPERTIES")]
     properties: Vec<PathBuf>,
 }
 
 impl SettingsFlags {
-    /// The settings for a process of that purpose; `None` when they were to be printed, and were.
+    /// Loads and checks the settings for a process with the given role. With `--print-config`, it
+    /// prints them and returns `None`.
     pub(crate) fn load(&self, purpose: ProcessRole) -> Result<Option<NodeSettings>, NodeError> {
         let flags = self.flags()?;
         let properties = Properties::load(&self.define, &self.properties)?;
@@ -92,7 +95,7 @@ fn without_passwords(toml: &str) -> String {
     lines.collect()
 }
 
-/// A section's values, without the sentences about them.
+/// Formats the keys and values of a section, without their descriptions.
 fn values<S: Settings>(section: &str, settings: &S) -> String {
     let line = |key| Some(format!("    {key}={}\n", settings.get(key)?));
     let lines: String = S::rows().iter().filter_map(|row| line(row.key)).collect();

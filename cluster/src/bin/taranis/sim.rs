@@ -17,38 +17,42 @@ use crate::{CLI, application::auction, auction::Auction};
 
 const BIDS: u32 = 2_000;
 
-/// Run a cluster of three nodes and a client in virtual time, all from a seed: elect, bid, kill, restart, verify.
+/// Simulate a three-node cluster and a client deterministically, in virtual time.
 ///
-/// Prints one line per event (virtual time in ns, process, thread/agent, event, detail), then what came of the run, and last its
-/// hash, over every delivered byte, completion and counter store. The same seed gives the same hash.
+/// A run elects a leader, sends bids, kills and restarts a node, and verifies the result. It prints
+/// one line per event (virtual time in ns, process, thread/agent, event, detail), then a summary,
+/// and finally a hash over every delivered byte, completion and counter store. The same seed gives
+/// the same hash.
 ///
-/// What goes wrong in a run, a panic included, is said on standard error, with the command that runs its seed again; the other seeds
-/// go on. Exits with 0 if every run came to a good end, with 1 if one did not, with 2 for flags that can't be taken.
+/// A failure or panic is reported on standard error, with the command that reproduces it, and the
+/// remaining seeds still run. The exit status is 0 if all runs pass, 1 if any fails, and 2 for
+/// invalid flags.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
     after_help = "Examples:\n  taranis sim --seed 7 | grep node1\n  taranis sim --seeds 1..20"
 )]
 pub(crate) struct Sim {
-    /// The seed of one run, which is traced.
+    /// The seed of a single run, which prints its event trace.
     #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "seeds")]
     seed: u64,
-    /// Seeds of several runs, both included, which are not traced.
+    /// Run an inclusive range of seeds, without event traces.
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: Option<(u64, u64)>,
-    /// Don't trace.
+    /// Do not print the event trace.
     #[arg(long, short)]
     quiet: bool,
-    /// Bids to send.
+    /// The number of bids to send.
     #[arg(long, value_name = "N", default_value_t = BIDS, value_parser = number::<u32>(10..=100_000))]
     bids: u32,
-    /// Members: 1 or 3.
+    /// The number of members: 1 or 3.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = members)]
     members: usize,
-    /// Turn over one bit of the payload of the bid with this index, from 0.
+    /// Flip one bit in the payload of the bid with this zero-based index.
     #[arg(long, value_name = "INDEX")]
     flip: Option<usize>,
-    /// Plant a bug in the simulated world, to see it found, such as lying-disks or leaky-cuts. An unknown name lists all.
+    /// Inject a bug, such as lying-disks or leaky-cuts, to check that the simulation detects it. An
+    /// unknown name lists all bugs.
     #[arg(long, value_name = "BUG")]
     plant: Option<Bug>,
 }
@@ -65,7 +69,7 @@ impl Sim {
         self.run_all(|options, trace| sim::run_planted(options, self.plant, trace))
     }
 
-    /// Runs all seeds, whatever comes of each.
+    /// Runs all seeds, continuing after failures.
     fn run_all(
         &self,
         run: impl Fn(&Options, Option<Sink>) -> Result<Outcome, SimError>,
@@ -103,7 +107,7 @@ impl Sim {
         }
     }
 
-    /// What runs one seed again, and traces it.
+    /// Returns the arguments that rerun one seed with its event trace.
     fn again(&self, seed: u64) -> String {
         let (bids, members) = (self.bids, self.members);
         let flip = self.flip.map(|index| format!(" --flip {index}"));
@@ -114,11 +118,11 @@ impl Sim {
     }
 }
 
-/// Lines to standard output, which is flushed when the world ends.
+/// Returns a trace sink that writes to standard output. It is flushed when the simulation ends.
 fn sink() -> Sink {
     let mut output = BufWriter::new(io::stdout());
     Box::new(move |line| {
-        // A reader that is gone is no reason to stop.
+        // The simulation continues even if the output is closed.
         let _ = writeln!(output, "{line}");
     })
 }

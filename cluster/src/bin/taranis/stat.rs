@@ -17,19 +17,19 @@ use taranis_transport::tools::{
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Show the counters of a driver: id, value, label.
+/// Show the id, value and label of a driver's counters.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis stat --dir /dev/shm/aeron-mine --watch")]
 pub(crate) struct Stat {
     #[command(flatten)]
     look: Look,
-    /// Only counters of these types; the driver's own have 0.
+    /// Show only counters with these type ids. The driver's system counters have type 0.
     #[arg(long = "type", value_name = "ID", value_delimiter = ',')]
     types: Vec<i32>,
-    /// Only counters with this in their label, in capitals or not.
+    /// Show only counters whose label contains this text, ignoring case.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
-    /// In Prometheus' text format.
+    /// Print the output in the Prometheus text format.
     #[arg(long, conflicts_with_all = ["json", "watch"])]
     prometheus: bool,
 }
@@ -81,10 +81,10 @@ fn table(counters: Vec<Reading>) -> Table {
     table
 }
 
-/// A driver that is looked at.
+/// The flag that selects the driver to inspect.
 #[derive(Debug, Args)]
 pub(crate) struct Place {
-    /// The driver's directory; that of AERON_DIR, or /dev/shm/aeron-$USER, unless given.
+    /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -96,37 +96,38 @@ impl Place {
     }
 }
 
-/// Flags of the commands that print what counters say.
+/// The flags shared by the commands that report on a driver's counters.
 #[derive(Debug, Args)]
 pub(crate) struct Look {
     #[command(flatten)]
     place: Place,
-    /// Show them again every second.
+    /// Refresh the output every second.
     #[arg(long)]
     watch: bool,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long, conflicts_with = "watch")]
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) filter: StreamFilter,
 }
 
-/// Flags that choose streams.
+/// The flags that filter the output by stream.
 #[derive(Debug, Args)]
 pub(crate) struct StreamFilter {
-    /// Only of this stream.
+    /// Show only this stream id.
     #[arg(long, value_name = "ID", allow_negative_numbers = true)]
     stream: Option<i32>,
-    /// Only of this session.
+    /// Show only this session id.
     #[arg(long, value_name = "ID", allow_negative_numbers = true)]
     session: Option<i32>,
-    /// Only of streams with this in their channel.
+    /// Show only streams whose channel contains this text.
     #[arg(long, value_name = "TEXT")]
     channel: Option<String>,
 }
 
 impl StreamFilter {
-    /// Whether the filters let that stream and session through, or what is of none.
+    /// Returns whether an item passes the filters. `ids` holds its stream id and session id, or is
+    /// `None` if it belongs to no stream.
     pub(crate) fn wants(&self, ids: Option<(i32, i32)>, channel: &str) -> bool {
         let (stream, session) = ids.unzip();
         (self.stream.is_none() || self.stream == stream)
@@ -136,7 +137,8 @@ impl StreamFilter {
 }
 
 impl Look {
-    /// Prints a report. What a dead driver has left is shown too, but is no success.
+    /// Prints a report. The counters of a dead driver are printed too, but without `--watch` the
+    /// exit status is then 1.
     pub(crate) fn show(
         &self,
         report: &dyn Fn(&stat::Stat, Sample) -> String,
@@ -158,7 +160,8 @@ impl Look {
     }
 }
 
-/// A sample that does not take a driver which was killed a moment ago for alive.
+/// Samples the counters after confirming the driver's liveness, so that a driver that has just been
+/// killed is not reported as alive.
 pub(crate) fn sure_sample(stat: &stat::Stat) -> Sample {
     let life = stat.await_life();
     let mut sample = stat.sample(Now::read());
@@ -166,7 +169,8 @@ pub(crate) fn sure_sample(stat: &stat::Stat) -> Sample {
     sample
 }
 
-/// The exit status after a look at a driver; says why where it is not 0.
+/// Returns the exit status for a driver's liveness. If the driver is not alive, this also prints an
+/// error.
 pub(crate) fn status_of(life: Life) -> ExitCode {
     let Some(text) = obituary(life) else {
         return ExitCode::SUCCESS;
@@ -179,17 +183,18 @@ fn obituary(life: Life) -> Option<String> {
     (life != Life::Alive).then(|| format!("the driver is {life}: this is what it has left\n"))
 }
 
-/// Whether a text has what is looked for, if anything is, in capitals or not.
+/// Returns whether `text` contains `part`, ignoring case. Returns true if `part` is `None`.
 pub(crate) fn has(text: &str, part: Option<&str>) -> bool {
     part.is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
 }
 
-/// Lines without what would steer a terminal: any client writes labels, and causes errors.
+/// Replaces control characters other than newlines and tabs with spaces. Any client can put text
+/// into labels and errors, and must not be able to control the terminal.
 pub(crate) fn printable(lines: &str) -> String {
     lines.replace(|it: char| it.is_control() && !"\n\t".contains(it), " ")
 }
 
-/// Where to look for a driver.
+/// Returns the given driver directory, or else the one from the environment or the default.
 pub(crate) fn driver_dir(given: Option<PathBuf>) -> Result<PathBuf, NodeError> {
     match given {
         Some(dir) => Ok(dir),

@@ -13,7 +13,7 @@ use taranis_transport::tools::streams::Stream;
 
 use crate::stat::Look;
 
-/// Show the streams of a driver: how far each is, and who holds it back.
+/// Show a driver's streams, with the position and the slowest consumer of each.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis streams --dir /dev/shm/aeron-mine --stream 1001")]
 pub(crate) struct Streams {
@@ -21,13 +21,13 @@ pub(crate) struct Streams {
     look: Look,
 }
 
-/// Show how many bytes wait for each subscriber, sender and receiver, the most first.
+/// Show the backlog of each subscriber, sender and receiver in bytes, largest first.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis backlog --dir /dev/shm/aeron-mine --over 1m")]
 pub(crate) struct Backlog {
     #[command(flatten)]
     look: Look,
-    /// Only those for whom more than this waits; end with status 1 if there are any.
+    /// Show only backlogs larger than this, and exit with status 1 if there are any.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     over: Option<i64>,
 }
@@ -118,7 +118,7 @@ fn show(look: &Look, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCode, Nod
     })
 }
 
-/// Cells between those that name a stream.
+/// Builds a row from the stream's ids and direction, followed by `cells` and the channel.
 fn row(stream: &Stream, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
     let mut row = vec![
         Cell::Number(stream.stream_id.into()),

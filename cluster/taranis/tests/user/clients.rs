@@ -1,4 +1,4 @@
-//! Clients of a node in this process.
+//! Tests of clients that connect to a node in the same process.
 
 use std::{fs, thread, time::Duration};
 
@@ -15,7 +15,7 @@ use taranis::{
 
 use crate::programs::Place;
 
-/// Answers a number with so many bytes, and anything else not at all.
+/// A service that responds to a number with that many bytes, and ignores other messages.
 struct Lengths;
 
 impl ClusteredService for Lengths {
@@ -99,7 +99,7 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
     assert_eq!(cluster.request(b"7").unwrap().len(), 7);
 }
 
-/// How often this thread has slept: spinning and yielding don't count.
+/// Returns how often this thread has slept. Spinning and yielding do not count.
 fn sleeps() -> u64 {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap();
     let (_, rest) = status.split_once("\nvoluntary_ctxt_switches:").unwrap();

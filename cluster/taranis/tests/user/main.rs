@@ -1,4 +1,4 @@
-//! What a user does who depends on this crate alone.
+//! Tests of applications that depend only on the `taranis` crate.
 
 mod clients;
 mod programs;

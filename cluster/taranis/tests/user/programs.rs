@@ -1,4 +1,4 @@
-//! The programs of the crate's page, each as a process of its own.
+//! Tests that run the example programs from the crate's documentation, each in its own process.
 
 use std::{
     env,
@@ -10,7 +10,8 @@ use taranis::runtime::{
     testing::{FreshDir, free_ports, until},
 };
 
-/// Their texts are part of this program, so that no filter of tests meets examples that were not built.
+/// Compiles the examples into this test program, so that they are built whichever tests are
+/// selected.
 macro_rules! programs {
     ($($name:ident),*) => {$(
         mod $name {
@@ -29,7 +30,7 @@ macro_rules! programs {
 
 programs!(publish_subscribe, record_replay, service, client, own_loop);
 
-/// Directories and ports of a cluster of one.
+/// The directories and ports of a single-member cluster.
 pub struct Place {
     pub shm: FreshDir,
     pub disk: FreshDir,

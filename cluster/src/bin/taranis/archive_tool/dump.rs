@@ -50,7 +50,7 @@ pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> Done {
         })?;
     }
     match written.and_then(|()| out.flush()) {
-        // A reader that is gone has seen enough.
+        // A broken pipe is not an error: the reader wants no more output.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(format!("standard output: {error}").into())
         }

@@ -27,17 +27,17 @@ use crate::stat::printable;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {
-    /// Show the recordings, one a line.
+    /// List the recordings, one per line.
     List {
         #[command(flatten)]
         place: Place,
-        /// Invalid and deleted ones, too.
+        /// Include invalid and deleted recordings.
         #[arg(long)]
         all: bool,
     },
-    /// Show the archive and all that the catalog says of its recordings, or of one.
+    /// Show the archive's details, and the catalog entries of all recordings or of one.
     Describe(Recordings),
-    /// Show the data frames of the valid recordings, or of one, with their bytes.
+    /// Print the data frames and payloads of all valid recordings or of one.
     Dump {
         #[command(flatten)]
         of: Recordings,
@@ -45,62 +45,64 @@ pub(crate) enum Tool {
         #[arg(long)]
         limit: Option<NonZeroU64>,
     },
-    /// Show how many valid recordings there are.
+    /// Print the number of valid recordings.
     CountEntries(Place),
-    /// Show the id of the process that uses the directory, or did last.
+    /// Print the id of the process that uses the directory, or that used it last.
     Pid(Place),
     /// Show the archive's error log.
     Errors {
         #[command(flatten)]
         place: Place,
-        /// End with status 1 if there are any, not counting warnings.
+        /// Exit with status 1 if there are errors other than warnings.
         #[arg(long)]
         check: bool,
     },
-    /// Hold frames against the catalog, and mark recordings valid or invalid; status 1 if one is damaged.
+    /// Check frames against the catalog, and mark recordings as valid or invalid. Exits with status
+    /// 1 if a recording is damaged.
     Verify {
         #[command(flatten)]
         of: Recordings,
         /// Read all segments, not only the last of each recording.
         #[arg(short, long)]
         all_segments: bool,
-        /// What was recorded with: CRC-32 or CRC-32C.
+        /// The checksum that was used for recording: CRC-32 or CRC-32C.
         #[arg(long, value_parser = checksum)]
         checksum: Option<Checksum>,
-        /// Cut off a last frame that may be torn.
+        /// Truncate a last frame that may be only partly written.
         #[arg(long)]
         cut_torn_tail: bool,
-        /// Change nothing; the archive may run.
+        /// Change nothing. This is safe while the archive is running.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Write checksums into the entries and all frames of recordings.
+    /// Write checksums into the catalog entries and all frames of recordings.
     Checksum {
         #[command(flatten)]
         of: Recordings,
-        /// CRC-32 or CRC-32C.
+        /// The checksum algorithm: CRC-32 or CRC-32C.
         #[arg(long, value_parser = checksum)]
         checksum: Checksum,
     },
-    /// Make an invalid recording known to the archive again.
+    /// Mark an invalid recording as valid, so that the archive serves it again.
     MarkValid(Recording),
-    /// Make a recording unknown to the archive, and keep its files.
+    /// Mark a recording as invalid, so that the archive ignores it. Its files are kept.
     MarkInvalid(Recording),
-    /// Delete invalid and deleted recordings for good, with their files.
+    /// Permanently remove invalid and deleted recordings, and their files.
     Compact {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Convert a directory of Aeron's format 2 to format 3.
+    /// Convert an archive directory from Aeron's format 2 to format 3.
     Migrate {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Delete segment files before the start and behind the stop of recordings.
+    /// Delete segment files that lie before a recording's start position or after its stop
+    /// position.
     DeleteOrphanedSegments {
         #[command(flatten)]
         of: Recordings,
@@ -113,7 +115,7 @@ pub(crate) enum Tool {
 pub(crate) struct Place {
     /// The archive's directory.
     archive_dir: PathBuf,
-    /// Write JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -122,7 +124,7 @@ pub(crate) struct Place {
 pub(crate) struct Recordings {
     #[command(flatten)]
     place: Place,
-    /// This recording alone.
+    /// The id of a single recording to work on. Default: all recordings.
     id: Option<i64>,
 }
 
@@ -130,14 +132,14 @@ pub(crate) struct Recordings {
 pub(crate) struct Recording {
     #[command(flatten)]
     place: Place,
-    /// The recording.
+    /// The recording id.
     id: i64,
 }
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Consent {
-    /// Do it.
+    /// Make the changes.
     #[arg(long)]
     yes: bool,
     /// Only show what would be done.
@@ -226,7 +228,7 @@ impl Place {
         work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<Report, ToolError>,
     ) -> Done {
         let mut disk = OsDisk;
-        // First, so that no lock file is left in a directory that is no archive's.
+        // Open the catalog before locking, so that no lock file is left in an unrelated directory.
         let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.archive_dir)?;
         let held = writes.then(|| self.lock()).transpose()?;
         if let Some((me, lock)) = &held {

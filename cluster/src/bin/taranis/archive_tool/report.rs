@@ -9,11 +9,11 @@ use taranis_cluster::operator::is_warning;
 
 type Entry<'a> = (RecordingState, RecordingDescriptor<'a>);
 
-/// The same in both forms.
+/// A subcommand's output, both as text and as JSON.
 pub(super) struct Report {
     pub(super) text: String,
     pub(super) json: Value,
-    /// The command ends with status 1.
+    /// Whether the command exits with status 1.
     pub(super) is_bad: bool,
 }
 

@@ -12,18 +12,18 @@ use taranis_cluster::{
 use super::look::show;
 use crate::stat::printable;
 
-/// A node's own files.
+/// The flags of subcommands that work on a node's cluster directory.
 #[derive(Debug, Args)]
 pub(super) struct Files {
     /// The node's cluster.dir.
     #[arg(long, value_name = "DIR", default_value = "aeron-cluster")]
     dir: PathBuf,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// Those, and its archive's.
+/// The flags of subcommands that also need the node's archive directory.
 #[derive(Debug, Args)]
 pub(super) struct WithArchive {
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub(super) struct WithArchive {
     archive_dir: PathBuf,
 }
 
-/// All that a start depends on.
+/// The flags of `taranis cluster recovery-plan`.
 #[derive(Debug, Args)]
 pub(super) struct RecoveryPlan {
     #[command(flatten)]
@@ -43,12 +43,12 @@ pub(super) struct RecoveryPlan {
     service_count: u8,
 }
 
-/// A node's mark files.
+/// The flags of `taranis cluster errors`.
 #[derive(Debug, Args)]
 pub(super) struct Errors {
     #[command(flatten)]
     files: Files,
-    /// End with status 1 if there are any, not counting warnings.
+    /// Exit with status 1 if there are errors other than warnings.
     #[arg(long)]
     check: bool,
 }

@@ -11,17 +11,17 @@ use taranis_cluster::{
 
 use super::Node;
 
-/// The state of a node, or of a backup.
+/// The flags of `taranis cluster describe`.
 #[derive(Debug, Args)]
 pub(super) struct Describe {
     #[command(flatten)]
     node: Node,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// A node that is asked over its control stream.
+/// The flags of subcommands that query a node over its control stream.
 #[derive(Debug, Args)]
 pub(super) struct Members {
     #[command(flatten)]
@@ -29,17 +29,17 @@ pub(super) struct Members {
     /// The node's cluster.control_channel.
     #[arg(long, value_name = "URI", default_value = "aeron:ipc?term-length=128k")]
     control_channel: String,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     pub(super) json: bool,
 }
 
-/// The same, for one answer.
+/// The flags of `taranis cluster leader`.
 #[derive(Debug, Args)]
 pub(super) struct Leader {
     #[command(flatten)]
     members: Members,
-    /// End with status 1 unless this very node leads.
+    /// Exit with status 1 unless this node is the leader.
     #[arg(long)]
     check: bool,
 }
@@ -59,7 +59,7 @@ impl Describe {
         let (dir, cluster_id) = (self.node.dir()?, self.node.cluster_id);
         let table = match Member::find(&dir, cluster_id) {
             Ok(member) => member.describe(),
-            // What it lacks is told as of a member.
+            // If there is no backup either, report the missing member.
             Err(missing) => match Backup::find(&dir, cluster_id) {
                 Ok(backup) => backup.describe(),
                 Err(_) => return Err(missing.into()),
@@ -70,7 +70,7 @@ impl Describe {
 }
 
 impl Members {
-    /// Where the node is asked.
+    /// Returns the channel and streams on which the node is queried.
     pub(super) fn control(&self) -> Control {
         Control {
             channel: self.control_channel.clone(),
@@ -81,7 +81,7 @@ impl Members {
     fn ask(&self) -> Result<Answer, NodeError> {
         let control = self.control();
         let dir = self.node.dir()?;
-        // A driver without a module would leave the question unanswered.
+        // Fail early if the driver has no consensus module, instead of waiting for the timeout.
         Member::find(&dir, self.node.cluster_id)?;
         Ok(Answer::ask(&dir, &control, self.node.timeout())?)
     }

@@ -14,7 +14,7 @@ use taranis_cluster::{
 };
 use taranis_runtime::config::system_environment;
 
-/// Have a cluster take a snapshot, pause or end, through the node that leads it; look at its members, and mend their files.
+/// Administer a cluster: send commands to its leader, inspect members and repair their files.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis cluster snapshot --dir /dev/shm/aeron-0")]
 pub(crate) struct Cluster {
@@ -24,60 +24,63 @@ pub(crate) struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Sub {
-    /// Have all nodes take a snapshot, from which they start again.
+    /// Take a snapshot on all nodes, from which they can restart.
     Snapshot(order::To),
-    /// Take nothing more from clients.
+    /// Stop accepting messages from clients.
     Suspend(order::To),
-    /// Go on after suspend.
+    /// Resume a suspended cluster.
     Resume(order::To),
-    /// Have another member lead, before this node is stopped or upgraded.
+    /// Transfer the leadership to another member, for example before stopping or upgrading this
+    /// node.
     Transfer(transfer::Transfer),
-    /// Have all nodes take a snapshot, and end.
+    /// Take a snapshot on all nodes, and then stop them.
     Shutdown(order::To),
-    /// Have all nodes end, without a snapshot.
+    /// Stop all nodes without taking a snapshot.
     Abort(order::To),
-    /// Have standby nodes take a snapshot, and no member.
+    /// Take a snapshot on standby nodes only.
     StandbySnapshot(order::To),
-    /// Have one node copy the newest snapshot that a standby node has told it of.
+    /// Make one node copy the latest snapshot that a standby node has announced to it.
     ReplicateStandbySnapshot(order::To),
-    /// Have one node mark snapshots as invalid that its archive has lost.
+    /// Make one node invalidate the snapshots that are missing from its archive.
     #[command(alias = "validate-recording-log")]
     Validate(order::To),
-    /// Show what a node does: role, term, commit position, snapshots; or how far a backup is.
+    /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
     Describe(look::Describe),
-    /// Show all members, as a node knows them.
+    /// List all members, as one node sees them.
     Members(look::Members),
-    /// Show who leads; fails if nobody does.
+    /// Print the leader's member id. Fails if there is no leader.
     Leader(look::Leader),
-    /// Show the terms and snapshots of a node, which need not run.
+    /// List the terms and snapshots of a running or stopped node.
     RecordingLog(files::Files),
-    /// Show what went wrong in the consensus module, driver and services of a node, which need not run.
+    /// Show the error logs of the consensus module, driver and services of a running or stopped
+    /// node.
     Errors(files::Errors),
     /// Show the snapshot and the log that a node would start from.
     RecoveryPlan(files::RecoveryPlan),
-    /// Mark the newest snapshot of a node that is down as invalid.
+    /// Mark the latest snapshot of a stopped node as invalid.
     #[command(alias = "invalidate-latest-snapshot")]
     Invalidate(files::Files),
-    /// Have a node that is down begin a new log from its newest snapshot; what came later is lost.
+    /// Make a stopped node begin a new log from its latest snapshot. All later entries are lost.
     #[command(alias = "seed-recording-log-from-snapshot")]
     Seed(files::Files),
-    /// Put the recording log of a node that is down in the order of its log.
+    /// Sort the entries of a stopped node's recording log into log order.
     #[command(alias = "sort-recording-log")]
     Sort(files::Files),
-    /// Mark snapshots of a node that is down as invalid that its archive has lost; drop a torn last entry.
+    /// Repair a stopped node's recording log: invalidate the snapshots that are missing from its
+    /// archive, and drop a partly written last entry.
     Repair(files::WithArchive),
 }
 
-/// A node, by its driver.
+/// The flags that identify a running node by its driver.
 #[derive(Debug, Args)]
 struct Node {
-    /// The node's driver directory; that of AERON_DIR, or /dev/shm/aeron-$USER, unless given.
+    /// The node's driver directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The cluster, where the driver serves several.
+    /// The cluster id, if the driver serves several clusters.
     #[arg(long, value_name = "ID")]
     cluster_id: Option<i32>,
-    /// How long to wait.
+    /// How long to wait for the result.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     timeout: u32,
 }

@@ -11,23 +11,23 @@ use taranis_cluster::{
 
 use super::Node;
 
-/// The node that takes an order.
+/// The flags of subcommands that send an admin command to a node.
 #[derive(Debug, Args)]
 pub(super) struct To {
     #[command(flatten)]
     node: Node,
-    /// As JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 }
 
 impl To {
-    /// One for the whole cluster.
+    /// Sends a cluster-wide admin command to the leader.
     pub(super) fn order(self, order: Order) -> Result<ExitCode, NodeError> {
         self.give(|leader, timeout| leader.order(order, timeout))
     }
 
-    /// Says what came of it.
+    /// Runs an admin command on the node, and prints the result.
     pub(super) fn give<T: AsRef<str>>(
         self,
         order: impl FnOnce(&Member, Duration) -> Result<T, OperatorError>,

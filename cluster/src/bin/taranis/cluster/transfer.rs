@@ -10,10 +10,10 @@ use taranis_cluster::{
 
 use super::look::Members;
 
-/// The node that leads, and who is to lead.
+/// The flags of `taranis cluster transfer`.
 #[derive(Debug, Args)]
 pub(super) struct Transfer {
-    /// The member that is to lead; any that has the whole log, unless given.
+    /// The id of the new leader. Default: any member that has the whole log.
     #[arg(long, value_name = "ID")]
     to: Option<i32>,
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Says who leads then.
+    /// Transfers the leadership, and prints the new leader.
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let Members { node, .. } = &self.leader;
         let member = Member::find(&node.dir()?, node.cluster_id)?;

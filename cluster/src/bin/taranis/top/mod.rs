@@ -34,13 +34,13 @@ use picture::Picture;
 use terminal::Terminal;
 use view::View;
 
-/// Between two looks at signals and at the window's size.
+/// The longest interval between checks for signals and for a change of the window size.
 const LOOK_NS: i64 = 100_000_000;
 
-/// Watch a driver or a whole node: streams with their rates and who holds them back, recordings, duty cycles, errors.
+/// Monitor a driver or a node: stream rates, slow consumers, recordings, duty cycles and errors.
 ///
-/// Keys: 1 to 5 or Tab choose what is shown, s sorts by the next column, r reverses, / filters, arrows scroll, q ends.
-/// Without a terminal it prints one picture.
+/// Keys: 1 to 5 or Tab select a pane, s sorts by the next column, r reverses the order, / filters,
+/// the arrows scroll, and q quits. Without a terminal, the command prints a single report.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
 pub(crate) struct Top {
@@ -49,10 +49,10 @@ pub(crate) struct Top {
     /// Also show the errors in the mark files of this archive.dir or cluster.dir.
     #[arg(long, value_name = "DIR")]
     marks: Vec<PathBuf>,
-    /// Between two pictures; rates are of this time.
+    /// The refresh interval. Rates are measured over this interval.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
     interval: Nanos,
-    /// Only rows with this in them, in capitals or not.
+    /// Show only rows that contain this text, ignoring case.
     #[arg(long, value_name = "TEXT")]
     filter: Option<String>,
 }
@@ -64,7 +64,7 @@ impl Top {
         let view = View::new(self.filter.clone().unwrap_or_default());
         if io::stdout().is_terminal() && io::stdin().is_terminal() {
             let picture = self.picture(&stat, &first, &first)?;
-            // Its mapping would keep the memory of a driver that has ended.
+            // Unmap the CnC file, or its memory would stay allocated after the driver exits.
             drop(stat);
             let what = "terminal".to_owned();
             self.watch(view, picture, first)
@@ -107,7 +107,7 @@ impl Top {
         Ok(())
     }
 
-    /// Opens the file anew, so that a driver which has started again is followed.
+    /// Takes a new sample. It reopens the CnC file, so that the display follows a restarted driver.
     fn look_again(&self, last: &mut Sample) -> Result<Picture, NodeError> {
         let stat = self.place.open()?;
         let before = std::mem::replace(last, stat.sample(Now::read()));

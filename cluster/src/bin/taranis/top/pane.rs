@@ -6,7 +6,7 @@ use taranis_transport::tools::stat::grouped;
 
 use crate::stat::has;
 
-/// Most characters of a column that is not the last.
+/// The maximum width of a text column other than the last, in characters.
 const WIDTH_MAX: usize = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,13 +24,13 @@ pub(super) struct Line {
 
 impl Line {
     pub(super) fn new(style: Style, text: &str) -> Self {
-        // Any client writes labels, and must not steer the terminal.
+        // Any client can write labels, so remove characters that would control the terminal.
         let text = text.trim_end().replace(char::is_control, " ");
         Self { text, style }
     }
 }
 
-/// A value of a row. Its order: the greatest number first, texts by the alphabet.
+/// A cell of a row. Numbers sort in descending order, and texts sort alphabetically.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Field {
     number: Reverse<Option<i64>>,
@@ -61,10 +61,10 @@ impl Field {
     }
 }
 
-/// In which order rows are shown.
+/// The sort order of a pane's rows.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Order {
-    /// As they come, unless there is one.
+    /// The column to sort by, or `None` to keep the original order.
     pub(super) column: Option<usize>,
     pub(super) is_reversed: bool,
 }
@@ -77,7 +77,7 @@ pub(super) struct Pane {
 }
 
 impl Pane {
-    /// The line of its heads, then one for each row that has `filter` in it.
+    /// Returns the header line, followed by a line for each row that contains `filter`.
     pub(super) fn lines(&self, order: Order, filter: &str) -> Vec<Line> {
         let is_wanted = |row: &&Vec<Field>| row.iter().any(|it| has(&it.text, Some(filter)));
         let mut rows: Vec<_> = self.rows.iter().filter(is_wanted).collect();

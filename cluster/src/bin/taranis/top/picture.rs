@@ -25,7 +25,7 @@ pub(super) const PANES: usize = 5;
 #[derive(Debug)]
 pub(super) struct Picture {
     pub(super) heading: Vec<Line>,
-    /// The counters are last.
+    /// The panes, in the order of their tabs. The counters pane is last.
     pub(super) panes: [Pane; PANES],
 }
 
@@ -44,7 +44,7 @@ impl Picture {
         }
     }
 
-    /// There is no newer one, for that reason.
+    /// Marks the display as stale, and shows the error that prevented a refresh.
     pub(super) fn grow_stale(&mut self, error: &NodeError) {
         self.heading[0] = Line::new(Style::Alarm, &format!("STALE    {error}"));
     }
@@ -56,7 +56,8 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// A second's growth; none unless one driver has lived through both samples.
+    /// Returns the increase per second, or `None` unless both samples are from the same live
+    /// driver.
     fn rate(&self, from: Option<i64>, to: i64) -> Option<i64> {
         let Self { before, now } = self;
         if now.life != Life::Alive || (before.pid, before.start_ms) != (now.pid, now.start_ms) {
@@ -129,7 +130,7 @@ impl Change<'_> {
         };
         Pane {
             name: "streams",
-            // What a narrow window cuts off matters least.
+            // The least important columns are last, because a narrow window cuts them off.
             heads: &[
                 "STREAM", "DIR", "RATE", "BACKLOG", "HELD BY", "ROOM", "POSITION", "NAKS",
                 "SESSION", "CHANNEL",
@@ -139,7 +140,7 @@ impl Change<'_> {
     }
 
     fn recordings(&self) -> Pane {
-        // Only the label has stream and channel (spec 06 §11).
+        // The stream id and the channel are available only from the label (spec 06 §11).
         let row = |it: &Reading| {
             let mut words = it.label.splitn(5, ' ').skip(1);
             let mut id = || Some(Field::id(words.next()?.parse::<i64>().ok()?));
@@ -188,7 +189,8 @@ impl Change<'_> {
     }
 }
 
-/// Each agent has two counters, whose labels begin with its name: its longest cycle, and how many were too long.
+/// Builds the duty cycle pane. Each agent has two counters whose labels begin with its name: its
+/// maximum cycle time, and the number of cycles that exceeded the threshold.
 fn cycles(sample: &Sample) -> Pane {
     let row = |longest: &Reading| {
         let (agent, rest) = longest.label.split_once(" max cycle time")?;
@@ -233,7 +235,7 @@ fn size(count: i64) -> String {
     bytes(count.try_into().unwrap_or(0)).replace("bytes", "B")
 }
 
-/// As wide as it can get, so that columns stay where they are while rates change.
+/// Formats a byte rate at a fixed width, so that the columns do not move when rates change.
 fn flow(rate: Option<i64>) -> Field {
     let mut field = Field::number(rate, |rate| size(rate) + "/s");
     field.text = format!("{:>9}", field.text);

@@ -18,11 +18,11 @@ use termion::{
 
 use super::pane::{Line, Style};
 
-/// Characters that are wider than one column must not push a line into the next.
+/// Disables line wrapping, so that double-width characters cannot push text onto the next line.
 const WRAP_OFF: &str = "\x1b[?7l";
 const WRAP_ON: &str = "\x1b[?7h";
 
-/// Dropping it gives the terminal back as it was, so an error and a panic do, too.
+/// The terminal in raw mode. Dropping it restores the terminal, even after an error or a panic.
 pub(super) struct Terminal {
     output: RawTerminal<Stdout>,
     keys: Receiver<Key>,
@@ -40,7 +40,7 @@ impl Terminal {
             cursor::Hide
         )?;
         let read = move || {
-            // Bytes that are no key are passed over; only the system's errors end the input.
+            // Skip bytes that do not decode as a key. Only an OS error ends the input.
             let is_open = |key: &io::Result<Key>| {
                 key.as_ref()
                     .err()
@@ -54,7 +54,8 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// Columns and lines. A serial line, or a container's terminal at first, says 0.
+    /// Returns the number of columns and lines. It falls back to 80 by 24, because a serial line or
+    /// a container's new terminal reports 0.
     pub(super) fn size() -> (usize, usize) {
         match termion::terminal_size() {
             Ok((columns @ 1.., lines @ 1..)) => (columns.into(), lines.into()),
@@ -62,7 +63,7 @@ impl Terminal {
         }
     }
 
-    /// The next key, if one comes in time. The end of input is as Ctrl-C.
+    /// Returns the next key, or `None` on timeout. The end of input counts as Ctrl-C.
     pub(super) fn key(&self, within: Duration) -> Option<Key> {
         match self.keys.recv_timeout(within) {
             Ok(key) => Some(key),
@@ -71,7 +72,7 @@ impl Terminal {
         }
     }
 
-    /// In one write, so that nothing flickers.
+    /// Draws the screen with a single write, to avoid flicker.
     pub(super) fn draw(&mut self, lines: &[Line], width: usize) -> io::Result<()> {
         let mut frame = Vec::new();
         for (Line { text, style }, row) in lines.iter().zip(1..=u16::MAX) {
@@ -94,7 +95,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // It may have hung up.
+        // Ignore errors, because the terminal may have hung up.
         let _ = write!(
             self.output,
             "{WRAP_ON}{}{}",

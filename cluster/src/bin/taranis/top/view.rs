@@ -10,9 +10,10 @@ use super::{
     picture::{PANES, Picture},
 };
 
-/// Characters that an arrow scrolls sideways.
+/// The number of characters by which an arrow key scrolls horizontally.
 const STEP: usize = 16;
-/// Lines that a low window keeps for tabs, heads, two rows and keys, before it shows more than the first of the heading.
+/// The lines reserved for the tabs, the column headers, two rows and the key help. In a short
+/// window the heading is cut to make room, down to its first line.
 const KEPT: usize = 5;
 
 #[derive(Debug, Default)]
@@ -21,10 +22,10 @@ pub(super) struct View {
     orders: [Order; PANES],
     filter: String,
     is_typing: bool,
-    /// Rows above the window, and characters left of it.
+    /// The scroll offsets: the rows hidden above the window, and the characters hidden to its left.
     top: usize,
     left: usize,
-    /// Rows that the last screen had room for.
+    /// The number of rows that fitted on the last screen.
     room: usize,
 }
 
@@ -36,7 +37,7 @@ impl View {
         }
     }
 
-    /// Breaks when the key asks for the end.
+    /// Handles a key press. Returns `Break` if the key quits the program.
     pub(super) fn press(&mut self, key: Key, picture: &Picture) -> ControlFlow<()> {
         let order = &mut self.orders[self.pane];
         match key {
@@ -69,7 +70,7 @@ impl View {
         (self.pane, self.top, self.left) = (pane % PANES, 0, 0);
     }
 
-    /// As many lines as the window has. Scrolling ends where the rows do.
+    /// Renders one line for each line of the window, and clamps the scroll offsets to the content.
     pub(super) fn screen(
         &mut self,
         picture: &Picture,
@@ -99,7 +100,7 @@ impl View {
         lines
     }
 
-    /// All of them, or where there is no room the chosen one.
+    /// Renders the tabs of all panes, or only the selected tab if they do not fit.
     fn tabs(&self, picture: &Picture, width: usize) -> Line {
         let tab = |at: usize| {
             let (open, close) = if at == self.pane {
@@ -137,7 +138,7 @@ impl View {
         Line::new(Style::Bar, &text)
     }
 
-    /// Everything at once, but for the counters, which `taranis stat` prints.
+    /// Renders all panes as plain text, except the counters, which `taranis stat` prints.
     pub(super) fn page(&self, picture: &Picture) -> String {
         let text = |lines: &[Line]| {
             lines
