@@ -34,7 +34,7 @@ impl Auction {
             .collect::<Result<_, _>>()?;
         if is_head {
             let [winner, best_price, count, digest, position, bid_position] = numbers[..] else {
-                return Err(format!("a head of {} bytes; expected are 48", piece.len()).into());
+                return Err(format!("the header has {} bytes; expected 48", piece.len()).into());
             };
             self.bid_position = bid_position;
             (self.winner, self.best_price, self.count) = (winner, best_price, count);
@@ -43,7 +43,9 @@ impl Auction {
         }
         if !piece.len().is_multiple_of(BID_LENGTH) {
             let length = piece.len();
-            return Err(format!("bids of {length} bytes; expected are {BID_LENGTH} each").into());
+            return Err(
+                format!("a piece has {length} bytes; expected {BID_LENGTH} per bid").into(),
+            );
         }
         for bid in numbers.chunks_exact(2) {
             if let [id, number] = *bid {

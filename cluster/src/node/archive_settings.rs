@@ -35,10 +35,10 @@ settings! {
     /// components.
     pub struct ArchiveAccess {
         /// The file of permitted users, as written by `htpasswd -B`. Empty: no authentication.
-        pub users: Option<PathBuf> = "", env "TARANIS_ARCHIVE_USERS", allowed "a file of lines NAME:HASH, or nothing";
+        pub users: Option<PathBuf> = "", env "TARANIS_ARCHIVE_USERS", allowed "a file of NAME:HASH lines, or empty";
         /// The credentials that this node's consensus module and services present to this archive
         /// and to the archives of other members.
-        pub credentials: Secret = "", env "TARANIS_ARCHIVE_CREDENTIALS", allowed "NAME:PASSWORD, or nothing";
+        pub credentials: Secret = "", env "TARANIS_ARCHIVE_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
     }
 }
 

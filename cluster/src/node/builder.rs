@@ -289,7 +289,7 @@ impl NodeBuilder {
             NodeError::Settings(vec![ConfigError::Contradiction(fault)])
         };
         let read = self.environment.disk.read(file);
-        let read = read.map_err(|error| refused(format!("{error}; allowed is a file")))?;
+        let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;
         let users = Users::parse(&read).map_err(|error| refused(error.to_string()))?;
         let desk = self.passwords.take().unwrap_or_else(|| {
             let (desk, counter) = PasswordWorker::new();

@@ -57,7 +57,7 @@ settings! {
         pub module: ModuleChoice = "own", env "TARANIS_CLUSTER_MODULE", allowed "own or none";
         /// The file of users that may open a session, as written by `htpasswd -B`. It must be the
         /// same on all members. Empty: no authentication.
-        pub users: Option<PathBuf> = "", env "TARANIS_CLUSTER_USERS", allowed "a file of lines NAME:HASH, or nothing";
+        pub users: Option<PathBuf> = "", env "TARANIS_CLUSTER_USERS", allowed "a file of NAME:HASH lines, or empty";
     }
 }
 

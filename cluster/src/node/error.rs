@@ -32,7 +32,7 @@ pub enum NodeError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// A directory is in use by a running process.
-    #[error("{}: in use by {by}; allowed is a directory that no live process uses", directory.display())]
+    #[error("{}: in use by {by}; stop that process or use another directory", directory.display())]
     InUse {
         /// The directory.
         directory: PathBuf,

@@ -28,7 +28,7 @@ const PARK_NS: u64 = 1_000_000;
 /// The value is bound to the thread that runs its first duty cycle. Call `cycle` regularly: if an
 /// agent does not run for longer than its peers' timeout (the driver's client timeout, or the
 /// cluster's leader timeout), the peers consider it dead.
-#[must_use = "it stops as soon as it is dropped: call `cycle`"]
+#[must_use = "the node stops as soon as this is dropped: call `cycle`"]
 pub struct Invoked {
     invoker: Invoker,
     layer: usize,

@@ -165,7 +165,7 @@ impl Scrape {
 fn answer(request: &str, stat: &Stat, now: Now) -> String {
     let mut words = request.split([' ', '?']);
     let (method, path) = (words.next(), words.next());
-    let allowed = || "allowed is GET /metrics\n".to_owned();
+    let allowed = || "only GET /metrics is supported\n".to_owned();
     let (status, body) = match (method, path) {
         (Some("GET" | "HEAD"), Some("/metrics")) => ("200 OK", prometheus::text(&stat.sample(now))),
         (Some("GET" | "HEAD"), _) => ("404 Not Found", allowed()),

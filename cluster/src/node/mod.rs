@@ -52,7 +52,7 @@ pub use properties::Properties;
 pub use run::{Running, needs_restart};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
-#[expect(deprecated, reason = "programs that call it go on working")]
+#[expect(deprecated, reason = "existing callers must keep compiling")]
 pub use variables::ignored_variables;
 pub use variables::{UnusedVariable, unused_variables};
 

@@ -204,19 +204,19 @@ settings! {
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
         /// The arguments of `conductor_idle_strategy`. Empty: the strategy's defaults.
         pub conductor_idle_args: Option<IdleArgs> = "", env "AERON_CONDUCTOR_IDLE_STRATEGY_INIT_ARGS",
-            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+            allowed "a sleep up to 1s, or SPINS-YIELDS-MINPARK-MAXPARK, such as 10-20-1us-1ms";
         /// The arguments of `sender_idle_strategy`. Empty: the strategy's defaults.
         pub sender_idle_args: Option<IdleArgs> = "", env "AERON_SENDER_IDLE_STRATEGY_INIT_ARGS",
-            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+            allowed "a sleep up to 1s, or SPINS-YIELDS-MINPARK-MAXPARK, such as 10-20-1us-1ms";
         /// The arguments of `receiver_idle_strategy`. Empty: the strategy's defaults.
         pub receiver_idle_args: Option<IdleArgs> = "", env "AERON_RECEIVER_IDLE_STRATEGY_INIT_ARGS",
-            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+            allowed "a sleep up to 1s, or SPINS-YIELDS-MINPARK-MAXPARK, such as 10-20-1us-1ms";
         /// The arguments of `sharednetwork_idle_strategy`. Empty: the strategy's defaults.
         pub sharednetwork_idle_args: Option<IdleArgs> = "", env "AERON_SHAREDNETWORK_IDLE_STRATEGY_INIT_ARGS",
-            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+            allowed "a sleep up to 1s, or SPINS-YIELDS-MINPARK-MAXPARK, such as 10-20-1us-1ms";
         /// The arguments of `shared_idle_strategy`. Empty: the strategy's defaults.
         pub shared_idle_args: Option<IdleArgs> = "", env "AERON_SHARED_IDLE_STRATEGY_INIT_ARGS",
-            allowed "a sleep up to 1s, or spins, yields and parks of backoff, as 10-20-1us-1ms";
+            allowed "a sleep up to 1s, or SPINS-YIELDS-MINPARK-MAXPARK, such as 10-20-1us-1ms";
         /// The idle strategy of the archive's thread, in the modes that have one.
         pub archive_idle_strategy: IdleStrategy = "backoff", env "AERON_ARCHIVE_IDLE_STRATEGY",
             allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
@@ -290,7 +290,7 @@ settings! {
         /// The endpoint on which a process with a driver serves all its counters to Prometheus,
         /// over HTTP and without authentication. Empty: disabled.
         pub metrics_endpoint: Option<String> = "", env "TARANIS_METRICS_ENDPOINT",
-            allowed "host:port with a port from 1 to 65535, or nothing" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
+            allowed "host:port with a port from 1 to 65535, or empty" if |at: &Option<String>| at.as_deref().is_none_or(is_endpoint);
     }
 }
 

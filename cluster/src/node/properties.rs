@@ -81,13 +81,13 @@ impl Properties {
         };
         if given.extension().is_some_and(|it| it == "toml") {
             return Err(refused(
-                "is no properties file; TOML is given with --config".to_owned(),
+                "is not a properties file; pass TOML files with --config".to_owned(),
             ));
         }
         let url = given.to_str().and_then(|it| it.strip_prefix("file://"));
         let bytes = fs::read(url.map_or(given, Path::new)).map_err(|error| {
             refused(format!(
-                "can't be read: {error}; allowed is a properties file on this machine"
+                "can't be read: {error}; expected a local properties file"
             ))
         })?;
         if bytes.contains(&0) {

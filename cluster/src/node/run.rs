@@ -51,7 +51,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 ///     Ok(())
 /// }
 /// ```
-#[must_use = "it stops as soon as it is dropped: call `wait`"]
+#[must_use = "the node stops as soon as this is dropped: call `wait`"]
 pub struct Running {
     /// The threads, grouped by the layer of their lowest agent. The highest layer is first, so that
     /// it stops first, even on drop.
@@ -126,7 +126,7 @@ impl NodeBuilder {
             && let Err(error) = wakers.open_gate_with(directory, process.named_bell)
         {
             tracing::warn!(
-                "{}: {error}; clients in other processes are noticed a little later",
+                "{}: {error}; clients in other processes cannot wake the driver, which adds latency",
                 directory.display()
             );
         }
@@ -228,7 +228,7 @@ impl Running {
         let is_over = self.layers.iter().all(|layer| layer.runners.is_finished());
         let by_itself = || HaltReason {
             by: "process".to_owned(),
-            why: "all agents ended without being asked".to_owned(),
+            why: "all agents stopped without a shutdown request".to_owned(),
         };
         let cause = self.cause().map(|ending| ending.reason);
         cause.or_else(|| is_over.then(by_itself))
@@ -239,7 +239,7 @@ impl Running {
     /// # Errors
     /// As [`Self::wait`].
     pub fn stop(self) -> Result<(), NodeError> {
-        self.ask_to_end("has stopped it");
+        self.ask_to_end("requested the shutdown");
         self.wait().map(drop)
     }
 
@@ -390,9 +390,7 @@ impl Running {
                 let seconds = held_ns / 1_000_000_000;
                 self.unclean.get_or_init(|| HaltReason {
                     by: format!("thread {thread}"),
-                    why: format!(
-                        "had been held up for {seconds} s when the process ended, and was left"
-                    ),
+                    why: format!("had been stalled for {seconds} s at shutdown, and was abandoned"),
                 });
             }
         }
@@ -420,7 +418,7 @@ fn fault_handler(
                 }
             }
             FaultClass::Stop if halt.is_requested() => {
-                tracing::error!("{agent}, while it ended: {fault}");
+                tracing::error!("{agent} failed during shutdown: {fault}");
                 unclean.get_or_init(|| HaltReason {
                     by: agent.to_owned(),
                     why: fault.to_string(),
@@ -477,7 +475,7 @@ mod tests {
                     break reason;
                 }
                 looks += 1;
-                assert!(looks < 10_000, "nobody says that it failed");
+                assert!(looks < 10_000, "the failure was not reported");
                 thread::park_timeout(Duration::from_millis(1));
             };
             assert_eq!(

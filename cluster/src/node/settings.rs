@@ -182,7 +182,7 @@ impl NodeSettings {
             }
             ProcessRole::Archive => {}
             ProcessRole::Backup if self.backup.consensus_endpoints.is_empty() => {
-                let needed = "backup.consensus_endpoints is not set; allowed are endpoints host:port of the cluster's members, joined by commas";
+                let needed = "backup.consensus_endpoints is not set; allowed is a comma-separated list of the members' endpoints (host:port)";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
             ProcessRole::Backup => {}
@@ -191,7 +191,7 @@ impl NodeSettings {
                 faults.extend(self.cluster.check_sessions(&self.driver).err());
                 let access = &self.archive.access;
                 if access.users.is_some() && access.credentials.as_bytes().is_empty() {
-                    let needed = "archive.credentials is not set; allowed is NAME:PASSWORD of one of archive.users, as whom this node's own parts come";
+                    let needed = "archive.credentials is not set; allowed is NAME:PASSWORD of a user in archive.users, for this node's own components";
                     faults.push(ConfigError::Contradiction(needed.to_owned()));
                 }
             }
@@ -290,7 +290,8 @@ impl NodeSettings {
             Err(error) => {
                 let problem = match error.kind() {
                     io::ErrorKind::InvalidData => {
-                        "is not UTF-8, but UTF-16 or a code page; save it as UTF-8".to_owned()
+                        "is not valid UTF-8 (it may be UTF-16 or a code page); save it as UTF-8"
+                            .to_owned()
                     }
                     _ => format!("can't be read: {error}"),
                 };

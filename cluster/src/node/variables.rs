@@ -85,7 +85,7 @@ impl fmt::Display for UnusedVariable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} is set and changes nothing: there is no such setting",
+            "{} is set but has no effect: there is no such setting",
             self.name
         )?;
         match self.nearest {
@@ -112,7 +112,7 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
     let asks = |name: &&String| PROTECTION.iter().any(|end| name.ends_with(end));
     let refused = unused.iter().filter(asks).map(|name| {
         ConfigError::Contradiction(format!(
-            "{name}: there is no such class here, and nobody would be kept out; allowed is to leave it unset, and to name a file in cluster.users and archive.users"
+            "{name}: there is no support for Java classes, so access would not be restricted; unset this variable, and set cluster.users and archive.users to a users file"
         ))
     });
     let refused: Vec<_> = refused.collect();
@@ -131,7 +131,7 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
 ///
 /// # Errors
 /// As [`unused_variables`].
-#[deprecated(note = "`unused_variables` also tells what may have been meant")]
+#[deprecated(note = "`unused_variables` also suggests corrections")]
 pub fn ignored_variables(names: Vec<String>) -> Result<Vec<String>, NodeError> {
     let unused = unused_variables(names)?.into_iter();
     let missed = unused.filter(|variable| !variable.is_needless);

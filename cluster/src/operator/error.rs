@@ -18,7 +18,7 @@ pub enum OperatorError {
     },
     /// No driver is running in the directory.
     #[error(
-        "{}: there is no driver; needed is the driver's directory of a node that runs",
+        "{}: no driver is running; expected the driver directory of a running node",
         aeron_dir.display()
     )]
     NoDriver {
@@ -38,7 +38,7 @@ pub enum OperatorError {
     Client(#[from] ClientError),
     /// The member did not respond within the timeout.
     #[error(
-        "{}: no answer from the consensus module within {waited_ms} ms; in an election it may not listen",
+        "{}: no answer from the consensus module within {waited_ms} ms; it may be in an election",
         aeron_dir.display()
     )]
     Silent {
@@ -57,7 +57,7 @@ pub enum OperatorError {
     },
     /// The node is not the leader, and only the leader accepts this command.
     #[error(
-        "{}: this node does not lead its cluster, and only a leader takes orders; `taranis cluster leader` says who leads",
+        "{}: this node does not lead its cluster, and only the leader accepts this command; `taranis cluster leader` shows the leader",
         aeron_dir.display()
     )]
     NotLeader {
@@ -83,7 +83,7 @@ pub enum OperatorError {
         why: String,
     },
     /// Another admin command is still in progress.
-    #[error("unable to {order}: another order is not done yet, toggle={toggle}")]
+    #[error("unable to {order}: another command is in progress, toggle={toggle}")]
     Busy {
         /// The name of the command.
         order: &'static str,
@@ -92,7 +92,7 @@ pub enum OperatorError {
     },
     /// The node lost the leadership before the command was confirmed, so the outcome is unknown.
     #[error(
-        "{order} was given, and then the node stopped leading: look whether it was done, at the node that leads now"
+        "{order} was sent, but then the node stopped leading; check on the new leader whether it completed"
     )]
     LeaderGone {
         /// The name of the command.
@@ -100,11 +100,11 @@ pub enum OperatorError {
     },
     /// The snapshot failed in a service or in the archive.
     #[error(
-        "the snapshot failed, and the cluster goes on without it; the log of the leader says why"
+        "the snapshot failed, and the cluster continues without it; see the leader's error log for the cause"
     )]
     SnapshotFailed,
     /// The command did not complete within the timeout. It is still in progress.
-    #[error("{order} is not done after {waited_ms} ms; it goes on")]
+    #[error("{order} has not completed after {waited_ms} ms, and is still in progress")]
     Timeout {
         /// The name of the command.
         order: &'static str,
@@ -112,14 +112,14 @@ pub enum OperatorError {
         waited_ms: i64,
     },
     /// A command for a single node failed.
-    #[error("{order} has failed; `taranis cluster errors` says why")]
+    #[error("{order} has failed; run `taranis cluster errors` for the cause")]
     Failed {
         /// The name of the command.
         order: &'static str,
     },
     /// The node is running, and its files can be changed only while it is stopped.
     #[error(
-        "{}: in use by {}; end the node first. One of Aeron's that was killed counts as running for 10 s",
+        "{}: in use by {}; stop the node first. A killed Aeron node counts as running for 10 s",
         cluster_dir.display(), pid.map_or_else(|| "a process".to_owned(), |pid| format!("pid {pid}"))
     )]
     Running {
@@ -129,7 +129,7 @@ pub enum OperatorError {
         pid: Option<i64>,
     },
     /// The leader has stopped, but not in the way that the command requested.
-    #[error("{order} is not confirmed: the leader has ended, but {why}")]
+    #[error("{order} is not confirmed: the leader has stopped, but {why}")]
     Unconfirmed {
         /// The name of the command.
         order: &'static str,

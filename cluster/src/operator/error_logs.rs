@@ -35,8 +35,7 @@ impl ErrorLogs {
     /// # Errors
     /// [`OperatorError::File`].
     pub fn find(cluster_dir: &Path) -> Result<Self, OperatorError> {
-        let lacks =
-            "there is no cluster-mark.dat; needed is the cluster.dir of a node that has run";
+        let lacks = "no cluster-mark.dat found; expected the cluster.dir of a node that has run";
         let module = mark_at(cluster_dir, MODULE_MARK)?
             .ok_or(lacks)
             .map_err(of_file(cluster_dir))?;

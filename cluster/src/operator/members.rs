@@ -155,12 +155,17 @@ impl Members {
         let own = i64::from(self.member_id);
         let ids = || self.table.numbers(ID);
         match to.map(i64::from) {
-            Some(id) if id == own => Some("it is the leader that is to hand over".to_owned()),
+            Some(id) if id == own => {
+                Some("the leader cannot transfer the leadership to itself".to_owned())
+            }
             Some(id) if !ids().any(|known| known == id) => {
                 let known: Vec<String> = ids().map(|id| id.to_string()).collect();
-                Some(format!("there is none; members are {}", known.join(", ")))
+                Some(format!(
+                    "there is no such member; the members are {}",
+                    known.join(", ")
+                ))
             }
-            None if ids().count() < 2 => Some("there is none".to_owned()),
+            None if ids().count() < 2 => Some("the cluster has only one member".to_owned()),
             Some(_) | None => None,
         }
     }
@@ -178,8 +183,10 @@ impl Members {
         let told = rows
             .filter(|((id, _), _)| is_asked(*id))
             .map(|((id, position), silent_ms)| match silent_ms {
-                -1 => format!("member {id} was never heard"),
-                _ => format!("member {id} has the log to {position}, told {silent_ms} ms ago"),
+                -1 => format!("member {id} has never reported its position"),
+                _ => format!(
+                    "member {id} is at log position {position}, reported {silent_ms} ms ago"
+                ),
             });
         told.collect::<Vec<_>>().join(", ")
     }

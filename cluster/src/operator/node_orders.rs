@@ -22,7 +22,7 @@ impl Member {
             return Err(OperatorError::Failed { order: order.0 });
         }
         Ok(if has_complained {
-            "the recording log is validated; `taranis cluster errors` says what was found"
+            "the recording log is validated; run `taranis cluster errors` for the findings"
         } else {
             "the recording log is validated"
         })
@@ -43,9 +43,9 @@ impl Member {
             self.order_node((order, NodeToggle::ReplicateStandbySnapshot), timeout)?;
         match (self.view.snapshots() > before, has_complained) {
             (true, _) => Ok("the node has a new snapshot"),
-            (false, false) => Ok(
-                "the node has copied nothing: only a standby snapshot that is newer than its own is",
-            ),
+            (false, false) => {
+                Ok("the node has copied nothing: no standby snapshot is newer than its own")
+            }
             (false, true) => Err(OperatorError::Failed { order }),
         }
     }

@@ -40,7 +40,7 @@ impl Seen {
                 (self.toggle == NEUTRAL).then_some(Ok("the log asks standby nodes for a snapshot"))
             }
             Order::Suspend => (self.state == SUSPENDED).then_some(Ok("the cluster is suspended")),
-            Order::Resume => (self.state == ACTIVE).then_some(Ok("the cluster goes on")),
+            Order::Resume => (self.state == ACTIVE).then_some(Ok("the cluster has resumed")),
             Order::Snapshot if self.toggle != NEUTRAL => None,
             Order::Snapshot if self.outcome == Some(OrderOutcome::Pending) => None,
             Order::Snapshot if is_done && self.snapshots > before.snapshots => {
@@ -57,13 +57,13 @@ impl Seen {
                 return Ok("the cluster has ended, and a minority of its members did not answer,");
             }
             Some(OrderOutcome::EndedWithMinority) => {
-                "no majority confirmed the end, so the other members may go on"
+                "no majority confirmed the end, so the other members may still be running"
             }
             Some(OrderOutcome::EndedWithoutSnapshot) => {
-                "its snapshot failed, so it will replay its log; its error log says why"
+                "its snapshot failed, so it will replay its log; see its error log for the cause"
             }
             Some(OrderOutcome::Pending | OrderOutcome::Done | OrderOutcome::Failed) => {
-                "for another reason, so the other members may go on; its log says why"
+                "for another reason, so the other members may still be running; see its log for the cause"
             }
         };
         Err(OperatorError::Unconfirmed { order, why })

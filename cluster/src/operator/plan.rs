@@ -35,7 +35,7 @@ impl Archived {
     pub(super) fn log(&self, recording_id: i64) -> Result<&Recording, OperatorError> {
         let lacks = || {
             format!(
-                "no recording {recording_id}, which is the node's log; needed is the archive.dir of the same node"
+                "the node's log, recording {recording_id}, is missing; expected the archive.dir of the same node"
             )
         };
         self.catalog

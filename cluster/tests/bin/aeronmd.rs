@@ -109,7 +109,7 @@ fn what_could_not_work_is_refused_at_the_start() {
             "my.properties:2: aeron.mtu.length: `1000` is refused",
         ),
         ("no.properties", "no.properties: can't be read"),
-        ("node.toml", "TOML is given with --config"),
+        ("node.toml", "pass TOML files with --config"),
         ("-Daeron.dir", "allowed is name=value"),
         (
             "-Daeron.rcv.initial.window.length=2m",

@@ -65,7 +65,7 @@ fn it_says_where_it_looked_for_a_node_in_vain() {
         assert_eq!(shown.status.code(), Some(1));
         assert_eq!(
             text(&shown.stderr),
-            "taranis: /dev/shm/taranis-nobody: there is no driver; needed is the driver's directory of a node that runs\n"
+            "taranis: /dev/shm/taranis-nobody: no driver is running; expected the driver directory of a running node\n"
         );
     }
 }

@@ -15,7 +15,7 @@ use crate::settings::SettingsFlags;
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
-    after_help = "Example, of the cluster whose members' consensus endpoints these are:\n  taranis backup --dir /dev/shm/aeron-backup --set archive.dir=backup/archive --set cluster.dir=backup/cluster --set backup.consensus_endpoints=localhost:21003,localhost:21103,localhost:21203"
+    after_help = "Example, with the consensus endpoints of three members:\n  taranis backup --dir /dev/shm/aeron-backup --set archive.dir=backup/archive --set cluster.dir=backup/cluster --set backup.consensus_endpoints=localhost:21003,localhost:21103,localhost:21203"
 )]
 pub(crate) struct Backup {
     #[command(flatten)]

@@ -83,7 +83,7 @@ fn table(errors: Vec<DistinctError>) -> Table {
 pub(crate) fn duration(text: &str) -> Result<Nanos, &'static str> {
     let duration = <Nanos as Setting>::parse(text)
         .filter(|it| it.0 >= 1_000_000 && text.ends_with(char::is_alphabetic));
-    duration.ok_or("allowed is 1ms or more, with its unit: 500ms, 30s, 10min")
+    duration.ok_or("expected a duration of at least 1ms with a unit, such as 500ms, 30s or 10min")
 }
 
 /// Returns the errors in the mark files of archives, consensus modules, services and backups. Each
@@ -110,7 +110,7 @@ fn marks_in(dir: &Path) -> io::Result<Vec<String>> {
     let mut names: Vec<_> = names.filter(is_mark).collect();
     if names.is_empty() {
         return Err(io::Error::other(
-            "there is no mark file; needed is a directory with archive-mark.dat or cluster-mark*.dat",
+            "no mark file found; expected a directory with archive-mark.dat or cluster-mark*.dat",
         ));
     }
     names.sort();
@@ -128,7 +128,7 @@ fn of_mark(dir: &Path, name: &str) -> io::Result<Vec<DistinctError>> {
         .ok()
         .and_then(|mark| mark.error_log());
     let log =
-        log.ok_or_else(|| io::Error::other("it has no error log; needed is a whole mark file"))?;
+        log.ok_or_else(|| io::Error::other("no error log found; expected a complete mark file"))?;
     let mut errors = DistinctError::all_of(&ErrorLogReader::new(log));
     for error in &mut errors {
         error.text = format!("{name}: {}", error.text);

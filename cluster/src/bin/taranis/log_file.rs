@@ -67,7 +67,10 @@ impl Log {
             table.to_text()
         })?;
         if let Some(next) = frames.get(self.frames) {
-            crate::CLI.note(&format!("there is more: --from {}", next.position));
+            crate::CLI.note(&format!(
+                "more frames follow; continue with --from {}",
+                next.position
+            ));
         }
         Ok(ExitCode::SUCCESS)
     }

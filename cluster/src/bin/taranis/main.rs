@@ -50,7 +50,7 @@ const CLI: CliOutput = CliOutput("taranis");
     version,
     subcommand_required = true,
     arg_required_else_help = false,
-    after_help = "To see what it does: taranis demo --quick"
+    after_help = "For a demonstration, run: taranis demo --quick"
 )]
 struct Command {
     /// The level of logging to standard error: error, warn, info, debug or trace. By default, the

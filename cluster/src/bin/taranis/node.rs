@@ -21,7 +21,7 @@ use crate::{auction::Auction, settings::SettingsFlags};
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
-    after_help = "Example, a cluster of one:\n  taranis node --set cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010"
+    after_help = "Example of a single-member cluster:\n  taranis node --set cluster.members=0,localhost:9002,localhost:9003,localhost:9004,localhost:0,localhost:8010"
 )]
 pub(crate) struct Node {
     #[command(flatten)]
@@ -40,7 +40,7 @@ impl Node {
                 crate::CLI.mention(&format!("node ended: {by} {why}\n"));
                 return Ok(ExitCode::SUCCESS);
             }
-            tracing::info!(target: taranis_cluster::NOTICE, "node begins anew: {} {}", reason.by, reason.why);
+            tracing::info!(target: taranis_cluster::NOTICE, "node is restarting: {} {}", reason.by, reason.why);
         }
     }
 }

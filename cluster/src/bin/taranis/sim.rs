@@ -91,7 +91,7 @@ impl Sim {
             return Ok(ExitCode::SUCCESS);
         }
         if first < last {
-            CLI.complain(&format!("no good end came of seeds {bad:?}"));
+            CLI.complain(&format!("failed seeds: {bad:?}"));
         }
         Ok(ExitCode::FAILURE)
     }
@@ -149,7 +149,7 @@ fn text(outcome: &Outcome) -> String {
 }
 
 fn seeds(text: &str) -> Result<(u64, u64), String> {
-    let allowed = || "allowed is A..B with A <= B, both included".to_owned();
+    let allowed = || "expected an inclusive range A..B with A <= B".to_owned();
     let (first, last) = text.split_once("..").ok_or_else(allowed)?;
     let range = (
         first.parse().map_err(|_| allowed())?,
@@ -162,7 +162,7 @@ fn members(text: &str) -> Result<usize, String> {
     match text {
         "1" => Ok(1),
         "3" => Ok(3),
-        _ => Err("allowed is 1 or 3".to_owned()),
+        _ => Err("expected 1 or 3".to_owned()),
     }
 }
 

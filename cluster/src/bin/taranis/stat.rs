@@ -180,7 +180,8 @@ pub(crate) fn status_of(life: Life) -> ExitCode {
 }
 
 fn obituary(life: Life) -> Option<String> {
-    (life != Life::Alive).then(|| format!("the driver is {life}: this is what it has left\n"))
+    (life != Life::Alive)
+        .then(|| format!("the driver is {life}: these are its last recorded values\n"))
 }
 
 /// Returns whether `text` contains `part`, ignoring case. Returns true if `part` is `None`.

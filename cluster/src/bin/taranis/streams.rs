@@ -132,5 +132,5 @@ fn row(stream: &Stream, cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
 
 fn size(text: &str) -> Result<i64, &'static str> {
     let size = <Bytes as Setting>::parse(text).and_then(|it| i64::try_from(it.0).ok());
-    size.ok_or("allowed is a size: 0, 4096, 64k, 16MB")
+    size.ok_or("expected a size, such as 0, 4096, 64k or 16MB")
 }

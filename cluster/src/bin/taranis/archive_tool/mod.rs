@@ -267,5 +267,5 @@ impl Place {
 }
 
 fn checksum(text: &str) -> Result<Checksum, &'static str> {
-    Checksum::parse(text).ok_or("allowed is CRC-32 or CRC-32C")
+    Checksum::parse(text).ok_or("expected CRC-32 or CRC-32C")
 }

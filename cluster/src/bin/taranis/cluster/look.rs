@@ -95,7 +95,7 @@ impl Leader {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let answer = self.members.ask()?;
         let Some(leader) = answer.leader else {
-            crate::CLI.complain("nobody leads, as far as this node knows");
+            crate::CLI.complain("this node knows of no leader");
             return Ok(ExitCode::FAILURE);
         };
         if self.members.json {

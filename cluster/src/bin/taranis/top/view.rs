@@ -128,7 +128,7 @@ impl View {
         } = self;
         let (first, last) = (rows.min(top + 1), rows.min(top + room));
         let text = if self.is_typing {
-            format!("/{filter}_  Enter keeps it, Esc drops it")
+            format!("/{filter}_  Enter applies, Esc clears")
         } else {
             let filter = if filter.is_empty() { " filter" } else { filter };
             format!(
