@@ -17,7 +17,7 @@ const CLEARED_UP_NS: i64 = 1_000_000_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// A directory that this process owns until the lock is dropped or the process exits.
-pub(crate) struct Held {
+pub(crate) struct LockedDirectory {
     /// The lock, or `None` if the file system does not support locks. In that case only timestamps
     /// show whether an owner is alive.
     pub(crate) lock: Option<DirectoryLock>,
@@ -59,7 +59,7 @@ impl Role {
 pub(super) fn hold(
     (directory, lock_name): (&Path, &str),
     environment: &mut Environment,
-) -> Result<Held, NodeError> {
+) -> Result<LockedDirectory, NodeError> {
     let made = environment.disk.create_directory(directory);
     made.map_err(|cause| NodeError::System {
         what: directory.display().to_string(),
@@ -70,7 +70,7 @@ pub(super) fn hold(
 
 /// Locks a directory in the real file system. It retries for up to a second, because the lock of a
 /// killed process is released only after the kernel has cleaned up.
-pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<Held, NodeError> {
+pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<LockedDirectory, NodeError> {
     let deadline_ns = Now::read().mono_ns + CLEARED_UP_NS;
     let mut locked = DirectoryLock::acquire_named(directory, name, me);
     while matches!(locked, Err(LockError::Held { .. })) && Now::read().mono_ns < deadline_ns {
@@ -78,13 +78,13 @@ pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<Held, Node
         locked = DirectoryLock::acquire_named(directory, name, me);
     }
     match locked {
-        Ok(lock) => Ok(Held {
+        Ok(lock) => Ok(LockedDirectory {
             before: lock.previous(),
             lock: Some(lock),
         }),
         Err(LockError::Unsupported { path, source }) => {
             tracing::warn!("{}: the file system has no locks: {source}", path.display());
-            Ok(Held {
+            Ok(LockedDirectory {
                 lock: None,
                 before: Predecessors::default(),
             })
