@@ -3,17 +3,18 @@
 
 use taranis_transport::client::{ClientError, Pending};
 
-/// A publication, subscription or counter on its way.
+/// A publication, subscription or counter that is being added.
 #[derive(Debug)]
 pub(crate) enum Adding<T> {
-    /// Asked for.
+    /// The driver has not responded yet.
     Pending(Pending<T>),
-    /// There.
+    /// The resource is ready to use.
     Added(T),
 }
 
 impl<T> Adding<T> {
-    /// Looks whether it has come. By value: after an error there is nothing left to look for.
+    /// Polls for the driver's response. Takes `self` by value because a failed request cannot be
+    /// polled again.
     pub(crate) fn poll(self) -> Result<Self, ClientError> {
         Ok(match self {
             Self::Pending(mut pending) => match pending.poll()? {

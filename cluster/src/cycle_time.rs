@@ -1,6 +1,6 @@
 //! Measurement of an agent's duty cycle time, from the start of one cycle to the start of the next.
 
-/// The measure of one agent.
+/// The duty cycle timer of one agent.
 #[derive(Debug)]
 pub(crate) struct CycleTime {
     threshold_ns: i64,
@@ -8,17 +8,17 @@ pub(crate) struct CycleTime {
     began_ns: Option<i64>,
 }
 
-/// What is to be told of a cycle.
+/// The result of measuring one duty cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CycleStatus {
-    /// The longest so far, if it was this one.
+    /// The cycle's duration, if it is a new maximum.
     pub(crate) longest_ns: Option<i64>,
-    /// It took longer than it should.
+    /// Whether the cycle took longer than the threshold.
     pub(crate) exceeds: bool,
 }
 
 impl CycleTime {
-    /// Cycles longer than the threshold are told of.
+    /// Creates a timer that flags cycles longer than `threshold_ns`.
     pub(crate) const fn new(threshold_ns: i64) -> Self {
         Self {
             threshold_ns,
@@ -27,7 +27,7 @@ impl CycleTime {
         }
     }
 
-    /// A turn begins, and ends the cycle before it.
+    /// Records the start of a duty cycle and returns the measurement of the previous one.
     pub(crate) fn turn(&mut self, now_ns: i64) -> CycleStatus {
         let began_ns = self.began_ns.replace(now_ns);
         let cycle_ns = began_ns.map_or(0, |began_ns| now_ns.saturating_sub(began_ns));

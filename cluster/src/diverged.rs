@@ -3,15 +3,16 @@
 
 use taranis_runtime::config::Setting;
 
-/// When such a member ends. It is always named.
+/// The kinds of divergence that stop a member. Divergence is always reported, whatever the policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StopDiverged {
-    /// It goes on.
+    /// The member keeps running.
     Never,
-    /// It ends when its state differs, by the service's own digest: what it sends may have the time in it, or the member's name.
+    /// The member stops if its service's state digest differs. Differing output does not stop it,
+    /// because output may legitimately contain the local time or the member's name.
     #[default]
     State,
-    /// It ends when its state differs, or what it sends.
+    /// The member stops if its service's state or output differs.
     Always,
 }
 

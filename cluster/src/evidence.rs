@@ -1,40 +1,44 @@
-//! A member's progress as a leader or candidate sees it (`FollowerProgress`). It is the member's whole
-//! latest report, including the term, rather than only a log position (spec 09 §19.4 C).
+//! A member's progress as a leader or candidate sees it (`FollowerProgress`). It is the member's
+//! whole latest report, including the term, rather than only a log position (spec 09 §19.4 C).
 
 pub use crate::compat::evidence::*;
 
-/// Which message the report came in.
+/// The type of message that carried a progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// CanvassPosition.
+    /// A `CanvassPosition` message.
     Canvass,
-    /// Vote: evidence for elections only.
+    /// A `Vote` message. It counts only in elections, not towards the commit position.
     Vote,
-    /// AppendPosition.
+    /// An `AppendPosition` message.
     Append,
-    /// AppendPosition of a Java member in a catch-up of this leader's: it says the term of what it has consumed, not that of what it records.
+    /// An `AppendPosition` from a Java member that is catching up from this leader. It carries the
+    /// term of the data that the member has consumed, not of the data that it is recording.
     Catchup,
 }
 
-/// The latest report of one member; a later one replaces it, also downwards.
+/// The latest progress report of one member. A later report replaces it, even if its position is
+/// lower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerProgress {
-    /// The message it came in.
+    /// The type of message that carried the report.
     pub kind: Kind,
-    /// logLeadershipTermId of a canvass or vote, leadershipTermId of the others.
+    /// The `logLeadershipTermId` of a canvass or vote, or the `leadershipTermId` of other messages.
     pub term: i64,
-    /// Bytes recorded by the member.
+    /// The log position up to which the member has recorded.
     pub position: i64,
-    /// When it was received, monotonic.
+    /// The time at which the report was received, on the monotonic clock.
     pub at_ns: i64,
-    /// The member's promise; of an append its term.
+    /// The member's promise: the highest term that it has been a candidate in, granted a vote in or
+    /// followed. For an `AppendPosition`, this is the message's term.
     pub promise: i64,
-    /// As sent in canvass and vote requests, else the last one known.
+    /// The protocol version from a canvass or vote request. For other messages, it is the member's
+    /// last known version.
     pub protocol_version: i32,
 }
 
 impl FollowerProgress {
-    /// The member's rank in elections: last term, then length.
+    /// Returns how up to date the member's log is, for comparison in elections.
     #[must_use]
     pub const fn rank(&self) -> Rank {
         Rank {
@@ -44,10 +48,11 @@ impl FollowerProgress {
     }
 }
 
-/// How up to date a log is: the last TERM entry, then the bytes (spec 09 §11.3 `compareLog`).
+/// How up to date a log is. Logs are ordered by last term, then by position (spec 09 §11.3
+/// `compareLog`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
-    /// The last TERM entry of the recording log, -1 without one.
+    /// The term of the recording log's last `TERM` entry, or -1 if there is none.
     pub term: i64,
     /// The append position in bytes.
     pub position: i64,

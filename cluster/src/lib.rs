@@ -19,12 +19,12 @@
 //! | `backup` | Copies a running cluster, using its own driver and archive. Members can be started from the copy. |
 //! | `demo` | Runs three nodes as processes, kills one, and verifies that nothing was lost. |
 //! | `sim` | Does the same on one thread in virtual time. A seed determines the run, so a failure can be reproduced. |
-//! | `walk` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
+//! | `model_test` | Tests the consensus core alone against a randomised model, which finds the cases where Aeron's rules lose data. |
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
-//! builder [`node::NodeBuilder`] runs the service as a cluster member, and [`client`] connects to the
-//! cluster. To study the consensus protocol, read [`rules`], then [`election`], [`term_history`]
-//! (the term history) and [`module`].
+//! builder [`node::NodeBuilder`] runs the service as a cluster member, and [`client`] connects to
+//! the cluster. To study the consensus protocol, read [`rules`], then [`election`],
+//! [`term_history`] and [`module`].
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -105,6 +105,6 @@ mod time_unit;
 
 pub use compat::root::*;
 
-/// The `tracing` target of what an operator must know although nothing is wrong: who leads, who is waited for, what is tried again.
-/// Its events have the level `info`.
+/// The `tracing` target for events that are not errors but that an operator should see, such as a
+/// change of leader, a wait for another member, or a retry. Its events have the level `info`.
 pub const NOTICE: &str = "taranis_cluster::notice";

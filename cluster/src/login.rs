@@ -6,12 +6,14 @@ use taranis_archive::client::{ArchiveContext, ArchiveError, Connect};
 use taranis_runtime::clock::Now;
 use taranis_transport::{client::Aeron, security::CredentialsSupplier};
 
-/// Credentials of a program's own, for parts that open many sessions on several threads: each session gets a clone of one supplier.
+/// Credentials supplied by the application, for components that open many sessions on several
+/// threads. Each session gets its own clone of the supplier.
 #[derive(Clone)]
 pub struct Credentials(Arc<dyn Fn() -> Box<dyn CredentialsSupplier> + Send + Sync>);
 
 impl Credentials {
-    /// Those that this supplier gives. It is called in agents' turns, and must not wait.
+    /// Creates credentials from `supplier`. The supplier is called from agents' duty cycles, so it
+    /// must not block.
     pub fn new(supplier: impl CredentialsSupplier + Clone + Sync + 'static) -> Self {
         Self(Arc::new(move || Box::new(supplier.clone())))
     }
@@ -27,11 +29,11 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Where an archive is, and what it is shown.
+/// The connection settings and credentials for an archive.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ArchiveLogin {
     pub(crate) context: ArchiveContext,
-    /// In the place of the context's.
+    /// If set, these override the credentials in `context`.
     pub(crate) credentials: Option<Credentials>,
 }
 
@@ -43,7 +45,7 @@ impl ArchiveLogin {
         }
     }
 
-    /// With other settings.
+    /// Returns a login with the same supplier of credentials and a different context.
     pub(crate) fn with(&self, context: ArchiveContext) -> Self {
         Self {
             context,
@@ -59,7 +61,8 @@ impl ArchiveLogin {
         })
     }
 
-    /// For an archive that comes in this node's name, and can answer no challenge.
+    /// Returns the encoded credentials, for an archive that connects on this node's behalf and
+    /// cannot answer a challenge.
     pub(crate) fn encoded_credentials(&self) -> Vec<u8> {
         match &self.credentials {
             Some(credentials) => credentials.supplier().encoded_credentials(),

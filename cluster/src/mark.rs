@@ -22,14 +22,14 @@ use taranis_runtime::{
 
 use crate::codecs::mark::ClusterComponentType;
 
-/// Between two signs of life.
+/// The interval between updates of the activity timestamp.
 const BEAT_NS: i64 = 1_000_000_000;
-/// Age from which an activity timestamp is stale.
+/// The age at which an activity timestamp is considered stale.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
-/// A number that a mark file does not have.
+/// The value of a header field that does not apply to the file's owner.
 pub(crate) const NONE: i32 = -1;
 
-/// What a mark file says of its owner.
+/// The path of a mark file and the header fields that describe its owner.
 #[derive(Clone, Debug)]
 pub struct MarkSpec {
     pub(crate) path: PathBuf,
@@ -42,11 +42,12 @@ pub struct MarkSpec {
     pub(crate) service_id: i32,
     pub(crate) cluster_id: i32,
     pub(crate) error_buffer_length: usize,
-    /// Aeron's directory, control channel, ingress channel, name of the service, authenticator, the services' directory.
+    /// The header's strings, in order: Aeron directory, control channel, ingress channel, service
+    /// name, authenticator and the services' cluster directory.
     pub(crate) texts: [String; 6],
 }
 
-/// The mark file of a consensus module or of a container.
+/// The mark file of a consensus module or a service container.
 #[derive(Debug)]
 pub struct ClusterMark {
     file: MarkFile,
@@ -54,7 +55,7 @@ pub struct ClusterMark {
     next_beat_ns: i64,
 }
 
-/// Why a mark file can't be had.
+/// The error returned when a mark file cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {cause}", path.display())]
 pub struct ClusterMarkError {
@@ -80,12 +81,15 @@ enum Cause {
 }
 
 impl ClusterMark {
-    /// Makes the file in its directory, which exists; a file whose owner ended is replaced. Not ready until its owner starts.
+    /// Creates the mark file in an existing directory, replacing one whose owner has exited. The
+    /// file is not marked as ready until its owner starts.
     ///
-    /// `page_size` is the driver's; `previous` held the directory's lock before. Blocks: for start-up code.
+    /// `page_size` is the driver's file page size, and `previous` identifies the earlier holders of
+    /// the directory's lock. This function blocks, so call it only during startup.
     ///
     /// # Errors
-    /// [`ClusterMarkError`]: another owner lives there, or what the system reports.
+    /// Returns [`ClusterMarkError`] if the file belongs to a live owner or to another type of
+    /// component, if the header's strings are too long, or if an I/O operation fails.
     pub fn create(
         spec: &MarkSpec,
         page_size: usize,
@@ -152,12 +156,14 @@ impl ClusterMark {
         })
     }
 
-    /// Has its signs of life go by way of memory, for who must not wait for a disk; what comes out copies them.
+    /// Redirects heartbeats to memory, so that the owner never blocks on the disk. The returned
+    /// relay copies them to the file.
     pub(crate) fn relay(&mut self) -> MarkRelay {
         self.file.relay()
     }
 
-    /// Has them given while the owner's thread is held up, if they go that way.
+    /// Has the heartbeat thread write heartbeats while the owner's thread is stalled. Does nothing
+    /// unless `relay` was called first.
     pub(crate) fn keep_up(&self, heartbeats: &Heartbeats) {
         if let Some(sign) = self.file.heartbeat_writer() {
             heartbeats.keep(sign);
@@ -176,7 +182,7 @@ impl ClusterMark {
         self.file.signal_terminated();
     }
 
-    /// Says that its owner lives, when it is time to.
+    /// Updates the activity timestamp if the heartbeat interval has elapsed.
     pub(crate) fn beat(&mut self, now: Now) {
         if now.mono_ns >= self.next_beat_ns {
             self.file.set_activity_ms(now.epoch_ms());
@@ -185,17 +191,17 @@ impl ClusterMark {
     }
 
     pub(crate) fn set_member_id(&self, member_id: i32) {
-        // The field lies in every file that could be made.
+        // This cannot fail: every file that was created is long enough to hold the field.
         let _ = self.file.set32(cluster::MEMBER_ID, member_id);
     }
 
     pub(crate) fn record(&mut self, now: Now, text: &str) {
-        // A full log takes no new kind of error; the counter has counted it.
+        // A full error log drops new distinct errors, but the error counter still counts them.
         let _ = self.errors.record(now.epoch_ms(), 0, text);
     }
 }
 
-/// Makes sure that nobody lives in a file that is there.
+/// Checks that an existing mark file has no live owner and belongs to a compatible component.
 fn take_over(
     names: &dyn RegionSource,
     path: &Path,
@@ -216,7 +222,7 @@ fn take_over(
     };
     let file = MarkFile::activate(region, Kind::Cluster, activation)?;
     let found = file.get32(cluster::COMPONENT_TYPE)?;
-    // A member may start from what a backup has copied; the other way round its own files would be lost.
+    // A member may start in a backup's directory. The reverse would destroy the member's files.
     let is_seeded = found == ClusterComponentType::Backup as i32
         && spec.component == ClusterComponentType::ConsensusModule;
     let is_ours = found == ClusterComponentType::Unknown as i32
@@ -230,7 +236,8 @@ fn take_over(
     }
 }
 
-/// Aeron may have kept the file elsewhere, and left a link (08 §2.3): tools would go on reading that one.
+/// Removes the link that Aeron leaves if it kept the mark file in another directory (08 §2.3).
+/// Otherwise tools would follow the link and keep reading the old file.
 fn end_link(
     names: &dyn RegionSource,
     spec: &MarkSpec,
@@ -248,13 +255,13 @@ fn end_link(
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        // An empty one leads nowhere.
+        // An empty link file has no target to check.
         Err(_) => {}
     }
     Ok(names.unlink(&link)?)
 }
 
-/// The variable data: each text with its length.
+/// Encodes the header's variable-length data, with a length prefix before each string.
 fn strings(texts: &[String; 6]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for text in texts {
@@ -311,7 +318,7 @@ mod tests {
         assert!(!link.exists());
     }
 
-    /// A page without a block would be one for which a full disk ends the process, at the first error of its kind.
+    /// If the file were sparse, logging a new error on a full disk would kill the process.
     #[test]
     fn a_mark_file_has_all_of_its_blocks_from_the_start() {
         let fresh = FreshDir::on_disk("cluster-mark");
@@ -319,7 +326,7 @@ mod tests {
         let mark = create(&path).unwrap();
         let file = std::fs::OpenOptions::new().read(true).open(&path);
         let file = file.unwrap();
-        // What is allocated late is so now.
+        // Force any delayed block allocation.
         file.sync_all().unwrap();
         let found = file.metadata().unwrap();
         assert!(found.blocks() * 512 >= found.len(), "{found:?}");

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 
 use taranis_runtime::config::Setting;
 
-/// What a member's values are, in their order. The last two may be left out.
+/// The names of the values in a member's entry, in order. The last two are optional.
 const VALUES: [&str; 8] = [
     "id",
     "ingress",
@@ -18,43 +18,45 @@ const VALUES: [&str; 8] = [
 ];
 const NEEDED: usize = 6;
 
-/// One member and where it is reached. Endpoints are `host:port`.
+/// A cluster member's id and endpoints. Each endpoint has the form `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: i32,
-    /// Where clients reach it.
+    /// The endpoint that clients send to.
     pub ingress: String,
-    /// Where the others' consensus modules reach it.
+    /// The endpoint that the other members' consensus modules send to.
     pub consensus: String,
-    /// Where it takes the log.
+    /// The endpoint on which the member receives the log.
     pub log: String,
-    /// Where it takes the log while it catches up; port 0 takes any.
+    /// The endpoint on which the member receives the log during catch-up. Port 0 selects any free
+    /// port.
     pub catchup: String,
-    /// Where its archive is controlled.
+    /// The control endpoint of the member's archive.
     pub archive: String,
-    /// Where its archive is controlled by response channels.
+    /// The archive's control endpoint for clients that use response channels.
     pub archive_response: Option<String>,
-    /// Kept for other members; not used here, nor by Aeron's.
+    /// The egress response endpoint. It is preserved in the list, but neither Taranis nor Aeron
+    /// uses it.
     pub egress_response: Option<String>,
 }
 
-/// All members of a cluster: at least one, and no id twice.
+/// All members of a cluster. The list is never empty, and its ids are unique.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members(Vec<Member>);
 
 impl Members {
-    /// In words, what [`FromStr`] takes.
+    /// A description of the format that [`FromStr`] accepts, for use in error messages.
     pub const ALLOWED: &str = "members `id,ingress,consensus,log,catchup,archive`, joined by `|`: ids from 0, none twice, endpoints host:port";
 
-    /// The members, in the order given; `None` when there is none, an id is no number from 0 or is there twice, or an endpoint
-    /// is not `host:port`.
+    /// Creates a list that keeps the given order. Returns `None` if `members` is empty, an id is
+    /// negative or duplicated, or an endpoint is not `host:port`.
     pub fn new(members: Vec<Member>) -> Option<Self> {
         Self::checked(members).ok()
     }
 
-    /// Reads Aeron's form: `0,ingress,consensus,log,catchup,archive|1,…`. What is wrong with a text that is none, its
-    /// [`FromStr`] tells.
+    /// Parses Aeron's format, `0,ingress,consensus,log,catchup,archive|1,…`. Returns `None` for
+    /// invalid text. Use [`FromStr`] to get the reason.
     #[deprecated(note = "a slip becomes `None`; `text.parse::<Members>()` says what is wrong")]
     pub fn parse(text: &str) -> Option<Self> {
         text.parse().ok()
@@ -81,33 +83,33 @@ impl Members {
         Ok(Self(members))
     }
 
-    /// The members, in the order given.
+    /// Returns the members in their configured order.
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
         self.0.iter()
     }
 
-    /// The member of that id.
+    /// Returns the member with the given id.
     pub fn get(&self, id: i32) -> Option<&Member> {
         self.iter().find(|member| member.id == id)
     }
 
-    /// All but one.
+    /// Returns all members except the one with the given id.
     pub fn others(&self, id: i32) -> impl Iterator<Item = &Member> {
         self.iter().filter(move |member| member.id != id)
     }
 
-    /// How many they are.
+    /// Returns the number of members.
     #[expect(clippy::len_without_is_empty, reason = "there is always one")]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// All ids.
+    /// Returns the ids of all members.
     pub fn ids(&self) -> Vec<i32> {
         self.iter().map(|member| member.id).collect()
     }
 
-    /// `id=host:port,…` for clients (08 §3.5).
+    /// Returns the ingress endpoints in the format that clients use, `id=host:port,…` (08 §3.5).
     pub fn ingress_endpoints(&self) -> String {
         let entries: Vec<_> = self
             .iter()
@@ -117,7 +119,8 @@ impl Members {
     }
 }
 
-/// What is wrong with a list of members: which entry, which of its values, and what that must be.
+/// The error for an invalid member list. Its message names the invalid value and what is wrong with
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadMembers(String);
@@ -133,7 +136,7 @@ impl FromStr for Members {
 }
 
 impl fmt::Display for Members {
-    /// In Aeron's form.
+    /// Formats the list in Aeron's `clusterMembers` format.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let texts: Vec<_> = self.iter().map(Member::show).collect();
         f.write_str(&texts.join("|"))

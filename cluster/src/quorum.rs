@@ -7,16 +7,17 @@ use crate::recorded::Recorded;
 use crate::rules::Rules;
 use crate::term_history::TermOnDisk;
 
-/// A position up to which the log can't be lost: a quorum has recorded it.
+/// Proof that a quorum has recorded the log up to a position, so that this data cannot be lost.
 ///
-/// Made by [`quorum`] on a leader whose gate is open, on a follower as the smaller of its leader's commit position and its own recorded bytes, and in a service by
-/// the one reader of the commit counter.
+/// A leader gets it from [`quorum`] once a quorum has adopted its term. On a follower, it is the
+/// smaller of the leader's commit position and the follower's recorded position. In a service, it
+/// comes from the single reader of the commit counter.
 ///
 /// ```
 /// # use taranis_cluster::{election::Effect, quorum::{Committed, Quorum}};
 /// fn answer(quorum: &Quorum) -> Option<Effect> { quorum.committed().map(Effect::Commit) }
 /// ```
-/// A number instead, whoever would make a proof of it, does not compile:
+/// Code outside this crate cannot create the proof from a plain number:
 /// ```compile_fail
 /// # use taranis_cluster::{election::Effect, quorum::{Committed, Quorum}};
 /// fn answer(position: i64) -> Effect { Effect::Commit(Committed(position)) }
@@ -28,80 +29,86 @@ use crate::term_history::TermOnDisk;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Committed(i64);
 
-/// The doc test names it: were it only renamed, the test would still fail to compile.
+/// Keeps the `compile_fail` doc test meaningful: if this constructor were renamed, the test would
+/// pass for the wrong reason.
 const _: fn(i64) -> Committed = Committed::read_by_service;
 
 impl Committed {
-    /// A follower's: what its leader told, as far as it is recorded here.
+    /// Returns a follower's commit position: the leader's, capped at the locally recorded position.
     pub(crate) fn told(by_leader: i64, recorded: Recorded) -> Self {
         Self(by_leader.min(recorded.position()))
     }
 
-    /// A service's: for the one reader of its consensus module's commit counter.
+    /// Creates the proof in a service. Only the reader of the commit counter may call this.
     pub(crate) const fn read_by_service(counter: i64) -> Self {
         Self(counter)
     }
 
-    /// What is committed, of a log that is looked at up to a position.
+    /// Returns this commit position, capped at `position`.
     pub(crate) fn up_to(self, position: i64) -> Self {
         Self(self.0.min(position))
     }
 
-    /// The position in bytes.
+    /// Returns the log position in bytes.
     #[must_use]
     pub const fn position(self) -> i64 {
         self.0
     }
 }
 
-/// Members needed of `members`.
+/// Returns the quorum size for a cluster with the given number of members.
 #[must_use]
 pub const fn threshold(members: usize) -> usize {
     (members >> 1) + 1
 }
 
-/// What a leader asks of its members' evidence.
+/// The inputs to a leader's quorum calculation.
 #[derive(Clone, Copy, Debug)]
 pub struct Question<'a> {
-    /// Whose rules count.
+    /// The consensus rules to apply.
     pub rules: Rules,
-    /// The members' latest reports; the entry at `own` is not looked at.
+    /// The latest report of each member. The entry at index `own` is ignored.
     pub members: &'a [Option<FollowerProgress>],
-    /// Index of this member.
+    /// The index of this member in `members`.
     pub own: usize,
-    /// This member's recorded bytes.
+    /// The position up to which this member has recorded the log.
     pub append: Recorded,
-    /// The leader's TERM entry, once on disk; the own slot counts from then on.
+    /// The leader's `TERM` entry, once it is on disk. Except under Aeron's rules, the leader counts
+    /// towards the quorum only from then on.
     pub own_term: Option<TermOnDisk>,
     /// The leader's term.
     pub term: i64,
-    /// Base of the term.
+    /// The log position at which the term begins.
     pub base: i64,
-    /// The gate was open in this term before.
+    /// Whether an earlier calculation in this term has already set `Quorum::gate`.
     pub gate_was_open: bool,
-    /// Monotonic time.
+    /// The current time on the monotonic clock.
     pub now_ns: i64,
-    /// leaderHeartbeatTimeout.
+    /// Aeron's `leaderHeartbeatTimeout`. Reports older than this are ignored.
     pub timeout_ns: i64,
 }
 
-/// What the evidence says.
+/// The result of a quorum calculation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
-    /// The position a quorum has recorded, at most the leader's own.
+    /// The position that a quorum has recorded, capped at the leader's own recorded position.
     pub position: i64,
-    /// Members, self included, that are active, have adopted the term and reached its base.
+    /// The number of active members, including the leader, that have adopted the term and recorded
+    /// the log up to its base position.
     pub adopted: usize,
-    /// Members, self included, heard of within the timeout.
+    /// The number of members that have reported within the timeout, plus the leader.
     pub active: usize,
-    /// The leader may publish, apply and answer above its floor (§19.4 G).
+    /// Whether the leader's gate is open, which happens once a quorum has adopted its term. Only
+    /// then may the leader publish, apply and answer beyond the position that it already knows to
+    /// be committed (§19.4 G).
     pub gate: bool,
     base: i64,
     rules: Rules,
 }
 
 impl Quorum {
-    /// The proof, if the gate is open and the position is one of this term.
+    /// Returns the commit position if a quorum has adopted the leader's term and the position has
+    /// reached the term's base. Under Aeron's rules, it is always returned.
     #[must_use]
     pub fn committed(&self) -> Option<Committed> {
         let counts = !self.rules.ours() || (self.gate && self.position >= self.base);
@@ -109,7 +116,8 @@ impl Quorum {
     }
 }
 
-/// Counts the evidence. No allocation; quadratic in the members, of which there are a handful.
+/// Calculates the quorum from the members' reports. It does not allocate. Its time is quadratic in
+/// the number of members, which is small.
 #[must_use]
 pub fn quorum(question: &Question<'_>) -> Quorum {
     let needed = threshold(question.members.len());
@@ -151,7 +159,7 @@ fn active_evidence<'a>(question: &Question<'a>, index: usize) -> Option<&'a Foll
     (evidence.at_ns.saturating_add(question.timeout_ns) > question.now_ns).then_some(evidence)
 }
 
-/// The position a member counts with: `pos(m)` of the spec.
+/// Returns the position that a member contributes to the quorum, `pos(m)` in the spec.
 fn position_of(question: &Question<'_>, index: usize) -> i64 {
     if index == question.own {
         return match (question.rules, question.own_term) {
@@ -167,7 +175,8 @@ fn position_of(question: &Question<'_>, index: usize) -> i64 {
     if question.rules == Rules::Aeron {
         return evidence.position.max(0);
     }
-    // Until such a member has consumed the term's first event, which takes a commit position, it says the term before.
+    // A Java member in catch-up reports the previous term until it has consumed this term's first
+    // event, and it needs a commit position to do that.
     let is_java = question.rules == Rules::Mixed && evidence.kind == Kind::Catchup;
     if is_java || adopts(question, evidence) {
         evidence.position
@@ -176,7 +185,8 @@ fn position_of(question: &Question<'_>, index: usize) -> i64 {
     }
 }
 
-/// The member has this term on disk, and has promised none above it. A vote is evidence for elections only.
+/// Returns whether the report shows that the member has the leader's term on disk and has promised
+/// no higher term. A vote never shows this, because it counts only in elections.
 fn adopts(question: &Question<'_>, evidence: &FollowerProgress) -> bool {
     evidence.kind != Kind::Vote
         && evidence.term == question.term
@@ -215,7 +225,7 @@ mod tests {
             .unwrap()
     }
 
-    /// Every report that can matter to a leader of term `T`.
+    /// Returns every distinct kind of report that can matter to a leader of term `T`.
     fn reports() -> Vec<Option<FollowerProgress>> {
         let mut all = vec![None];
         for kind in [Kind::Canvass, Kind::Vote, Kind::Append, Kind::Catchup] {
@@ -237,7 +247,8 @@ mod tests {
         all
     }
 
-    /// The slow twin: the table of §19.4 C line by line, ranking by sorting.
+    /// A slow reference implementation, which follows the table in §19.4 C line by line and finds
+    /// the quorum position by sorting.
     fn slowly(question: &Question<'_>) -> (i64, usize, bool) {
         let ours = question.rules.ours();
         let mut positions = Vec::new();

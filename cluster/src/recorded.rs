@@ -1,16 +1,18 @@
 //! A proof type which shows that the local archive has recorded the log up to a position.
 
-/// A position up to which the local archive has recorded the log, in bytes.
+/// Proof that the local archive has recorded the log up to a position.
 ///
-/// An AppendPosition can be built from nothing else (spec 09 §19.1.4), so a follower can't acknowledge what it only received. Makers: the recorder when a
-/// write has completed, and the one reader of its `rec-pos` counter or stop position.
+/// An `AppendPosition` message can be built only from this type (spec 09 §19.1.4), so a follower
+/// cannot acknowledge data that it has received but not recorded. It is created only by the
+/// recorder when a write completes, and by the single reader of the recording's `rec-pos` counter
+/// or stop position.
 ///
 /// ```
 /// # use taranis_cluster::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
 /// acknowledge(Recorded::NOTHING);
 /// ```
-/// The same with a number, and by the makers' way, does not compile:
+/// Code outside this crate cannot create the proof from a plain number:
 /// ```compile_fail
 /// # use taranis_cluster::recorded::Recorded;
 /// # fn acknowledge(proof: Recorded) -> i64 { proof.position() }
@@ -24,19 +26,20 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Recorded(i64);
 
-/// The doc test names it: were it only renamed, the test would still fail to compile.
+/// Keeps the `compile_fail` doc test meaningful: if this constructor were renamed, the test would
+/// pass for the wrong reason.
 const _: fn(i64) -> Recorded = Recorded::completed;
 
 impl Recorded {
-    /// Of an empty log nothing has to be recorded.
+    /// The position of an empty log, which needs no proof.
     pub const NOTHING: Self = Self(0);
 
-    /// For the recorder's completion and the reader of the recording counter alone.
+    /// Creates the proof. Call this only for a completed write or a value of the recording counter.
     pub(crate) const fn completed(position: i64) -> Self {
         Self(position)
     }
 
-    /// The position in bytes.
+    /// Returns the log position in bytes.
     #[must_use]
     pub const fn position(self) -> i64 {
         self.0

@@ -3,20 +3,26 @@
 
 use taranis_runtime::config::Setting;
 
-/// The rules all members of a cluster are set to; one value, alike on every member that can be set.
+/// The consensus rules that a member follows. Set the same value on every Taranis member of a
+/// cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Rules {
-    /// Aeron's own, §5 to §13 to the letter. They lose answered bytes (§19.3): for comparison and tests.
+    /// Aeron's original rules, exactly as in spec 09 §5 to §13. They can lose acknowledged data
+    /// (§19.3), so use them only for comparison and tests.
     Aeron,
-    /// P F C G R X D of §19.4, with Aeron's ballot: some members run Java, which can still lose answered bytes.
+    /// The stricter rules (§19.4 P, F, C, G, R, X and D) with Aeron's way of counting votes, for a
+    /// cluster in which some members run Java. The Java members can still lose acknowledged data.
     Mixed,
-    /// The same with M: no member runs Java.
+    /// The rules of `Mixed`, and a candidate wins as soon as a majority has voted for it (§19.4 M).
+    /// No member may run Java.
     #[default]
     Strict,
 }
 
 impl Rules {
-    /// Whether promises, ladder and gate of §19.4 hold.
+    /// Returns whether the stricter rules of §19.4 apply: members keep their promises to later
+    /// terms, persist a term before reporting it, and commit only after a quorum has adopted the
+    /// leader's term.
     #[must_use]
     pub const fn ours(self) -> bool {
         match self {
@@ -25,7 +31,8 @@ impl Rules {
         }
     }
 
-    /// Aeron's followers say a term they hold in memory only; nobody else gets this licence.
+    /// Returns permission to report a term that is only in memory, as Aeron's followers do. Returns
+    /// `None` under the stricter rules.
     #[must_use]
     pub const fn from_memory(self) -> Option<FromMemory> {
         match self {
@@ -55,11 +62,13 @@ impl Setting for Rules {
     }
 }
 
-/// The licence of [`Rules::Aeron`] to report a term that is not on disk (§19.3 A3).
+/// A token that permits reporting a term that is not on disk. Only [`Rules::Aeron`] grants it
+/// (§19.3 A3).
 #[derive(Clone, Copy, Debug)]
 pub struct FromMemory(());
 
-/// `protocolVersion` of a Java member (1.0.0): seeing one turns rule M off.
+/// The `protocolVersion` of a Java member (1.0.0). Seeing it disables rule M of §19.4, under which
+/// a simple majority of votes wins an election at once.
 pub const PROTOCOL_JAVA: i32 = 65_536;
-/// `protocolVersion` of a member that keeps §19.4 (1.0.1).
+/// The `protocolVersion` of a member that follows the stricter rules of §19.4 (1.0.1).
 pub const PROTOCOL_TARANIS: i32 = 65_537;

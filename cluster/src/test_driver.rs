@@ -16,10 +16,10 @@ use taranis_transport::{
     driver::{DriverSettings, MediaDriver},
 };
 
-/// More than anything takes.
+/// An upper bound on the duty cycles that any operation in a test needs.
 pub(crate) const TURNS_MAX: usize = 200_000;
 
-/// Who has turns: the driver, and the client's conductor.
+/// A driver and a client conductor whose duty cycles the test runs.
 pub(crate) struct Turns {
     driver: Invoker,
     conductor: ClientConductor,
@@ -32,7 +32,7 @@ impl Turns {
         self.conductor.turn(Now::read(), &self.names);
     }
 
-    /// Turns until the driver has answered.
+    /// Runs duty cycles until the driver has responded to the request.
     pub(crate) fn wait<T>(&mut self, mut pending: Pending<T>) -> T {
         for _ in 0..TURNS_MAX {
             if let Some(answer) = pending.poll().unwrap() {
@@ -43,7 +43,7 @@ impl Turns {
         panic!("the driver does not answer");
     }
 
-    /// A driver in that directory, and a client of it.
+    /// Starts a driver in the given directory and connects a client to it.
     pub(crate) fn start(fresh: &FreshDir) -> (Self, Aeron) {
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
@@ -51,7 +51,7 @@ impl Turns {
         }
         let settings = DriverSettings {
             ipc_term_buffer_length: Bytes(64 << 10),
-            // The driver looks after streams that end this often.
+            // The interval at which the driver cleans up closed streams.
             timer_interval: Nanos(1_000_000),
             ..DriverSettings::default()
         };

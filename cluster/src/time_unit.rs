@@ -6,7 +6,7 @@ use taranis_runtime::config::Setting;
 use crate::codecs::ClusterTimeUnit;
 
 impl ClusterTimeUnit {
-    /// Nanoseconds of one.
+    /// Returns the number of nanoseconds in one unit.
     pub const fn nanos(self) -> i64 {
         match self {
             Self::Millis => 1_000_000,
@@ -15,10 +15,10 @@ impl ClusterTimeUnit {
         }
     }
 
-    /// Whole ones in so many nanoseconds.
+    /// Converts nanoseconds to this unit, truncating any remainder.
     #[inline]
     pub const fn of_nanos(self, ns: i64) -> i64 {
-        // By constants: a leader does this in every turn.
+        // Divide by constants for speed, because a leader calls this in every duty cycle.
         match self {
             Self::Millis => ns / 1_000_000,
             Self::Micros => ns / 1_000,
@@ -26,13 +26,13 @@ impl ClusterTimeUnit {
         }
     }
 
-    /// Whole milliseconds in so many of this unit.
+    /// Converts a time in this unit to milliseconds, truncating any remainder.
     pub const fn to_millis(self, time: i64) -> i64 {
         time / self.of_nanos(1_000_000)
     }
 }
 
-/// Also by the names of Aeron's clocks.
+/// Parsing also accepts the class names of Aeron's cluster clocks.
 impl Setting for ClusterTimeUnit {
     fn parse(text: &str) -> Option<Self> {
         let text = text.trim().to_lowercase();
@@ -54,7 +54,8 @@ impl Setting for ClusterTimeUnit {
     }
 }
 
-/// What a log and its snapshots say of the application that made them, and a member has to agree with.
+/// The application version and time unit that are recorded in the log and in snapshots. A member's
+/// own settings must be compatible with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Convention {
     pub(crate) app_version: i32,

@@ -11,7 +11,8 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A backup node asks what there is to back up. `version` is the client protocol's.
+    /// A backup node's query for the log and snapshots to copy. `version` is the client protocol
+    /// version.
     BackupQuery<'a> = 77, block 24 {
         correlation_id: i64,
         response_stream_id: i32,
@@ -22,8 +23,9 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Answers [`BackupQuery`]. `snapshots` has the services' entries first, the consensus module's last; both pairs of term
-    /// and base are those of the last term in the recording log.
+    /// The response to a [`BackupQuery`]. `snapshots` lists the services' entries first and the
+    /// consensus module's last. Both pairs of term id and base position describe the last term in
+    /// the recording log.
     BackupResponse<'a> = 78, block 60 {
         correlation_id: i64,
         log_recording_id: i64,
@@ -39,7 +41,7 @@ sbe::messages! {
         cluster_members: &'a str,
     }
 
-    /// Asks whether a member is there.
+    /// A request that checks whether a member is alive.
     HeartbeatRequest<'a> = 79, block 12 {
         correlation_id: i64,
         response_stream_id: i32,
@@ -48,12 +50,12 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Answers [`HeartbeatRequest`].
+    /// The response to a [`HeartbeatRequest`].
     HeartbeatResponse = 80, block 8 {
         correlation_id: i64,
     }
 
-    /// A standby node has taken a snapshot.
+    /// A notification that a standby node has taken a snapshot.
     StandbySnapshot<'a> = 81, block 16 {
         correlation_id: i64,
         version: i32,
@@ -64,14 +66,14 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Deprecated, to be ignored.
+    /// A deprecated dynamic membership message, which is ignored.
     AddPassiveMember<'a> = 70, block 8 {
         correlation_id: i64,
         ;
         member_endpoints: &'a str,
     }
 
-    /// Deprecated, to be ignored.
+    /// A deprecated dynamic membership message, which is ignored.
     ClusterMembersChange<'a> = 71, block 12 {
         correlation_id: i64,
         leader_member_id: i32,
@@ -80,13 +82,13 @@ sbe::messages! {
         passive_members: &'a str,
     }
 
-    /// Deprecated, to be ignored.
+    /// A deprecated dynamic membership message, which is ignored.
     SnapshotRecordingQuery = 72, block 12 {
         correlation_id: i64,
         request_member_id: i32,
     }
 
-    /// Deprecated, to be ignored.
+    /// A deprecated dynamic membership message, which is ignored.
     SnapshotRecordings<'a> = 73, block 8 {
         correlation_id: i64,
         ;
@@ -94,7 +96,7 @@ sbe::messages! {
         member_endpoints: &'a str,
     }
 
-    /// Deprecated, to be ignored.
+    /// A deprecated dynamic membership message, which is ignored.
     JoinCluster = 74, block 12 {
         leadership_term_id: i64,
         member_id: i32,
@@ -102,7 +104,8 @@ sbe::messages! {
 }
 
 sbe::entries! {
-    /// A snapshot in the answering node's archive. `service_id` is -1 for the consensus module's.
+    /// A snapshot in the responding node's archive. `service_id` is -1 for the consensus module's
+    /// snapshot.
     Snapshot, block 44 {
         recording_id: i64,
         leadership_term_id: i64,

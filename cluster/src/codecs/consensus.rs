@@ -14,13 +14,14 @@ use super::backup::{
 use super::ingress::ChallengeResponse;
 use crate::election::{self, Proven};
 
-/// A number that its sender had to prove (09 §19.4 P, F): out of a [`Proven`] message, or off the wire.
+/// A term or position that its sender must have persisted before sending it (09 §19.4 P, F). It can
+/// be obtained only from a [`Proven`] message or by decoding a received message.
 ///
 /// ```
 /// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};
 /// fn report(report: &Proven<election::AppendPosition>) -> AppendPosition { report.into() }
 /// ```
-/// What is not proven is not encoded:
+/// A message without the proof cannot be encoded:
 /// ```compile_fail
 /// # use taranis_cluster::{codecs::consensus::AppendPosition, election::{self, Proven}};
 /// fn report(report: &election::AppendPosition) -> AppendPosition { report.into() }
@@ -35,14 +36,14 @@ use crate::election::{self, Proven};
 pub struct Attested(i64);
 
 impl Attested {
-    /// The number.
+    /// Returns the term or position.
     #[must_use]
     pub const fn get(self) -> i64 {
         self.0
     }
 }
 
-/// As the number it is.
+/// Formats the value as a plain number.
 impl fmt::Debug for Attested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, f)
@@ -110,7 +111,7 @@ impl From<&Proven<election::AppendPosition>> for AppendPosition {
 sbe::messages! {
     schema CLUSTER;
 
-    /// A member tells how far its recorded log goes.
+    /// A member's report of the last term and position of its recorded log.
     CanvassPosition = 50, block 32 {
         log_leadership_term_id: i64,
         log_position: i64,
@@ -119,7 +120,7 @@ sbe::messages! {
         protocol_version: i32 = since 9 or 0,
     }
 
-    /// A candidate asks for a vote.
+    /// A candidate's request for a vote.
     RequestVote = 51, block 32 {
         log_leadership_term_id: i64,
         log_position: i64,
@@ -128,7 +129,7 @@ sbe::messages! {
         protocol_version: i32 = since 9 or 0,
     }
 
-    /// A vote, given or refused. The log's term and position are the voter's.
+    /// A vote that is granted or denied. The log term and position are those of the voter.
     Vote = 52, block 36 {
         candidate_term_id: Attested,
         log_leadership_term_id: i64,
@@ -138,7 +139,8 @@ sbe::messages! {
         vote: bool,
     }
 
-    /// A leader tells of its term, or of the next term that a follower lacks. `commit_position` is -1 if it is unknown.
+    /// A leader's announcement of its term, which also describes the next term that a lagging
+    /// follower needs. `commit_position` is -1 if it is unknown.
     NewLeadershipTerm = 53, block 96 {
         log_leadership_term_id: i64,
         next_leadership_term_id: i64,
@@ -156,7 +158,7 @@ sbe::messages! {
         commit_position: i64 = since 15 or -1,
     }
 
-    /// A follower tells how far its log is recorded. `flags` is 1 during catch-up.
+    /// A follower's report of its recorded log position. `flags` is 1 during catch-up.
     AppendPosition = 54, block 21 {
         leadership_term_id: Attested,
         log_position: Attested,
@@ -164,14 +166,14 @@ sbe::messages! {
         flags: u8 = since 8 or 0,
     }
 
-    /// The leader tells how far the log is committed.
+    /// The leader's announcement of the commit position.
     CommitPosition = 55, block 20 {
         leadership_term_id: i64,
         log_position: i64,
         leader_member_id: i32,
     }
 
-    /// A follower asks to be sent the log from a position.
+    /// A follower's request for a replay of the log from a position.
     CatchupPosition<'a> = 56, block 20 {
         leadership_term_id: i64,
         log_position: i64,
@@ -180,19 +182,19 @@ sbe::messages! {
         catchup_endpoint: &'a str,
     }
 
-    /// The leader stops sending: the follower has caught up.
+    /// A follower's request to stop the catch-up replay, because it has caught up.
     StopCatchup = 57, block 12 {
         leadership_term_id: i64,
         follower_member_id: i32,
     }
 
-    /// The leader has all members terminate at a position.
+    /// The leader's instruction to all members to terminate at a log position.
     TerminationPosition = 75, block 16 {
         leadership_term_id: i64,
         log_position: i64,
     }
 
-    /// A member has come to the termination position.
+    /// A member's confirmation that it has reached the termination position.
     TerminationAck = 76, block 20 {
         leadership_term_id: i64,
         log_position: i64,
@@ -202,7 +204,8 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What members, backup and standby nodes send to a member: the consensus stream (08 §1.8).
+    /// A message on the consensus stream, which members, backup nodes and standby nodes use
+    /// (08 §1.8).
     pub enum ConsensusMessage<'a> {
         CanvassPosition,
         RequestVote,

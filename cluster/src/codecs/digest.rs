@@ -8,16 +8,18 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// What a service has made of a stretch of the log, which begins and ends with events whose positions are these. From a service to its consensus module, and from
-    /// there to the other members'.
+    /// A digest of a service's output and state for the log range between the events at
+    /// `from_position` and `to_position`. The service sends it to its consensus module, which
+    /// forwards it to the other members.
     ServiceDigest = 1001, block 48 {
         from_position: i64,
         to_position: i64,
-        /// Messages to clients and to the cluster, and timers.
+        /// The number of outputs in the range: messages to clients, messages to the cluster, and
+        /// timer requests.
         sent: i64,
-        /// Over all of them.
+        /// A digest of all those outputs.
         answers: i64,
-        /// Of the service's state at the end of the stretch, where it says one.
+        /// A digest of the service's state at the end of the range, if the service provides one.
         state: Option<i64>,
         member_id: i32,
         service_id: i32,

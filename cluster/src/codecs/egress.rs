@@ -8,8 +8,8 @@ use super::{AdminRequestType, AdminResponseCode, CLUSTER, EventCode};
 sbe::messages! {
     schema CLUSTER;
 
-    /// Answers a connect request, or ends a session. Leader and term are those of the answering node, and so is the heartbeat
-    /// timeout (nanoseconds).
+    /// The response to a connect request, or a notice that a session has ended. The leader, the
+    /// term and the heartbeat timeout (in nanoseconds) are as the responding node knows them.
     SessionEvent<'a> = 2, block 44 {
         cluster_session_id: i64,
         correlation_id: i64,
@@ -22,7 +22,7 @@ sbe::messages! {
         detail: &'a str,
     }
 
-    /// Tells a session of a new leader.
+    /// A notice to a client session that the cluster has a new leader.
     NewLeaderEvent<'a> = 6, block 20 {
         leadership_term_id: i64,
         cluster_session_id: i64,
@@ -31,7 +31,7 @@ sbe::messages! {
         ingress_endpoints: &'a str,
     }
 
-    /// Asks a client that connects to prove who it is.
+    /// An authentication challenge for a connecting client.
     Challenge<'a> = 7, block 16 {
         correlation_id: i64,
         cluster_session_id: i64,
@@ -39,7 +39,8 @@ sbe::messages! {
         encoded_challenge: &'a [u8],
     }
 
-    /// Answers an [`AdminRequest`](super::ingress::AdminRequest), repeating its type.
+    /// The response to an [`AdminRequest`](super::ingress::AdminRequest). It repeats the request's
+    /// type.
     AdminResponse<'a> = 27, block 24 {
         cluster_session_id: i64,
         correlation_id: i64,
@@ -53,7 +54,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What the cluster sends to a client: the egress stream (08 §1.3).
+    /// A message on the egress stream, from the cluster to a client (08 §1.3).
     pub enum EgressMessage<'a> {
         SessionMessage<'a>,
         SessionEvent<'a>,

@@ -8,13 +8,13 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A member tells all others what it has on disk and whom it takes for members. Its id and its
-    /// confirmed identity are in the message's trailer.
+    /// A member's announcement of its stored cluster identity and its member list, sent to all
+    /// other members. The sender's id and confirmed identity are in the message's trailer.
     Introduction<'a> = 1013, block 8 {
-        /// The bits of the proposal that the member holds, or 0.
+        /// The bits of the proposed identity that the sender has stored, or 0 if it has none.
         proposal: i64,
         ;
-        /// The ids in its `cluster.members`, in ascending order and joined by commas.
+        /// The ids in the sender's `cluster.members`, in ascending order and separated by commas.
         member_ids: &'a str,
     }
 }

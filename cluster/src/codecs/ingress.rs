@@ -8,7 +8,7 @@ use super::{AdminRequestType, CLUSTER};
 sbe::messages! {
     schema CLUSTER;
 
-    /// Asks for a session. `version` is the client protocol's.
+    /// A request to open a session. `version` is the client protocol version.
     SessionConnectRequest<'a> = 3, block 16 {
         correlation_id: i64,
         response_stream_id: i32,
@@ -19,20 +19,20 @@ sbe::messages! {
         client_info: &'a str = since 14,
     }
 
-    /// Closes a session.
+    /// A request to close a session.
     SessionCloseRequest = 4, block 16 {
         leadership_term_id: i64,
         cluster_session_id: i64,
     }
 
-    /// Keeps a session alive that has nothing to say.
+    /// A keep-alive that prevents an idle session from timing out.
     SessionKeepAlive = 5, block 16 {
         leadership_term_id: i64,
         cluster_session_id: i64,
     }
 
-    /// Answers a [`Challenge`](super::egress::Challenge), under a new correlation id. On the consensus stream, too: for
-    /// backup sessions.
+    /// The response to a [`Challenge`](super::egress::Challenge), with a new correlation id. Backup
+    /// sessions send it on the consensus stream.
     ChallengeResponse<'a> = 8, block 16 {
         correlation_id: i64,
         cluster_session_id: i64,
@@ -40,7 +40,7 @@ sbe::messages! {
         encoded_credentials: &'a [u8],
     }
 
-    /// Asks for something administrative. A null type is answered, with an error (09 §20.1).
+    /// An administrative request. A request with a null type gets an error response (09 §20.1).
     AdminRequest<'a> = 26, block 28 {
         leadership_term_id: i64,
         cluster_session_id: i64,
@@ -53,7 +53,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What a client sends to the cluster: the ingress stream (08 §1.3).
+    /// A message on the ingress stream, from a client to the cluster (08 §1.3).
     pub enum IngressMessage<'a> {
         SessionMessage<'a>,
         SessionConnectRequest<'a>,

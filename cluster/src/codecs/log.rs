@@ -35,8 +35,8 @@ sbe::messages! {
         close_reason: CloseReason,
     }
 
-    /// All nodes do something at this position. `log_position` is the position after this message; `flags` is 0 for all
-    /// nodes, 1 for standby nodes alone.
+    /// An action that nodes perform at this point in the log. `log_position` is the position after
+    /// this message. `flags` is 0 if all nodes act, and 1 if only standby nodes do.
     ClusterActionRequest = 23, block 32 {
         leadership_term_id: i64,
         log_position: i64,
@@ -57,7 +57,7 @@ sbe::messages! {
         app_version: i32 = since 4 or 0,
     }
 
-    /// Of times when members could change: never written, to be accepted and ignored.
+    /// An obsolete dynamic membership event. It is never written, and is ignored when read.
     MembershipChangeEvent<'a> = 25, block 40 {
         leadership_term_id: i64,
         log_position: i64,
@@ -73,7 +73,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What the leader writes and everybody replays: the log stream (08 §1.4).
+    /// An event in the log, which the leader appends and every member applies (08 §1.4).
     pub enum LogEvent<'a> {
         SessionMessage<'a>,
         TimerEvent,

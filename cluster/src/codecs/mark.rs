@@ -10,7 +10,8 @@ use super::CLUSTER_MARK;
 sbe::messages! {
     schema CLUSTER_MARK;
 
-    /// The mark file from its first byte to the end of its strings. `version` is 0 until the component is ready.
+    /// The mark file's header, from the first byte of the file to the end of its strings. `version`
+    /// is 0 until the component is ready.
     MarkFileHeader<'a> = 200, block 128 padded {
         version: i32,
         component_type: ClusterComponentType,
@@ -38,17 +39,17 @@ sbe::messages! {
 }
 
 sbe::enums! {
-    /// Whose mark file it is.
+    /// The type of component that owns a mark file.
     pub enum ClusterComponentType {
-        /// Nobody has said.
+        /// The type has not been set.
         Unknown = 0,
-        /// A consensus module's.
+        /// A consensus module.
         ConsensusModule = 1,
-        /// A service container's.
+        /// A service container.
         Container = 2,
-        /// A backup node's.
+        /// A backup node.
         Backup = 3,
-        /// A standby node's. Since version 1.
+        /// A standby node. This value was added in schema version 1.
         Standby = 4,
     }
 }

@@ -49,8 +49,9 @@ pub use service::{ModuleControl, ServiceControl};
 pub use session::{SessionMessage, SessionMessageHeader};
 pub use snapshot::SnapshotRecord;
 
-/// The schema of the streams and of snapshots. One message is of version 17
-/// ([`ServiceTerminationPosition`](service::ServiceTerminationPosition)).
+/// The SBE schema of the cluster's streams and snapshots. One message,
+/// [`ServiceTerminationPosition`](service::ServiceTerminationPosition), is written with version 17
+/// instead.
 pub const CLUSTER: Schema = Schema {
     id: 111,
     version: 16,
@@ -69,51 +70,51 @@ pub const NODE_STATE: Schema = Schema {
 };
 
 sbe::enums! {
-    /// How a connect request went, or why a session ended.
+    /// The outcome of a connect request, or the reason that a session ended.
     pub enum EventCode {
         /// The session is open.
         Ok = 0,
-        /// Refused; `detail` says why.
+        /// The request failed. The event's `detail` gives the reason.
         Error = 1,
         /// This member is not the leader; `detail` lists the ingress endpoints.
         Redirect = 2,
-        /// The credentials were refused.
+        /// The credentials were rejected.
         AuthenticationRejected = 3,
         /// The session was closed.
         Closed = 4,
     }
 
-    /// Why a session was closed.
+    /// The reason that a session was closed.
     pub enum CloseReason {
-        /// By its client.
+        /// The client closed the session.
         ClientAction = 0,
-        /// By a service.
+        /// A service closed the session.
         ServiceAction = 1,
-        /// Nothing was heard of the client.
+        /// Nothing was received from the client within the session timeout.
         Timeout = 2,
     }
 
-    /// What all nodes do at a position of the log.
+    /// An action that all nodes perform at the same log position.
     pub enum ClusterAction {
-        /// Take no more ingress.
+        /// Stop accepting ingress.
         Suspend = 0,
-        /// Take ingress again.
+        /// Resume accepting ingress.
         Resume = 1,
         /// Take a snapshot.
         Snapshot = 2,
     }
 
-    /// Which place in a snapshot is marked.
+    /// The type of a marker in a snapshot.
     pub enum SnapshotMark {
-        /// Its beginning.
+        /// The beginning of the snapshot.
         Begin = 0,
-        /// Something readers ignore.
+        /// A section boundary, which readers ignore.
         Section = 1,
-        /// Its end.
+        /// The end of the snapshot.
         End = 2,
     }
 
-    /// What a membership change was; obsolete.
+    /// The type of a dynamic membership change, which is an obsolete feature.
     pub enum ChangeType {
         /// A member joined.
         Join = 0,
@@ -121,7 +122,7 @@ sbe::enums! {
         Quit = 1,
     }
 
-    /// The unit of the cluster's time.
+    /// The unit of cluster time.
     pub enum ClusterTimeUnit {
         /// Milliseconds.
         Millis = 0,
@@ -131,19 +132,19 @@ sbe::enums! {
         Nanos = 2,
     }
 
-    /// What an administrator may ask for.
+    /// The type of an administrative request.
     pub enum AdminRequestType {
-        /// A snapshot.
+        /// A request to take a snapshot.
         Snapshot = 0,
     }
 
-    /// How an administrative request went.
+    /// The outcome of an administrative request.
     pub enum AdminResponseCode {
-        /// It was taken up.
+        /// The request was accepted.
         Ok = 0,
-        /// It was not; `message` says why.
+        /// The request failed. The response's `message` gives the reason.
         Error = 1,
-        /// The client may not ask for it.
+        /// The client is not authorised to make the request.
         UnauthorisedAccess = 2,
     }
 }

@@ -10,21 +10,21 @@ use super::NODE_STATE;
 sbe::messages! {
     schema NODE_STATE;
 
-    /// The head of the file. `version` is 768 (0.3.0).
+    /// The file header. `version` is 768 (0.3.0).
     NodeStateHeader = 300, block 8 {
         version: i32,
         padding: i32,
     }
 
-    /// The highest term this node has been a candidate of, or voted in. All fields are -1 at first; the timestamp is in epoch
-    /// milliseconds.
+    /// The highest term in which this node has been a candidate or has voted. All fields are
+    /// initially -1. The timestamp is in milliseconds since the epoch.
     CandidateTerm = 301, block 24 {
         candidate_term_id: i64,
         timestamp: i64,
         log_position: i64,
     }
 
-    /// Never written: to be skipped.
+    /// An obsolete entry. It is never written, and is skipped when read.
     ClusterMembers<'a> = 303, block 16 {
         leadership_term_id: i64,
         member_id: i32,
@@ -33,13 +33,14 @@ sbe::messages! {
         cluster_members: &'a str,
     }
 
-    /// Ends the file.
+    /// The entry that marks the end of the file.
     NodeStateFooter = 304, block 0 {
     }
 }
 
 sbe::entries! {
-    /// Stands before every entry. `frame_length` counts itself, the entry, and no padding; the next entry is 8-byte aligned.
+    /// The header before every entry. `frame_length` covers the header and the entry, but not the
+    /// padding that aligns the next entry to 8 bytes.
     EntryHeader, block 16 {
         block_length: u16,
         template_id: u16,
@@ -51,16 +52,16 @@ sbe::entries! {
 }
 
 impl EntryHeader {
-    /// Length in bytes.
+    /// The header's length in bytes.
     pub const LENGTH: usize = 16;
 
-    /// How to read one.
+    /// The block length and schema version with which to decode an entry header.
     pub const ACTING: Acting = Acting {
         block_length: 16,
         version: NODE_STATE.version,
     };
 
-    /// The header of an entry.
+    /// Returns the header for `entry`.
     pub fn of<M: Message>(entry: &M) -> Self {
         let length = Self::LENGTH.saturating_add(entry.body_len());
         Self {
@@ -74,7 +75,8 @@ impl EntryHeader {
         }
     }
 
-    /// By what the entry after it has to be read.
+    /// Returns the block length and schema version with which to decode the entry after this
+    /// header.
     pub const fn acting(self) -> Acting {
         Acting {
             block_length: self.block_length,

@@ -9,23 +9,24 @@ use super::session::SessionMessage;
 sbe::messages! {
     schema CLUSTER;
 
-    /// A service asks to close a client's session.
+    /// A service's request to close a client session.
     CloseSession = 30, block 8 {
         cluster_session_id: i64,
     }
 
-    /// A service schedules a timer, or moves it. The deadline is in cluster time units.
+    /// A service's request to schedule or reschedule a timer. The deadline is in cluster time
+    /// units.
     ScheduleTimer = 31, block 16 {
         correlation_id: i64,
         deadline: i64,
     }
 
-    /// A service cancels a timer.
+    /// A service's request to cancel a timer.
     CancelTimer = 32, block 8 {
         correlation_id: i64,
     }
 
-    /// A service has come to a position (08 §1.7).
+    /// A service's acknowledgement that it has reached a log position (08 §1.7).
     ServiceAck = 33, block 36 {
         log_position: i64,
         timestamp: i64,
@@ -34,20 +35,21 @@ sbe::messages! {
         service_id: i32,
     }
 
-    /// A tool asks who the members are. With `extended` the answer is [`ClusterMembersExtendedResponse`], else
-    /// [`ClusterMembersResponse`].
+    /// A tool's query for the member list. The response is a [`ClusterMembersExtendedResponse`] if
+    /// `extended` is set, and a [`ClusterMembersResponse`] otherwise.
     ClusterMembersQuery = 34, block 12 {
         correlation_id: i64,
         extended: bool = since 5 or false,
     }
 
-    /// Of times when members could change: to be ignored.
+    /// An obsolete dynamic membership request, which is ignored.
     RemoveMember = 35, block 8 {
         member_id: i32,
         is_passive: bool,
     }
 
-    /// Services join the log, live or as a replay. `role` is that of 08 §1.6.
+    /// An instruction to the services to join the live log or a replay of it. The values of `role`
+    /// are listed in 08 §1.6.
     JoinLog<'a> = 40, block 40 {
         log_position: i64,
         max_log_position: i64,
@@ -61,7 +63,7 @@ sbe::messages! {
         log_channel: &'a str,
     }
 
-    /// Answers [`ClusterMembersQuery`].
+    /// The basic response to a [`ClusterMembersQuery`].
     ClusterMembersResponse<'a> = 41, block 12 {
         correlation_id: i64,
         leader_member_id: i32,
@@ -70,14 +72,15 @@ sbe::messages! {
         passive_followers: &'a str,
     }
 
-    /// Services terminate at a position. Written with version 17, of which `ack_required` is; a consensus module before that
-    /// always wants the ack (08, changes).
+    /// An instruction to the services to terminate at a log position. It is written with schema
+    /// version 17, which added `ack_required`. Older consensus modules always require the
+    /// acknowledgement (08, changes).
     ServiceTerminationPosition = 42 version 17, block 12 {
         log_position: i64,
         ack_required: bool = since 17 or true,
     }
 
-    /// Answers [`ClusterMembersQuery`]. `passive_members` is always empty.
+    /// The extended response to a [`ClusterMembersQuery`]. `passive_members` is always empty.
     ClusterMembersExtendedResponse<'a> = 43, block 24 {
         correlation_id: i64,
         current_time_ns: i64,
@@ -88,14 +91,15 @@ sbe::messages! {
         passive_members: Group<'a, MemberEntry<'a>>,
     }
 
-    /// Asks services for an ack at a position.
+    /// A request for the services to send a `ServiceAck` at a log position.
     RequestServiceAck = 108, block 8 {
         log_position: i64,
     }
 }
 
 sbe::entries! {
-    /// A member, as [`ClusterMembersExtendedResponse`] lists it. `time_of_last_append_ns` is -1 if it never appended.
+    /// One member in a [`ClusterMembersExtendedResponse`]. `time_of_last_append_ns` is -1 if the
+    /// member has never appended.
     MemberEntry<'a>, block 28 {
         leadership_term_id: i64,
         log_position: i64,
@@ -112,7 +116,7 @@ sbe::entries! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What the consensus module receives from services and tools: the control stream 105 (08 §1.5).
+    /// A message from a service or tool to the consensus module, on control stream 105 (08 §1.5).
     pub enum ModuleControl<'a> {
         SessionMessage<'a>,
         CloseSession,
@@ -126,7 +130,7 @@ sbe::dispatch! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What services and tools receive from the consensus module: the control stream 104 (08 §1.6).
+    /// A message from the consensus module to services and tools, on control stream 104 (08 §1.6).
     pub enum ServiceControl<'a> {
         JoinLog<'a>,
         ClusterMembersResponse<'a>,
@@ -136,15 +140,18 @@ sbe::dispatch! {
     }
 }
 
-/// Where in the log a service was when it sent a message of fixed length. Services of ours say it behind the message, where Aeron's modules don't look; Aeron's
-/// services don't.
+/// Returns the log position that a service had reached when it sent a fixed-length message. Taranis
+/// services append it after the message, where Aeron's consensus module ignores it. Returns `None`
+/// for Aeron's services, which do not send it.
 pub(crate) fn asked_at(message: &[u8]) -> Option<i64> {
     let (header, body) = MessageHeader::decode(message).ok()?;
     let behind = body.get(header.block_length.into()..)?;
     Some(i64::from_le_bytes(behind.try_into().ok()?))
 }
 
-/// The recording of a log that services are to join. Modules of ours say it behind the message, where Aeron's services don't look; Aeron's modules don't.
+/// Returns the recording id of the log that the services are to join. A Taranis consensus module
+/// appends it after the message, where Aeron's services ignore it. Returns `None` for Aeron's
+/// consensus module, which does not send it.
 pub(crate) fn recording_of(join: &JoinLog<'_>, message: &[u8]) -> Option<i64> {
     let behind = message.get(join.encoded_len()..)?;
     Some(i64::from_le_bytes(behind.try_into().ok()?))

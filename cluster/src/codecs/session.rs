@@ -9,8 +9,8 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// Stands before an application message on ingress, log, egress, the control stream of services and in snapshots; what
-    /// its fields mean on each is in 08 §1.3.
+    /// The header before each application message in ingress, egress, the log, the services'
+    /// control stream and snapshots. 08 §1.3 gives the meaning of its fields in each case.
     SessionMessageHeader = 1, block 24 {
         leadership_term_id: i64,
         cluster_session_id: i64,
@@ -18,18 +18,19 @@ sbe::messages! {
     }
 }
 
-/// A [`SessionMessageHeader`] with the application message behind it, which runs to the end of the fragment.
+/// A [`SessionMessageHeader`] followed by the application message, which extends to the end of the
+/// fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionMessage<'a> {
-    /// The header.
+    /// The session header.
     pub header: SessionMessageHeader,
     /// The application's message.
     pub payload: &'a [u8],
 }
 
 impl SessionMessageHeader {
-    /// Length in bytes with the message header: application messages begin here, whatever block length the sender gives
-    /// (08 §1.1, last trap).
+    /// The length in bytes, including the SBE message header. The application message begins at
+    /// this offset even if the sender declares a longer block (08 §1.1, last trap).
     pub const LENGTH: usize = 32;
 }
 

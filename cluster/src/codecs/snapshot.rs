@@ -8,7 +8,8 @@ use super::{CLUSTER, CloseReason, ClusterTimeUnit, SnapshotMark};
 sbe::messages! {
     schema CLUSTER;
 
-    /// Begins and ends a snapshot. `type_id` is 1 for the consensus module's, 2 for a service's.
+    /// The marker at the beginning and end of a snapshot. `type_id` is 1 for the consensus module's
+    /// snapshot and 2 for a service's.
     SnapshotMarker = 100, block 40 {
         type_id: i64,
         log_position: i64,
@@ -28,7 +29,7 @@ sbe::messages! {
         encoded_principal: &'a [u8],
     }
 
-    /// A session, in the consensus module's snapshot. With a reason it is closing.
+    /// A session in the consensus module's snapshot. It is closing if `close_reason` is set.
     ClusterSession<'a> = 103, block 40 {
         cluster_session_id: i64,
         correlation_id: i64,
@@ -54,7 +55,7 @@ sbe::messages! {
         pending_message_capacity: i32 = since 3 or 0,
     }
 
-    /// Written by old versions: to be skipped.
+    /// A member list that only old versions write. It is skipped when read.
     ClusterMembers<'a> = 106, block 8 {
         member_id: i32,
         high_member_id: i32,
@@ -62,7 +63,8 @@ sbe::messages! {
         cluster_members: &'a str,
     }
 
-    /// Stands before a service's pending messages. The capacity is a hint for allocation alone, in bytes.
+    /// The record that precedes a service's pending messages. The capacity, in bytes, is only an
+    /// allocation hint.
     PendingMessageTracker = 107, block 24 {
         next_service_session_id: i64,
         log_service_session_id: i64,
@@ -73,7 +75,7 @@ sbe::messages! {
 
 sbe::dispatch! {
     schema CLUSTER;
-    /// What a snapshot is made of (08 §1.9).
+    /// A record in a snapshot (08 §1.9).
     pub enum SnapshotRecord<'a> {
         SnapshotMarker,
         ClientSession<'a>,

@@ -8,29 +8,33 @@ use super::CLUSTER;
 sbe::messages! {
     schema CLUSTER;
 
-    /// From a leader to the member that it is about to hand over to.
+    /// A leader's notice to the member that it is about to transfer leadership to.
     GetReady = 1002, block 12 {
         leadership_term_id: i64,
         leader_member_id: i32,
     }
 
-    /// From a leader to a client: first that it is about to hand over, then that it has.
+    /// A leader's notice to a client, sent once before a leadership transfer and once after it.
     HandingOver = 1003, block 28 {
         cluster_session_id: i64,
         leadership_term_id: i64,
-        /// Once it has: the session's messages before this position of its ingress stream are committed, and none behind it ever will be in this term.
+        /// Set only after the transfer. The session's messages before this position in its ingress
+        /// stream are committed, and no later message will be committed in this term.
         ingress_position: Option<i64>,
-        /// Of that stream; it says nothing where the position is 0.
+        /// The Aeron session id of that ingress stream. It is meaningless if the position is 0.
         ingress_session_id: i32,
     }
 
-    /// From a member that expects to lead, to a client: it may connect its ingress. Said again just before the member's
-    /// [`NewLeaderEvent`](super::egress::NewLeaderEvent), if the member has listened ever since.
+    /// An invitation from a member that expects to become leader, which lets a client connect its
+    /// ingress early. It is repeated just before the member's
+    /// [`NewLeaderEvent`](super::egress::NewLeaderEvent) if the member's ingress subscription has
+    /// stayed open since.
     Invitation = 1004, block 28 {
         cluster_session_id: i64,
-        /// The second time: the term that it leads.
+        /// The term that the member leads. It is set only in the repeated invitation.
         leadership_term_id: Option<i64>,
-        /// Of the member's ingress subscription. What is connected to an earlier one may lose its first messages.
+        /// The registration id of the member's ingress subscription. A publication that connected
+        /// to an earlier subscription may lose its first messages.
         registration_id: i64,
         member_id: i32,
     }

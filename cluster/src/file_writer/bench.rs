@@ -14,10 +14,10 @@ use taranis_runtime::{
 use super::{FileWriter, WriteFailed};
 
 pub(crate) const DIRECTORY: &str = "/cluster";
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
 
-/// A file that is written by turns.
+/// A file whose writes are driven by an agent's duty cycle.
 pub(crate) trait Written {
     fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps)
     -> Result<usize, WriteFailed>;
@@ -48,18 +48,20 @@ impl<D> Written for FileWriter<D> {
     }
 }
 
-/// When the process dies: so many operations are whole and told, then `torn` bytes of the next one, if it is a write, are there.
+/// A crash point. The first `after` operations complete and are reported. If the next one is a
+/// write, only its first `torn` bytes reach the file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Death {
     pub(crate) after: usize,
     pub(crate) torn: usize,
 }
 
-/// Carries out operations one by one.
+/// A harness that runs a writer's operations one at a time against an in-memory disk.
 pub(crate) struct Bench {
     pub(crate) disk: MemoryDisk,
     desk: HeldQueues,
-    /// What a write goes to: the file, or its replacement from its making to its renaming.
+    /// The path that writes go to. Between the creation and the renaming of a replacement file, it
+    /// is the replacement's path.
     target: PathBuf,
 }
 
@@ -72,7 +74,7 @@ impl Bench {
         }
     }
 
-    /// Writes everything.
+    /// Runs all queued writes to completion.
     pub(crate) fn run(&mut self, file: &mut dyn Written) {
         let never = Death {
             after: usize::MAX,
@@ -81,7 +83,8 @@ impl Bench {
         assert!(self.run_to(file, never).is_none());
     }
 
-    /// Writes up to the death; the length of the write that it tears (0 of another operation), or none where everything was written before.
+    /// Runs operations up to the crash point. Returns the length of the interrupted write, 0 if
+    /// another kind of operation was interrupted, or `None` if all operations completed first.
     pub(crate) fn run_to(&mut self, file: &mut dyn Written, death: Death) -> Option<usize> {
         let mut told = 0;
         loop {
@@ -124,7 +127,8 @@ impl Bench {
         }
     }
 
-    /// Bytes inside a sector that the file already has change together; what a write adds behind them may end anywhere.
+    /// Applies part of a write and returns its full length. An overwrite within one sector is
+    /// atomic, but a write that extends the file may stop at any byte.
     fn tear(&mut self, op: &HeldOp, torn: usize) -> usize {
         let HeldOp::Write { span, at, .. } = op else {
             return 0;
@@ -171,7 +175,8 @@ impl Bench {
     }
 }
 
-/// Every death of a process up to the end of what it writes, and what it leaves on the disk.
+/// Calls `live` with each crash point in turn, until it returns `None` to show that all its writes
+/// completed.
 pub(crate) fn deaths(mut live: impl FnMut(Death) -> Option<usize>) {
     for after in 0.. {
         let mut torn = 0;
@@ -179,7 +184,7 @@ pub(crate) fn deaths(mut live: impl FnMut(Death) -> Option<usize>) {
             match live(Death { after, torn }) {
                 None => return,
                 Some(len) if torn >= len => break,
-                // All prefixes of short writes; of a long one some.
+                // Try every prefix of a short write, but only a sample for a long one.
                 Some(len) if len <= 1024 => torn += 1,
                 Some(len) => torn = (2 * torn + 15).min(len),
             }

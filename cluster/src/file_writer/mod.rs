@@ -20,37 +20,39 @@ use taranis_runtime::{
     mem::Region,
 };
 
-/// A write failed. The file may no longer say what memory says, and what a failed sync has dropped can't be had back by another: the node must stop, and
-/// read its files anew.
+/// The error for a failed write. The file may no longer match the state in memory, and retrying
+/// cannot recover data that a failed fsync has dropped. The node must stop and read its files
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: {doing} failed: {failure}")]
 pub struct WriteFailed {
     /// The file's name.
     pub file: &'static str,
-    /// What was being done.
+    /// The operation that failed.
     pub doing: &'static str,
-    /// What the system said.
+    /// The error from the operating system.
     pub failure: IoFailure,
 }
 
-/// Puts a file that was read at start on the disk. A sync that failed leaves pages that the system takes for written, so another one alone
-/// would say yes to what the disk does not have: they are written again first.
+/// Rewrites and syncs a file that was read at startup. After a failed fsync, the kernel treats the
+/// unwritten pages as clean, so another fsync alone would succeed without persisting them.
 pub(crate) fn write_again(disk: &mut dyn Disk, path: &Path, file: &[u8]) -> io::Result<()> {
     disk.write_at(path, 0, file)?;
     disk.sync(path)
 }
 
-/// One thing that happens to the file.
+/// One modification of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Bytes in place.
+    /// Writes bytes in place.
     Write {
         at: u64,
         bytes: Vec<u8>,
         durability: Durability,
     },
-    /// A new file takes the place of the old one: for what no single write says, and no sequence of writes may be cut in. Forced before it gets its name,
-    /// whatever the sync level: a name may survive what was written before it.
+    /// Replaces the file atomically, for a change that needs several writes and must not be applied
+    /// in part. The new file is synced before it is renamed, whatever the sync level, because a
+    /// rename can survive a crash that loses the data written before it.
     Replace { image: Vec<u8> },
 }
 
@@ -60,15 +62,15 @@ struct Job<D> {
     done: Option<D>,
 }
 
-/// The writer of one file, which exists.
+/// The asynchronous writer of one file.
 ///
 /// # Threading
-/// Belongs to one agent.
+/// It is owned by a single agent.
 #[derive(Debug)]
 pub(crate) struct FileWriter<D> {
     path: PathBuf,
     name: &'static str,
-    /// Opened with the first write.
+    /// The open file. It is opened for the first write.
     file: Option<File>,
     jobs: VecDeque<Job<D>>,
     said: VecDeque<D>,
@@ -78,7 +80,8 @@ pub(crate) struct FileWriter<D> {
 #[derive(Debug)]
 enum State {
     Idle,
-    /// Without a ticket where the queue was full.
+    /// An operation is in progress. It has no ticket if the queue was full, and is then
+    /// resubmitted.
     Busy(Doing, Option<Ticket>),
     Failed(WriteFailed),
 }
@@ -87,7 +90,7 @@ enum State {
 enum Doing {
     Open,
     Write(Transfer),
-    /// What is left of an earlier replacement is removed first.
+    /// Removes any temporary file that an earlier replacement left behind.
     Clear(Vec<u8>),
     Create(Vec<u8>),
     Fill(Transfer),
@@ -95,7 +98,7 @@ enum Doing {
     Close(File),
 }
 
-/// A write under way: the rest of it, from where it stands in the region.
+/// A write in progress. The bytes of `region` from offset `moved` have yet to be written.
 #[derive(Debug)]
 struct Transfer {
     file: File,
@@ -117,7 +120,8 @@ impl<D> FileWriter<D> {
         }
     }
 
-    /// Takes a job to be done behind all others; `done` is said when its last step is complete.
+    /// Queues a job after all others. `next_done` returns `done` once the job's last step
+    /// completes.
     pub(crate) fn stage(&mut self, steps: impl Into<VecDeque<Step>>, done: Option<D>) {
         self.jobs.push_back(Job {
             steps: steps.into(),
@@ -126,12 +130,12 @@ impl<D> FileWriter<D> {
         self.say_finished();
     }
 
-    /// What has been done since, in the order of asking.
+    /// Returns the value of the next completed job, in the order in which the jobs were queued.
     pub(crate) fn next_done(&mut self) -> Option<D> {
         self.said.pop_front()
     }
 
-    /// Whether nothing is left to be written, or nothing can be.
+    /// Returns whether all jobs have completed or the writer has failed.
     pub(crate) fn is_idle(&self) -> bool {
         match self.state {
             State::Idle => self.jobs.is_empty(),
@@ -140,7 +144,7 @@ impl<D> FileWriter<D> {
         }
     }
 
-    /// Goes on. Call it once per turn, after the completions.
+    /// Submits the next operation, if any. Call it once per duty cycle, after handling completions.
     pub(crate) fn work(
         &mut self,
         files: &mut FileOps,
@@ -163,7 +167,7 @@ impl<D> FileWriter<D> {
         }
     }
 
-    /// Takes a completion, if it is one of this file's. Gives it back otherwise.
+    /// Handles a completion that belongs to this writer, and returns any other to the caller.
     pub(crate) fn take(
         &mut self,
         completion: Completion,
@@ -216,7 +220,7 @@ impl<D> FileWriter<D> {
         self.path.with_file_name(format!("{}.tmp", self.name))
     }
 
-    /// What follows a completion within its step; none: the step is done.
+    /// Returns the operation that follows a completed one, or `None` if the step is finished.
     fn next(
         &mut self,
         doing: Doing,
@@ -231,7 +235,7 @@ impl<D> FileWriter<D> {
         };
         Ok(match (doing, outcome) {
             (Doing::Open, Outcome::File(token)) => {
-                // Members wait for this one's word.
+                // Other members wait on this agent, so it must never block on a write.
                 let adopted = files.adopt(token.patient());
                 self.file = Some(adopted.map_err(|_| failed(TOO_MANY_FILES))?);
                 self.next_step()
@@ -261,12 +265,13 @@ impl<D> FileWriter<D> {
             (Doing::Rename(file), Outcome::Done) => self.file.replace(file).map(Doing::Close),
             (Doing::Close(_), Outcome::Done) => None,
             (_, Outcome::Failed(failure)) => return Err(failed(failure)),
-            // No operation ends in a way that is not its own.
+            // An operation never completes with the outcome of another kind of operation.
             (_, _) => return Err(failed(UNEXPECTED)),
         })
     }
 
-    /// What the next step of the first job begins with. The step is taken out, unless the file has to be opened for it first.
+    /// Returns the first operation of the next step. The step is removed from its job, unless the
+    /// file has to be opened first.
     fn next_step(&mut self) -> Option<Doing> {
         let steps = &mut self.jobs.front_mut()?.steps;
         Some(match (steps.pop_front()?, self.file) {
@@ -293,7 +298,8 @@ impl<D> FileWriter<D> {
         }
     }
 
-    /// Ends the jobs at the front that have no step left; only between steps.
+    /// Completes the leading jobs that have no steps left. Does nothing while a step is in
+    /// progress.
     fn say_finished(&mut self) {
         while matches!(self.state, State::Idle)
             && self.jobs.front().is_some_and(|job| job.steps.is_empty())
@@ -339,7 +345,8 @@ impl Transfer {
         files.write(self.file, span, at, self.durability).ok()
     }
 
-    /// Whether it is whole now. A write that moves nothing has found no room.
+    /// Records that `count` more bytes were written, and returns whether the write is complete. A
+    /// write of zero bytes means that the disk is full.
     fn moved(&mut self, count: usize) -> Result<bool, IoFailure> {
         self.moved += count;
         match (self.region.len().checked_sub(self.moved), count) {

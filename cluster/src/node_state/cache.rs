@@ -4,30 +4,31 @@ use std::path::Path;
 
 use taranis_runtime::io::{Disk, Durability};
 
-/// The id that stands for a page cache about which nothing is known. It matches no other id.
+/// The id of an unknown page cache. It never counts as a match.
 const NO_EVIDENCE: u128 = 0;
 
-/// The start of the hash, which keeps a page cache id of zero from meaning no evidence.
+/// The initial hash value, which keeps a page cache id of zero from hashing to `NO_EVIDENCE`.
 const SEED: u128 = 1;
 
-/// Names the page caches that hold a member's unsynced data.
+/// The identity of the page caches that hold a member's unsynced data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageCache {
     /// The kernel's boot id, which is all that older releases store and compare.
     pub(super) boot_id: Option<u128>,
-    /// A hash of the page cache ids of the member's directories. It is absent in their files.
+    /// A hash of the page cache ids of the member's directories. Older releases do not store it.
     pub(super) id: Option<u128>,
 }
 
 impl PageCache {
-    /// What a file of Java's names.
+    /// The value read from a file written by Java, which stores neither id.
     #[cfg(test)]
     pub(super) const UNNAMED: Self = Self {
         boot_id: None,
         id: None,
     };
 
-    /// Looks at the member's directories, and warns if it needs evidence that the system withholds.
+    /// Identifies the page caches of the member's directories. Logs a warning if the member does
+    /// not sync its writes and the system provides no id.
     pub(crate) fn of(disk: &dyn Disk, directories: &[&Path], durability: Durability) -> Self {
         let id = directories.iter().try_fold(SEED, |hash, directory| {
             let id = disk.page_cache_id(directory).inspect_err(|cause| {
@@ -52,13 +53,13 @@ impl PageCache {
         }
     }
 
-    /// The id, if there is evidence behind it.
+    /// Returns the id, or `None` if the page cache is unknown.
     pub(crate) fn known_id(self) -> Option<u128> {
         self.id.filter(|id| *id != NO_EVIDENCE)
     }
 
-    /// What stays in the file until the member has recovered: the old boot id for older releases,
-    /// and an id that no later start will trust.
+    /// Returns the value to store until the member has recovered. It keeps the old boot id for
+    /// older releases, and has a page cache id that no later start will trust.
     pub(super) const fn into_lost(self) -> Self {
         Self {
             id: Some(NO_EVIDENCE),
@@ -66,11 +67,12 @@ impl PageCache {
         }
     }
 
-    /// Whether everything that was written through the `stored` page cache is still there. Logs the
-    /// reason if it may not be.
+    /// Returns whether everything that was written through the `stored` page cache has survived.
+    /// Logs the reason if it may not have.
     ///
-    /// A file of an older release or of Java is judged once by that program's own rule. Otherwise
-    /// every member of a rolling upgrade would discard the end of its log and lose its vote.
+    /// A file from an older release or from Java is judged once by that program's own rule.
+    /// Otherwise every member in a rolling upgrade would discard the end of its log and lose its
+    /// vote.
     pub(super) fn is_trusted_after(self, stored: Self, directory: &Path) -> bool {
         let directory = directory.display();
         let is_other_boot = stored.boot_id.is_some() && stored.boot_id != self.boot_id;

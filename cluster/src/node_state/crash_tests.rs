@@ -1,4 +1,5 @@
-//! A process that dies in any of its writes (09 §19.4, "Durable writes").
+//! Tests that crash the process at every point of a write to `node-state.dat` (09 §19.4, "Durable
+//! writes").
 
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
@@ -33,7 +34,8 @@ fn found(disk: &MemoryDisk) -> Found {
     recovered.map(|(proposed, entry)| (proposed.candidate_term(), entry))
 }
 
-/// Has the process die everywhere, after it was asked for these one behind another: what it finds is one of the states between, and none before what it said.
+/// Queues the `asked` writes and crashes at every point. The recovered state must be one of
+/// `states`, and no older than the last write that was reported as complete.
 fn dies_anywhere(start: &MemoryDisk, asked: &[&dyn Fn(&mut NodeState)], states: &[Found]) {
     assert_eq!(states.len(), asked.len() + 1);
     assert_eq!(found(start), states[0]);
@@ -51,7 +53,7 @@ fn dies_anywhere(start: &MemoryDisk, asked: &[&dyn Fn(&mut NodeState)], states: 
         let at = at.unwrap_or_else(|| panic!("{death:?}: {left:?} of {states:?}"));
         assert!(at >= said, "{death:?}: {said} said, {left:?}");
         seen[at] = true;
-        // What a replacement left is in nobody's way.
+        // A leftover temporary file must not prevent later writes.
         let mut again = open(&bench.disk);
         again.propose(Ticket(9), 900, (1, 2));
         let mut bench = Bench::new(bench.disk, FILE_NAME);
@@ -63,7 +65,7 @@ fn dies_anywhere(start: &MemoryDisk, asked: &[&dyn Fn(&mut NodeState)], states: 
     assert!(first && last, "{seen:?} of {states:?}");
 }
 
-/// A disk with a promise and an entry.
+/// Returns a disk whose file holds the given candidate term and Taranis entry.
 fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
     let candidate = Candidate {
@@ -81,7 +83,7 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
     disk
 }
 
-/// 255 and 256 have no byte in common.
+/// The terms 255 and 256 differ in both low bytes, so a torn write would be visible.
 #[test]
 fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
     dies_anywhere(
@@ -106,7 +108,7 @@ fn our_entry_is_the_old_one_or_the_new_one() {
     );
 }
 
-/// Rule D: an empty directory becomes one with the flag, and nothing else.
+/// Rule D: after a crash, an empty directory has either no file or one with the `impaired` flag.
 #[test]
 fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
     dies_anywhere(
@@ -118,7 +120,7 @@ fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
     );
 }
 
-/// Or it could vote twice in a term: what it read, and says from here on, is not what a power cut leaves.
+/// Otherwise the member could act on a term that a power failure then erases, and vote twice in it.
 #[test]
 fn a_promise_whose_sync_had_failed_is_on_the_disk_once_it_is_read() {
     let mut after = ForgetfulDisk::new(disk(9, FLAG), disk(5, INTENT));

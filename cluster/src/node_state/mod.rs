@@ -48,30 +48,30 @@ const CACHE_AT: usize = BOOT_AT + HEADER_LENGTH + ID_LENGTH;
 const ID_LENGTH: usize = 16;
 const IMPAIRED: i32 = 1;
 
-/// A node state can't be opened.
+/// The error returned when `node-state.dat` cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeStateError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// The file is none, or a damaged one.
+    /// The file is corrupt or is not a node state file.
     #[error("{}: byte {at}: {what}", path.display())]
     Bad {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset of the problem.
         at: usize,
-        /// What is wrong, and what was expected.
+        /// A description of the problem and of what was expected.
         what: &'static str,
     },
 }
 
-/// A candidate term, as it stands in the file.
+/// The candidate term entry, as stored in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Candidate {
     term: i64,
@@ -79,27 +79,28 @@ struct Candidate {
     log_position: i64,
 }
 
-/// The file, and what of it is on its way.
+/// The contents of `node-state.dat` and its pending writes.
 ///
 /// # Threading
-/// Belongs to the consensus module's agent.
+/// It is owned by the consensus module's agent.
 #[derive(Debug)]
 pub(crate) struct NodeState {
     writer: FileWriter<(Ticket, Writing)>,
     durability: Durability,
-    /// The file as it will be when everything staged is written.
+    /// The candidate term as it will be once all queued writes have completed.
     candidate: Candidate,
     entry: Option<NodeStateEntry>,
     /// The page cache through which this process writes.
     cache: PageCache,
-    /// The page cache that the file names, while the node has not recovered from losing it.
+    /// The page cache identity to keep in the file while the node recovers from a possible loss of
+    /// unsynced data.
     lost: Option<PageCache>,
-    /// There was a file, or one is on its way.
+    /// Whether the file exists or its creation has been queued.
     exists: bool,
     recovered: Option<(TermProposed, NodeStateEntry)>,
 }
 
-/// What is being written; the proof of it is made when it has been.
+/// A pending write, from which the proof is created when it completes.
 #[derive(Clone, Copy, Debug)]
 enum Writing {
     Candidate(i64),
@@ -107,10 +108,12 @@ enum Writing {
 }
 
 impl NodeState {
-    /// Reads the file of a cluster directory. Where there is none, the first write makes one: that it was not there is what an impaired node is known by.
+    /// Reads the file in a cluster directory. A missing file is not created until the first write,
+    /// because its absence shows that the node is impaired, meaning that it may have lost its
+    /// state.
     ///
-    /// A node that syncs nothing is also impaired unless `cache` is the page cache that it used
-    /// before: it may have forgotten votes and bytes that others count on.
+    /// A node that does not sync its writes is also impaired unless `cache` is the page cache that
+    /// it used before. It may have lost votes and log data that other members rely on.
     pub(crate) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -134,7 +137,8 @@ impl NodeState {
         };
         let mut read = file.as_deref().map(decode).transpose().map_err(bad)?;
         let mut lost = None;
-        // Behind another footer there may be somebody else's.
+        // If the footer is at another offset, the bytes where Taranis writes may belong to other
+        // entries.
         let file = file.filter(|file| matches!(entry_at(file, FOOTER_AT), Ok((FOOTER, _))));
         if let (Some(mut file), Some((_, entry))) = (file, &mut read) {
             let stored = cache_of(&file);
@@ -146,13 +150,15 @@ impl NodeState {
                     ..before
                 });
             }
-            // Both in one write, or a kill in between would leave a node that takes itself for whole.
+            // Write the flag and the cache id together. A crash between two writes would leave a
+            // node that wrongly trusts its data.
             let ours = encode_ours(entry.as_ref(), lost.unwrap_or(cache));
             file.resize(file.len().max(OURS_AT + ours.len()), 0);
             file[OURS_AT..OURS_AT + ours.len()].copy_from_slice(&ours);
             match durability {
                 Durability::Taken => disk.write_at(&path, OURS_AT as u64, &ours).map_err(io)?,
-                // What a killed process has written may not be forced yet, and is said from here on.
+                // A killed process may have left unsynced data, which this process is about to rely
+                // on.
                 Durability::OnDisk => write_again(disk, &path, &file).map_err(io)?,
             }
         }
@@ -173,17 +179,18 @@ impl NodeState {
         })
     }
 
-    /// What was read at start; `None` where there was no file.
+    /// Returns the state that was read at startup, or `None` if there was no file.
     pub(crate) const fn recovered(&self) -> Option<(TermProposed, NodeStateEntry)> {
         self.recovered
     }
 
-    /// Whether unsynced data may have been lost since the node was last whole.
+    /// Returns whether unsynced data may have been lost and the node has not yet recovered from
+    /// that.
     pub(crate) const fn has_forgotten(&self) -> bool {
         self.lost.is_some()
     }
 
-    /// Writes a candidate term, only upwards.
+    /// Queues a write of the candidate term. The stored term never decreases.
     pub(crate) fn propose(
         &mut self,
         ticket: Ticket,
@@ -202,7 +209,7 @@ impl NodeState {
         self.writer.stage(vec![step], Some((ticket, writing)));
     }
 
-    /// Writes our entry.
+    /// Queues a write of the Taranis entry and the page cache identity.
     pub(crate) fn write(&mut self, ticket: Ticket, entry: NodeStateEntry) {
         self.entry = Some(entry);
         if !entry.impaired {
@@ -214,19 +221,19 @@ impl NodeState {
             .stage(vec![step], Some((ticket, Writing::Entry(entry))));
     }
 
-    /// Writes our entry, unforced; nobody waits.
+    /// Queues a write of the Taranis entry that is not synced and whose completion is not reported.
     pub(crate) fn store(&mut self, entry: NodeStateEntry) {
         self.entry = Some(entry);
         let step = self.step(OURS_AT, encode_entry(&entry), Durability::Taken);
         self.writer.stage(vec![step], None);
     }
 
-    /// Whether nothing is left to be written.
+    /// Returns whether no writes are pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.writer.is_idle()
     }
 
-    /// The next write that has completed.
+    /// Returns the ticket and outcome of the next completed write.
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         let (ticket, writing) = self.writer.next_done()?;
         let outcome = match writing {
@@ -253,7 +260,8 @@ impl NodeState {
         self.writer.take(completion, files, chores)
     }
 
-    /// The bytes in place, or a whole file where there is none.
+    /// Returns a step that writes `bytes` in place, or that creates the whole file if it is
+    /// missing.
     fn step(&mut self, at: usize, bytes: Vec<u8>, durability: Durability) -> Step {
         if self.exists {
             let at = at as u64;
@@ -300,7 +308,8 @@ fn encode(candidate: &Candidate, entry: Option<&NodeStateEntry>, cache: PageCach
     file
 }
 
-/// All that is ours, behind the footer: in one sector, as what is before.
+/// Encodes all the entries that Taranis adds after the footer. They lie in the file's first sector,
+/// as Aeron's entries do.
 fn encode_ours(entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
     let mut bytes = entry.map(encode_entry).unwrap_or_default();
     let ids = [
@@ -317,7 +326,8 @@ fn encode_ours(entry: Option<&NodeStateEntry>, cache: PageCache) -> Vec<u8> {
     bytes
 }
 
-/// The page cache that the file names. Older releases store only the boot id, and Java neither id.
+/// Returns the page cache identity stored in the file. Older releases store only the boot id, and
+/// Java stores neither id.
 fn cache_of(file: &[u8]) -> PageCache {
     let id_at = |at: usize, wanted: u16| {
         entry_at(file, at).ok().filter(|entry| entry.0 == wanted)?;
@@ -330,7 +340,7 @@ fn cache_of(file: &[u8]) -> PageCache {
     }
 }
 
-/// Our entry with its header: one write.
+/// Encodes the Taranis entry with its header, so that one write covers both.
 fn encode_entry(entry: &NodeStateEntry) -> Vec<u8> {
     let truncation = entry.truncation.unwrap_or(Truncation { to: -1, term: -1 });
     let mut bytes = header(OURS_LENGTH, TARANIS_ENTRY);
@@ -349,7 +359,7 @@ fn encode_entry(entry: &NodeStateEntry) -> Vec<u8> {
 
 fn header(block_length: usize, template: u16) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_LENGTH);
-    // At most 40.
+    // The block length is at most 40, so it fits.
     let block = u16::try_from(block_length).unwrap_or_default();
     for word in [block, template, SCHEMA, SCHEMA_VERSION] {
         bytes.extend(word.to_le_bytes());
@@ -362,7 +372,7 @@ fn header(block_length: usize, template: u16) -> Vec<u8> {
 
 type Bad = (usize, &'static str);
 
-/// The candidate term, and our entry if the file has one.
+/// Decodes the candidate term, and the Taranis entry if the file has one.
 fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
     let major = i32_at(file, 0).ok_or((0, "the file is empty; expected is a version"))? >> 16;
     if major != 0 {
@@ -389,7 +399,7 @@ fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
     Ok((candidate, entry))
 }
 
-/// Template and frame length of an entry.
+/// Returns the template id and frame length of the entry at offset `at`.
 fn entry_at(file: &[u8], at: usize) -> Result<(u16, usize), Bad> {
     let bad = (at, "no entry; expected are entries up to a footer");
     let template = file
@@ -430,7 +440,7 @@ fn i32_at(file: &[u8], at: usize) -> Option<i32> {
     Some(i32::from_le_bytes(*file.get(at..)?.first_chunk()?))
 }
 
-/// A file with a promise and an entry of ours, for tests of what others read of it.
+/// Returns a file with a candidate term and a Taranis entry, for testing other readers.
 #[cfg(test)]
 pub(crate) fn sample(candidate_term: i64) -> Vec<u8> {
     encode(
@@ -440,7 +450,7 @@ pub(crate) fn sample(candidate_term: i64) -> Vec<u8> {
     )
 }
 
-/// The same of a node that has run Java alone.
+/// Returns a file as Java writes it, with a candidate term and no Taranis entry.
 #[cfg(test)]
 pub(crate) fn sample_of_java(candidate_term: i64) -> Vec<u8> {
     encode(&Candidate::sample(candidate_term), None, PageCache::UNNAMED)

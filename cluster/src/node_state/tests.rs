@@ -71,7 +71,7 @@ fn a_directory_without_the_file_has_promised_nothing_and_its_first_write_makes_i
     assert_eq!((at, bytes.len()), (24, 24), "one write inside one sector");
 }
 
-/// A promise that was given out is never forgotten: lower ones change nothing, and the proof is of the highest.
+/// Proposing a lower term changes nothing, so a member never goes back on a vote.
 #[test]
 fn a_candidate_term_only_rises_09_19_4_p() {
     let fresh = FreshDir::on_disk("node-state-rises");
@@ -120,7 +120,8 @@ const fn cache(boot_id: u128, id: u128) -> PageCache {
     }
 }
 
-/// Returns a disk with the file of a whole node, which names that page cache.
+/// Returns a disk with the file of a node that is not impaired and last used the `stored` page
+/// cache.
 fn whole_node(stored: PageCache) -> MemoryDisk {
     let whole = NodeStateEntry {
         impaired: false,
@@ -141,7 +142,7 @@ fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durabili
     entry.impaired
 }
 
-/// 09 §19.4 D: what was not forced may be lost, and nothing else tells so.
+/// 09 §19.4 D: a reboot may lose unsynced data, and leaves no other sign of the loss.
 #[test]
 fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
     let mut disk = whole_node(UNNAMED);

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use super::layout::{Entry, Kind, NO_SERVICE};
 
-/// Into the order in which Aeron looks at them (08 §2.5).
+/// Sorts the entries into the order that Aeron uses (08 §2.5).
 pub(crate) fn sort(entries: &mut [Entry]) {
     entries.sort_by_key(|entry| {
         let within_term = match entry.kind {
@@ -18,7 +18,8 @@ pub(crate) fn sort(entries: &mut [Entry]) {
     });
 }
 
-/// Marks the newest snapshot as invalid, and standby ones of the same place, which would bring it back. Gives its position in the log.
+/// Invalidates the newest snapshot and returns its log position. Standby snapshots at the same
+/// position are invalidated too, because they would restore it.
 pub(crate) fn invalidate_latest(entries: &mut [Entry]) -> Option<i64> {
     let is_snapshot = |entry: &Entry| entry.is_valid && entry.kind != Kind::Term;
     let latest = latest(entries, is_snapshot)?;
@@ -30,7 +31,8 @@ pub(crate) fn invalidate_latest(entries: &mut [Entry]) -> Option<i64> {
     Some(latest.1)
 }
 
-/// Keeps only the newest snapshot, as that of a new log's first byte. Gives the position that it had.
+/// Keeps only the newest snapshot and moves it to position 0, as the start of a new log. Returns
+/// its former position.
 pub(crate) fn seed(entries: &mut Vec<Entry>) -> Option<i64> {
     let latest = latest(entries, Entry::is_valid_snapshot)?;
     entries.retain(|entry| entry.is_valid_snapshot() && entry.place() == latest);
@@ -41,7 +43,8 @@ pub(crate) fn seed(entries: &mut Vec<Entry>) -> Option<i64> {
     Some(latest.1)
 }
 
-/// Marks all entries of a snapshot as invalid of which a part `is_lost`. Gives the positions of these.
+/// Invalidates all entries of each snapshot that has a part for which `is_lost` is true. Returns
+/// the log positions of those snapshots.
 pub(crate) fn invalidate_lost(entries: &mut [Entry], is_lost: impl Fn(&Entry) -> bool) -> Vec<i64> {
     let lost = entries
         .iter()
@@ -57,7 +60,7 @@ pub(crate) fn invalidate_lost(entries: &mut [Entry], is_lost: impl Fn(&Entry) ->
     places.into_iter().map(|(_, position)| position).collect()
 }
 
-/// A snapshot counts by its consensus module's entry.
+/// Returns the term and position of the newest consensus module entry for which `counts` is true.
 fn latest(entries: &[Entry], counts: impl Fn(&Entry) -> bool) -> Option<(i64, i64)> {
     let modules = entries
         .iter()

@@ -1,4 +1,5 @@
-//! A process that dies in any of its writes (09 §19.4, "Durable writes").
+//! Tests that crash the process at every point of a write to `recording.log` (09 §19.4, "Durable
+//! writes").
 
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
@@ -27,7 +28,7 @@ fn change(log: &mut RecordingLog, change: Change) {
     log.write(Ticket(1), change, STAMP);
 }
 
-/// A disk with a ladder.
+/// Returns a disk whose recording log has the given pairs of term and base position.
 fn disk(terms: &[(i64, i64)]) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
     let mut log = open(&mut disk);
@@ -39,7 +40,9 @@ fn disk(terms: &[(i64, i64)]) -> MemoryDisk {
     bench.disk
 }
 
-/// Has the process die everywhere, and read its file again: what is said is there, `allowed` is what else may be, and asking again makes it whole.
+/// Crashes at every point of the change that `ask` queues, and reopens the file. A change that was
+/// reported as complete must be there. Otherwise the file may have the old state, the new state or
+/// one that `allowed` accepts. Repeating the change must complete it.
 fn dies_anywhere(
     terms: &[(i64, i64)],
     ask: &dyn Fn(&mut RecordingLog),
@@ -83,7 +86,8 @@ const CLOSED: [(i64, i64, Option<i64>); 3] = [
     (2, 4_096, Some(8_192)),
 ];
 
-/// The end of the last term alone leaves the rank as it was; terms between rank below the one that is to be said, which nobody was told of.
+/// A partial write is safe. Closing the last term does not change the log's election rank, and the
+/// gap terms rank below the new term, which has not been reported to any member yet.
 #[test]
 fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
     let at = 9_600;
@@ -119,11 +123,12 @@ fn aerons_term_is_there_with_its_end_or_not_09_16_4() {
 fn an_end_is_the_old_one_or_the_new_one() {
     let end = |end| move |log: &mut RecordingLog| change(log, Change::End { term: 3, end });
     dies_anywhere(&TERM_HISTORY, &end(9_600), &|_| false);
-    // Every byte of it is another.
+    // Every byte of this end position differs from the old one.
     dies_anywhere(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
 }
 
-/// Entries are clamped one by one; the intent has it done again, which `dies_anywhere` does.
+/// Entries are clamped one at a time. After a crash, the stored truncation intent makes the node
+/// repeat the clamp, as `dies_anywhere` does here.
 #[test]
 fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     let clamped = |term: i64, base: i64, end| match (base > 2_048, end) {
@@ -142,7 +147,8 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     });
 }
 
-/// From the highest down: a term whose successor is gone is a last one, but a hole is answered by nobody (09 §19.4 R).
+/// Terms are invalidated from the highest down. A shorter history is valid, but a member cannot
+/// lead a follower across a gap in its history (09 §19.4 R).
 #[test]
 fn invalid_terms_go_from_the_highest_down_09_19_4_d() {
     let old: Shown = [&CLOSED[..], &[(3, 8_192, None)]].concat();
@@ -170,7 +176,7 @@ fn a_rebuilt_term_history_is_the_old_one_or_the_new_one_09_19_4_r() {
     dies_anywhere(&TERM_HISTORY, &ask, &|_| false);
 }
 
-/// Changes one behind another are there from the first on, and what is said is a beginning of them.
+/// Changes reach the disk, and are reported as complete, in the order in which they were queued.
 #[test]
 fn changes_are_there_in_the_order_of_asking() {
     let changes = [
@@ -216,7 +222,7 @@ fn changes_are_there_in_the_order_of_asking() {
     });
 }
 
-/// 09 §19.4 F: whoever says a term has it in writing.
+/// 09 §19.4 F: a member reports a term only after writing it to disk.
 #[test]
 fn a_term_is_proven_once_it_is_written_and_not_before() {
     let start = disk(&TERM_HISTORY);

@@ -8,20 +8,21 @@
 
 /// The file's name in the cluster directory.
 pub const FILE_NAME: &str = "recording.log";
-/// Entries begin at multiples of it.
+/// The alignment of entries in the file, in bytes.
 pub const ALIGNMENT: usize = 64;
-/// Bytes of an archive endpoint at most.
+/// The maximum length of an archive endpoint, in bytes.
 pub const ENDPOINT_LENGTH_MAX: usize = ENTRY_LENGTH_MAX - FIXED_LENGTH - 4;
-/// serviceId of TERM entries and of the consensus module's snapshots.
+/// The `serviceId` of `TERM` entries and of the consensus module's snapshots.
 pub const NO_SERVICE: i32 = -1;
 
 const ENTRY_LENGTH_MAX: usize = 4096;
 const FIXED_LENGTH: usize = 48;
-/// Where termBaseLogPosition is, and behind it logPosition.
+/// The offset of `termBaseLogPosition` in an entry. `logPosition` follows it directly.
 pub(super) const BASE_AT: usize = 16;
 pub(super) const POSITION_AT: usize = 24;
 pub(super) const TYPE_AT: usize = 44;
-/// Where a snapshot's recording ended, and behind it a word that tells it from what Aeron may have left there.
+/// The offset of a snapshot recording's end position. A check word follows it, to distinguish it
+/// from bytes that Aeron may have left there.
 const END_AT: usize = 48;
 const PROOF_AT: usize = 56;
 const PROOF: i64 = 0x5461_7261_6e69_7321;
@@ -32,120 +33,125 @@ const STANDBY_SNAPSHOT: i32 = 2;
 const INVALID: i32 = i32::MIN;
 const REMOVED: i32 = -1;
 
-/// An entry that was not removed.
+/// A recording log entry that has not been removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its place among all entries of the file, removed ones included.
+    /// The entry's index in the file, counting removed entries too.
     pub index: usize,
-    /// Its first byte in the file.
+    /// The entry's byte offset in the file.
     pub at: usize,
-    /// Of the log (TERM), or of the snapshot.
+    /// The recording id of the log for a `TERM` entry, or of the snapshot otherwise.
     pub recording_id: i64,
-    /// The term.
+    /// The leadership term.
     pub leadership_term_id: i64,
-    /// Its first byte in the log.
+    /// The log position at which the term begins.
     pub term_base_log_position: i64,
-    /// TERM: the end of the term, -1 while open. Snapshots: where in the log they are.
+    /// For a `TERM` entry, the term's end position, or -1 while it is open. For a snapshot, the log
+    /// position at which it was taken.
     pub log_position: i64,
-    /// In the cluster's time unit.
+    /// The entry's timestamp, in the cluster's time unit.
     pub timestamp: i64,
-    /// Snapshots: of which service, or [`NO_SERVICE`].
+    /// The id of the service that a snapshot belongs to, or [`NO_SERVICE`].
     pub service_id: i32,
-    /// What it is.
+    /// The type of the entry.
     pub kind: Kind,
-    /// Not marked as invalid.
+    /// Whether the entry is valid, that is, has not been invalidated.
     pub is_valid: bool,
-    /// Snapshots of ours: where their recording ended. It stands where Aeron's readers don't look.
+    /// The end position of a snapshot's recording, if Taranis wrote the entry. It is stored in
+    /// padding that Aeron does not read.
     pub end: Option<i64>,
 }
 
-/// What an entry is.
+/// The type of a recording log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// 0.
+    /// A leadership term (type 0).
     Term,
-    /// 1.
+    /// A snapshot in this node's archive (type 1).
     Snapshot,
-    /// 2: a snapshot in another node's archive.
+    /// A snapshot in another node's archive (type 2).
     StandbySnapshot {
-        /// That archive's.
+        /// The endpoint of the archive that holds the snapshot.
         endpoint: String,
     },
 }
 
-/// A file that is no recording log, or a damaged one.
+/// The error for a file that is corrupt or is not a recording log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadRecordingLog {
-    /// Neither a type Aeron knows, nor a removed entry.
+    /// An entry's type is neither one that Aeron defines nor the marker of a removed entry.
     #[error(
         "byte {at}: entry type is {value}; expected is 0, 1 or 2, with bit 31 set if invalid, or -1 if removed"
     )]
     Type {
-        /// Where.
+        /// The byte offset in the file.
         at: usize,
-        /// What is there.
+        /// The value that was found.
         value: i32,
     },
-    /// A field of a valid entry that no entry can have.
+    /// A field of a valid entry is out of range.
     #[error("byte {at}: {field} is {value}; expected is {expected}")]
     Field {
-        /// Where.
+        /// The byte offset in the file.
         at: usize,
-        /// Aeron's name of it.
+        /// The field's name in Aeron.
         field: &'static str,
-        /// What is there.
+        /// The value that was found.
         value: i64,
-        /// What may be there.
+        /// A description of the allowed values.
         expected: &'static str,
     },
-    /// All TERM entries, invalid ones too, are of one recording.
+    /// A `TERM` entry has a negative or different recording id. All `TERM` entries, including
+    /// invalid ones, must refer to the same recording.
     #[error("byte {at}: invalid TERM recordingId={value}, expected recordingId={expected}")]
     TermRecording {
-        /// Where.
+        /// The entry's byte offset in the file.
         at: usize,
-        /// What is there.
+        /// The recording id that was found.
         value: i64,
-        /// The first TERM entry's.
+        /// The recording id of the first `TERM` entry.
         expected: i64,
     },
-    /// Two valid TERM entries.
+    /// A term has two valid `TERM` entries.
     #[error(
         "byte {at}: duplicate TERM entry for leadershipTermId={term}; expected is one valid entry a term"
     )]
     DuplicateTerm {
-        /// Where the second one is.
+        /// The byte offset of the second entry.
         at: usize,
-        /// The term.
+        /// The duplicated term.
         term: i64,
     },
-    /// The archive's endpoint of a standby snapshot.
+    /// The archive endpoint of a standby snapshot is invalid.
     #[error(
         "byte {at}: archive endpoint has {length} bytes; expected are 1 to {ENDPOINT_LENGTH_MAX} of US-ASCII"
     )]
     Endpoint {
-        /// Where its length is.
+        /// The byte offset of the endpoint's length field.
         at: usize,
-        /// The length.
+        /// The length that was found.
         length: i32,
     },
 }
 
-/// What was read.
+/// The decoded contents of a recording log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Content {
-    /// In the order of the file.
+    /// The entries, in file order.
     pub(super) entries: Vec<Entry>,
-    /// Behind the last entry: what is there beyond it was never completely written. A multiple of [`ALIGNMENT`].
+    /// The offset after the last complete entry, a multiple of [`ALIGNMENT`]. Any bytes beyond it
+    /// come from an incomplete write.
     pub(super) end: usize,
-    /// How many entries there are, removed ones included.
+    /// The number of entries, including removed ones.
     pub(super) count: usize,
 }
 
-/// Reads the whole file.
+/// Decodes a whole file.
 ///
-/// What a writer that was cut off leaves at the end is no entry: fewer bytes than one has, nothing but zeros (no entry is all zeros, for a TERM's serviceId
-/// is -1), or an endpoint that is not there to its end.
+/// The remains of an interrupted write at the end of the file are ignored. They can be too few
+/// bytes for an entry, an incomplete endpoint, or only zeros. No real entry is all zeros, because
+/// the `serviceId` of a `TERM` entry is -1.
 pub(super) fn decode(file: &[u8]) -> Result<Content, BadRecordingLog> {
     let mut content = Content::default();
     while let Some(rest) = file.get(content.end..).filter(|rest| !is_unwritten(rest)) {
@@ -167,25 +173,26 @@ pub(super) fn decode(file: &[u8]) -> Result<Content, BadRecordingLog> {
     Ok(content)
 }
 
-/// The entries of a whole file that were not removed, in its order.
+/// Decodes a whole file and returns its entries in file order, omitting removed ones.
 ///
 /// # Errors
-/// [`BadRecordingLog`].
+/// Returns [`BadRecordingLog`] if the file is corrupt or is not a recording log.
 pub fn entries(file: &[u8]) -> Result<Vec<Entry>, BadRecordingLog> {
     Ok(decode(file)?.entries)
 }
 
-/// A file of these entries.
+/// Encodes the entries as a whole file.
 pub(crate) fn image(entries: &[Entry]) -> Vec<u8> {
     entries.iter().flat_map(Entry::encode).collect()
 }
 
-/// Java reads an entry where at least 49 bytes are left.
+/// Returns whether `rest` holds no further entry. Java reads one only if at least 49 bytes remain.
 fn is_unwritten(rest: &[u8]) -> bool {
     rest.len() <= FIXED_LENGTH || rest.iter().all(|byte| *byte == 0)
 }
 
-/// The entry at the start of `rest` and its aligned length; none if it is not there to its end.
+/// Decodes the entry at the start of `rest` and returns it with its aligned length. Returns `None`
+/// if the entry is incomplete.
 fn entry(rest: &[u8], at: usize, index: usize) -> Result<Option<(Entry, usize)>, BadRecordingLog> {
     let raw = i32_at(rest, TYPE_AT);
     let (kind, length) = match raw & !INVALID {
@@ -249,7 +256,7 @@ fn endpoint(rest: &[u8], at: usize) -> Result<Option<String>, BadRecordingLog> {
     let wanted = usize::try_from(length).ok();
     let wanted = wanted.filter(|length| (1..=ENDPOINT_LENGTH_MAX).contains(length));
     let Some(wanted) = wanted else {
-        // A machine that lost power may have kept the type and lost the endpoint's sector.
+        // A power failure may have kept the entry's type but lost the sector with its endpoint.
         return if text.iter().all(|byte| *byte == 0) && length == 0 {
             Ok(None)
         } else {
@@ -261,13 +268,14 @@ fn endpoint(rest: &[u8], at: usize) -> Result<Option<String>, BadRecordingLog> {
     };
     match std::str::from_utf8(text) {
         Ok(text) if text.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(Some(text.to_owned())),
-        // The same, of an endpoint that is longer.
+        // A power failure may also have lost only the end of a long endpoint.
         _ if text.last() == Some(&0) && behind.iter().all(|byte| *byte == 0) => Ok(None),
         _ => Err(bad),
     }
 }
 
-/// What valid entries hold, and what TERM entries have in common.
+/// Checks the fields of valid entries, and that `TERM` entries share one recording and have no
+/// duplicates.
 fn check(entries: &[Entry]) -> Result<(), BadRecordingLog> {
     let mut recording = None;
     let mut terms = std::collections::BTreeSet::new();
@@ -325,7 +333,7 @@ fn fields(entry: &Entry) -> Result<(), BadRecordingLog> {
 }
 
 impl Entry {
-    /// All its bytes.
+    /// Encodes the entry, including its padding.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(ALIGNMENT);
         for value in [
@@ -340,7 +348,7 @@ impl Entry {
         bytes.extend(self.service_id.to_le_bytes());
         bytes.extend(self.raw_type().to_le_bytes());
         if let Kind::StandbySnapshot { endpoint } = &self.kind {
-            // Its makers keep to the greatest length.
+            // Callers enforce the maximum endpoint length, so it fits.
             let length = i32::try_from(endpoint.len()).unwrap_or(i32::MAX);
             bytes.extend(length.to_le_bytes());
             bytes.extend(endpoint.bytes());
@@ -353,7 +361,7 @@ impl Entry {
         bytes
     }
 
-    /// The type and whether it is valid, as the file has it.
+    /// Returns the type field as stored in the file, including the invalid flag.
     pub(super) const fn raw_type(&self) -> i32 {
         let kind = match self.kind {
             Kind::Term => TERM,
@@ -363,25 +371,25 @@ impl Entry {
         if self.is_valid { kind } else { kind | INVALID }
     }
 
-    /// Term and position: what the entries of one snapshot have in common.
+    /// Returns the term and log position, which all entries of one snapshot share.
     pub(super) const fn place(&self) -> (i64, i64) {
         (self.leadership_term_id, self.log_position)
     }
 
-    /// A TERM entry that counts.
+    /// Returns whether this is a valid `TERM` entry.
     #[must_use]
     pub fn is_valid_term(&self) -> bool {
         self.is_valid && self.kind == Kind::Term
     }
 
-    /// A snapshot of this node that counts.
+    /// Returns whether this is a valid entry for a snapshot in this node's archive.
     #[must_use]
     pub fn is_valid_snapshot(&self) -> bool {
         self.is_valid && self.kind == Kind::Snapshot
     }
 }
 
-/// Zero beyond the end: callers have seen to the length.
+/// Reads an `i64`, or returns 0 if it is out of bounds. Callers check the length first.
 fn i64_at(bytes: &[u8], at: usize) -> i64 {
     let word = bytes.get(at..).and_then(|rest| rest.first_chunk());
     i64::from_le_bytes(word.copied().unwrap_or_default())

@@ -30,63 +30,63 @@ pub(crate) use snapshots::{Part, SnapshotSet};
 
 use layout::{BadRecordingLog, Content, Entry, FILE_NAME, Kind, NO_SERVICE};
 
-/// A recording log can't be opened.
+/// The error returned when a recording log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordingLogError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
-        /// The file or directory.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// The file is none, or a damaged one.
+    /// The file is corrupt or is not a recording log.
     #[error("{}: {problem}", path.display())]
     Bad {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Where, and what was expected.
+        /// The location and nature of the problem.
         problem: BadRecordingLog,
     },
 }
 
-/// A snapshot that a recording log names.
+/// A snapshot that is listed in the recording log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEntry {
-    /// Its term.
+    /// The term in which the snapshot was taken.
     pub leadership_term_id: i64,
-    /// Where in the log it was taken.
+    /// The log position at which the snapshot was taken.
     pub log_position: i64,
 }
 
-/// What is written under: the recording of the log, and the cluster time.
+/// The log's recording id and the cluster time, which are stored in each new `TERM` entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) recording_id: i64,
     pub(crate) timestamp: i64,
 }
 
-/// The file, and what of it is on its way.
+/// The contents of `recording.log` and its pending writes.
 ///
 /// # Threading
-/// Belongs to the consensus module's agent.
+/// It is owned by the consensus module's agent.
 #[derive(Debug)]
 pub struct RecordingLog {
     writer: FileWriter<Writing>,
     durability: Durability,
-    /// The file as it will be when everything staged is written.
+    /// The file's contents as they will be once all queued writes have completed.
     content: Content,
-    /// Its terms as they will be then.
+    /// The term history as it will be once all queued writes have completed.
     planned: Planned,
-    /// As they are.
+    /// The term history that is on disk now.
     term_history: TermHistory,
-    /// Snapshots whose entries are on their way.
+    /// The number of snapshots whose entries are still being written.
     snapshots_under_way: usize,
 }
 
-/// What is being written; the proof of it is made when it has been.
+/// A pending write, from which the proof is created when it completes.
 #[derive(Debug)]
 enum Writing {
     Change(Ticket, Change),
@@ -95,10 +95,11 @@ enum Writing {
 }
 
 impl RecordingLog {
-    /// Reads the file of a cluster directory; creates it where there is none. Blocks: for start-up code.
+    /// Reads the recording log in a cluster directory, creating it if it is missing. This function
+    /// blocks, so call it only during startup.
     ///
     /// # Errors
-    /// [`RecordingLogError`].
+    /// Returns [`RecordingLogError`] if an I/O operation fails or the file is corrupt.
     pub fn open(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -117,7 +118,7 @@ impl RecordingLog {
             }
             Err(error) => return Err(RecordingLogError::Io { path, error }),
         };
-        // What a killed process has written may not be forced yet, and is said from here on.
+        // A killed process may have left unsynced data, which this process is about to rely on.
         if durability == Durability::OnDisk {
             write_again(disk, &path, &file).map_err(|error| RecordingLogError::Io {
                 path: path.clone(),
@@ -138,12 +139,12 @@ impl RecordingLog {
         })
     }
 
-    /// The terms that are on disk.
+    /// Returns the term history that is on disk.
     pub fn term_history(&self) -> &TermHistory {
         &self.term_history
     }
 
-    /// The recording of the log, if a valid TERM entry names one.
+    /// Returns the log's recording id, or `None` if there is no valid `TERM` entry.
     pub fn recording_id(&self) -> Option<i64> {
         let mut terms = self
             .content
@@ -153,7 +154,7 @@ impl RecordingLog {
         terms.next().map(|entry| entry.recording_id)
     }
 
-    /// The newest valid snapshot of a consensus module.
+    /// Returns the newest valid snapshot of the consensus module.
     pub fn snapshot(&self) -> Option<SnapshotEntry> {
         self.content
             .entries
@@ -166,14 +167,15 @@ impl RecordingLog {
             .max_by_key(|snapshot| (snapshot.leadership_term_id, snapshot.log_position))
     }
 
-    /// Writes a change of the ladder.
+    /// Queues the writes for a change to the term history.
     pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: Stamp) {
         let steps = self.steps_of(change, stamp);
         self.writer
             .stage(steps, Some(Writing::Change(ticket, change)));
     }
 
-    /// Puts another ladder in the place of this one: by a new file, so that a crash leaves either.
+    /// Replaces the whole term history. It writes a new file, so a crash leaves either the old
+    /// history or the new one.
     pub(crate) fn replace(&mut self, ticket: Ticket, term_history: Planned, stamp: Stamp) {
         let is_same = same_terms(self.planned.entries(), term_history.entries());
         let mut steps = Vec::new();
@@ -186,14 +188,14 @@ impl RecordingLog {
             .stage(steps, Some(Writing::Whole(ticket, term_history)));
     }
 
-    /// The file as it is to be, in the place of the old one.
+    /// Returns a step that replaces the file with the contents in memory.
     fn whole_file(&self) -> Step {
         Step::Replace {
             image: layout::image(&self.content.entries),
         }
     }
 
-    /// The next write for the election that has completed.
+    /// Returns the ticket and outcome of the next completed write that the election requested.
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         loop {
             return Some(match self.writer.next_done()? {
@@ -214,7 +216,7 @@ impl RecordingLog {
         }
     }
 
-    /// Whether nothing is left to be written.
+    /// Returns whether no writes are pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.writer.is_idle()
     }
@@ -242,8 +244,10 @@ impl RecordingLog {
         self.steps_to(&term_history, stamp)
     }
 
-    /// The writes that lead from this ladder to another: ends and bases of entries that are there first, then new entries by term, then what is marked as
-    /// invalid, from the highest term down: a crash between leaves a shorter ladder, and no hole. Each is one write inside one sector.
+    /// Returns the writes that turn the file's terms into `term_history`. They first update the
+    /// positions of existing entries, then append new entries in term order, and finally invalidate
+    /// entries from the highest term down. A crash in between therefore leaves a shorter history,
+    /// never a gap. Each write lies within one sector.
     fn steps_to(&mut self, term_history: &Planned, stamp: Stamp) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
@@ -281,7 +285,8 @@ impl RecordingLog {
             self.content.end += bytes.len();
             self.content.count += 1;
             match (steps.last_mut(), self.content.entries.last()) {
-                // The end of a term and the next one: an election waits for one flush, not for two.
+                // Merge closing a term and opening the next, so an election waits for one fsync,
+                // not two.
                 (
                     Some(Step::Write {
                         at, bytes: both, ..
@@ -302,7 +307,7 @@ impl RecordingLog {
     }
 }
 
-/// Whether two entries lie side by side in what a disk writes whole.
+/// Returns whether two entries are adjacent and in the same sector, which a disk writes atomically.
 fn share_a_sector(first: &Entry, second: &Entry) -> bool {
     const SECTOR: usize = 512;
     first.at + layout::ALIGNMENT == second.at && first.at / SECTOR == second.at / SECTOR
@@ -348,13 +353,15 @@ const fn entry_of(term: &TermEntry, stamp: Stamp, (index, at): (usize, usize)) -
     }
 }
 
-/// What stands in the file is equal; what was seen in the log does not stand there.
+/// Compares the fields that are stored in the file, which do not include `event_in_log`.
 fn same_terms(left: &[TermEntry], right: &[TermEntry]) -> bool {
     let plain = |entry: &TermEntry| (entry.term, entry.base, entry.end);
     left.iter().map(plain).eq(right.iter().map(plain))
 }
 
-/// Everything but the valid TERM entries, and those of another recording, which no file may have beside these; then those of the ladder.
+/// Returns `content` with its valid `TERM` entries replaced by those of `term_history`. Invalid
+/// `TERM` entries of another recording are dropped too, because all `TERM` entries in a file must
+/// refer to one recording.
 fn rewritten(content: &Content, term_history: &Planned, stamp: Stamp) -> Content {
     let is_kept = |entry: &&Entry| {
         let is_own = entry.recording_id == stamp.recording_id && !entry.is_valid;
@@ -368,7 +375,7 @@ fn rewritten(content: &Content, term_history: &Planned, stamp: Stamp) -> Content
     laid_out(kept.chain(terms))
 }
 
-/// A file of these entries, one behind the other.
+/// Builds a file's contents from the entries, assigning them consecutive indexes and offsets.
 fn laid_out(entries: impl Iterator<Item = Entry>) -> Content {
     let mut content = Content::default();
     for entry in entries {

@@ -13,15 +13,16 @@ use super::{
 use crate::term_history::{Planned, TermHistory};
 
 impl RecordingLog {
-    /// Recordings of snapshots that were taken before a position, valid or not, and of nothing else that is named here.
+    /// Returns the recording ids of the valid and invalid snapshots taken before `log_position`,
+    /// except those that another entry still refers to.
     pub(crate) fn recordings_before(&self, log_position: i64) -> Vec<i64> {
         self.recordings_within(&(i64::MIN..log_position))
     }
 
-    /// The same of a stretch of the log.
+    /// Like `recordings_before`, but for the snapshots within a range of log positions.
     pub(crate) fn recordings_within(&self, stretch: &Range<i64>) -> Vec<i64> {
         let entries = self.content.entries.iter();
-        // Ids of standby snapshots are those of other archives.
+        // The recording ids of standby snapshots belong to other archives.
         let entries = entries.filter(|entry| !matches!(entry.kind, Kind::StandbySnapshot { .. }));
         let (old, kept): (Vec<&Entry>, Vec<&Entry>) =
             entries.partition(|entry| is_within(entry, stretch));
@@ -42,12 +43,14 @@ impl RecordingLog {
         })
     }
 
-    /// Drops the entries of these snapshots, and of standby ones that are as old.
+    /// Removes the entries of all snapshots taken before `log_position`, including standby
+    /// snapshots.
     pub(crate) fn forget_before(&mut self, log_position: i64) {
         self.forget_within(&(i64::MIN..log_position));
     }
 
-    /// The same of a stretch of the log.
+    /// Removes the entries of all snapshots within a range of log positions, including standby
+    /// snapshots.
     pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
         let entries = self.content.entries.iter();
         let kept = entries.filter(|entry| !is_within(entry, stretch));
@@ -56,8 +59,9 @@ impl RecordingLog {
         self.writer.stage(steps, None);
     }
 
-    /// Puts a snapshot of another member's, and the log that leads to it, in the place of everything; [`Self::has_written_snapshots`] says when that counts. `base` is
-    /// that of the snapshot's term, the stamp names the log's new recording.
+    /// Replaces all entries with another member's snapshot and the terms of the log that continues
+    /// from it. [`Self::has_written_snapshots`] reports when the write has completed. `base` is the
+    /// base position of the snapshot's term, and `stamp` has the log's new recording id.
     pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: Stamp) {
         let last_term = self.planned.entries().last().map_or(-1, |last| last.term);
         let term = (set.at.leadership_term_id, base);
@@ -67,7 +71,8 @@ impl RecordingLog {
         self.write_anew_with(set);
     }
 
-    /// The same of a snapshot that a log begins with: the file is as an operator's seeding leaves it.
+    /// Replaces all entries with a snapshot at the start of the log. The result is the same as when
+    /// an operator seeds the recording log from a snapshot.
     pub(crate) fn take_seed(&mut self, set: &SnapshotSet) {
         self.planned = TermHistory::default().planned();
         self.content = Content::default();
@@ -75,7 +80,7 @@ impl RecordingLog {
     }
 
     fn write_anew_with(&mut self, set: &SnapshotSet) {
-        // Its entries join the others in memory, and go into the file with them.
+        // Add the snapshot's entries in memory only. The new file below includes them.
         drop(self.steps_of_snapshot(set));
         let steps = vec![self.whole_file()];
         self.snapshots_under_way += 1;

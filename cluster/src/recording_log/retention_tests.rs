@@ -1,4 +1,5 @@
-//! A recording log that forgets has either all that it had or what it is to keep, whatever its process dies in (09 §19.4 S).
+//! Tests that a crash while entries are being removed leaves either the old recording log or the
+//! new one (09 §19.4 S).
 
 use super::{
     RecordingLog, Stamp,
@@ -11,7 +12,7 @@ fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
     let start = disk(&all);
     let mut log = open(&mut start.clone());
     assert_eq!(log.recordings_before(4_096), [1, 2, 3]);
-    // One that was found torn goes, too.
+    // The recordings of an invalidated snapshot are deleted too.
     log.invalidate_snapshot(all[0].at);
     assert_eq!(log.recordings_before(4_097), [1, 2, 3, 4, 5, 6]);
     let places = |log: &RecordingLog| -> Vec<i64> {

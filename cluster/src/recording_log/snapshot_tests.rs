@@ -1,4 +1,5 @@
-//! Snapshots in the file: whatever a process dies in, there is one that is whole (09 §17.3, §19.4 "Durable writes").
+//! Tests that a crash while snapshot entries are being written always leaves a complete snapshot
+//! (09 §17.3, §19.4 "Durable writes").
 
 use taranis_runtime::io::MemoryDisk;
 
@@ -33,7 +34,7 @@ pub(super) fn open(disk: &mut MemoryDisk) -> RecordingLog {
     RecordingLog::open(disk, Path::new(DIRECTORY), Durability::OnDisk).unwrap()
 }
 
-/// With a term, and these snapshots.
+/// Returns a disk whose recording log has one term and the given snapshots.
 pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
     let mut log = open(&mut disk);
@@ -48,7 +49,8 @@ pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
     bench.disk
 }
 
-/// Has the process die everywhere; what is left each time.
+/// Crashes at every point of the writes that `ask` queues. Passes `check` the reopened log and
+/// whether all snapshot writes were reported as complete.
 pub(super) fn dies_anywhere(
     start: &MemoryDisk,
     ask: &dyn Fn(&mut RecordingLog),
@@ -72,7 +74,7 @@ fn a_snapshot_counts_with_its_last_entry_and_not_before() {
     let start = disk(std::slice::from_ref(&first));
     let both = [second.clone(), first];
     let bare = |sets: &[SnapshotSet]| -> Vec<(At, Vec<i64>)> {
-        // Where its recording ended stands behind what makes an entry one.
+        // Ignore the end positions: they follow the required fields, so a torn write may lose them.
         let recordings =
             |set: &SnapshotSet| set.parts.iter().map(|part| part.recording_id).collect();
         sets.iter().map(|set| (set.at, recordings(set))).collect()
@@ -99,7 +101,7 @@ fn a_snapshot_that_is_taken_again_has_one_entry_for_each_part() {
     let start = disk(std::slice::from_ref(&first));
     dies_anywhere(&start, &|log| log.write_snapshot(&again), &|left, _| {
         let left = left.snapshots(SERVICES);
-        // Either recording has the same state.
+        // Both recordings hold the same state, so either is acceptable.
         assert_eq!(left.len(), 1);
         for (at, part) in left[0].parts.iter().enumerate() {
             assert!([first.parts[at], again.parts[at]].contains(part));
@@ -126,7 +128,7 @@ fn a_snapshot_that_is_passed_over_leaves_the_one_before() {
     });
 }
 
-/// A node may have more services than a snapshot has parts.
+/// A node may be configured with more services than the snapshot covers.
 #[test]
 fn a_snapshot_without_one_of_the_services_is_none() {
     let log = open(&mut disk(&[set(960, 1)]));

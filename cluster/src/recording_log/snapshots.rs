@@ -13,26 +13,26 @@ use super::{
 };
 use crate::{file_writer::Step, snapshot::At};
 
-/// A recording that a snapshot is made of.
+/// One of the recordings that make up a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
-    /// Of which service, or [`NO_SERVICE`].
+    /// The id of the service, or [`NO_SERVICE`] for the consensus module.
     pub(crate) service_id: i32,
     pub(crate) recording_id: i64,
-    /// Where the recording ends; Aeron does not say it.
+    /// The recording's end position. Entries written by Aeron do not have it.
     pub(crate) end: Option<i64>,
 }
 
-/// All of a snapshot.
+/// A complete snapshot, with one recording for each service and one for the consensus module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotSet {
     pub(crate) at: At,
-    /// By service, and the consensus module's last.
+    /// The services' parts in order of service id, followed by the consensus module's.
     pub(crate) parts: Vec<Part>,
 }
 
 impl SnapshotSet {
-    /// Recordings of the services, by service.
+    /// Returns the recording ids of the services' parts, in order of service id.
     pub(crate) fn of_services(&self) -> impl Iterator<Item = i64> + '_ {
         let services = self
             .parts
@@ -43,7 +43,8 @@ impl SnapshotSet {
 }
 
 impl RecordingLog {
-    /// Valid snapshots of so many services, newest first. One that lacks a service is none.
+    /// Returns the valid snapshots for the given number of services, newest first. A snapshot that
+    /// lacks one of the services is omitted.
     pub(crate) fn snapshots(&self, services: usize) -> Vec<SnapshotSet> {
         let modules = self.valid().filter(|entry| entry.service_id == NO_SERVICE);
         let mut sets: Vec<SnapshotSet> = modules
@@ -55,19 +56,21 @@ impl RecordingLog {
         sets
     }
 
-    /// Whether the log was begun anew from a snapshot (08 §7.1): no other is at its first byte.
+    /// Returns whether the log was seeded from a snapshot (08 §7.1). Only such a snapshot is at
+    /// position 0.
     pub(crate) fn is_seeded(&self) -> bool {
         self.seed_term().is_some()
     }
 
-    /// The term of that snapshot.
+    /// Returns the term of the snapshot that the log was seeded from, if any.
     pub(crate) fn seed_term(&self) -> Option<i64> {
         let mut entries = self.content.entries.iter();
         let seed = entries.find(|entry| entry.kind == Kind::Snapshot && entry.log_position == 0);
         seed.map(|seed| seed.leadership_term_id)
     }
 
-    /// Whether that snapshot, or none, and a log that begins at `log_start` have all of the state.
+    /// Returns whether the whole state can be recovered from `snapshot`, if there is one, and a log
+    /// that begins at `log_start`.
     pub(crate) fn is_enough(&self, snapshot: Option<&SnapshotSet>, log_start: i64) -> bool {
         match snapshot {
             Some(set) => log_start <= set.at.log_position,
@@ -105,15 +108,16 @@ impl RecordingLog {
         entries.filter(|entry| entry.is_valid_snapshot())
     }
 
-    /// Writes a snapshot whose recordings are complete; [`Self::has_written_snapshots`] says when it counts. One that was taken of the same place before is
-    /// written over: either has the same state.
+    /// Queues the entries of a snapshot whose recordings are complete.
+    /// [`Self::has_written_snapshots`] reports when they are written. An earlier snapshot at the
+    /// same term and position is overwritten, since both hold the same state.
     pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
         self.writer.stage(steps, Some(Writing::Snapshot));
     }
 
-    /// Whether all of them are written.
+    /// Returns whether all queued snapshot entries have been written.
     pub(crate) const fn has_written_snapshots(&self) -> bool {
         self.snapshots_under_way == 0
     }
@@ -160,8 +164,10 @@ impl RecordingLog {
         steps
     }
 
-    /// Index and first byte of an entry for a service's snapshot, and which one was there for the same place of the log: valid or not, a second one would be taken
-    /// by Aeron for the service before.
+    /// Returns the file index and byte offset for a service's snapshot entry, and the index in
+    /// `entries` of the entry that it replaces, if any. An entry at the same term and position is
+    /// reused even if it is invalid, because Aeron would mistake a duplicate for the preceding
+    /// service's entry.
     fn room_for(&mut self, service_id: i32, place: At) -> (usize, usize, Option<usize>) {
         let is_same = |entry: &Entry| {
             entry.kind == Kind::Snapshot
@@ -181,7 +187,7 @@ impl RecordingLog {
         room
     }
 
-    /// Marks a snapshot as invalid that can't be loaded, the consensus module's entry first.
+    /// Invalidates a snapshot that cannot be loaded, starting with the consensus module's entry.
     pub(crate) fn invalidate_snapshot(&mut self, place: At) {
         let durability = self.durability;
         let mut steps = Vec::new();

@@ -9,7 +9,8 @@ use super::{
 };
 
 impl RecordingLog {
-    /// Notes parts of such snapshots, in the place of what was noted of the same parts. By a new file: an entry with its endpoint may be longer than a sector.
+    /// Adds entries for parts of standby snapshots, replacing earlier entries for the same parts.
+    /// It writes a new file, because an entry with its endpoint may be longer than a sector.
     pub(crate) fn write_standby_snapshot(&mut self, parts: &[Entry]) {
         let is_replaced = |old: &Entry| {
             let of = |entry: &Entry| (entry.place(), entry.service_id);
@@ -23,7 +24,8 @@ impl RecordingLog {
         self.writer.stage(steps, None);
     }
 
-    /// Of each archive, by its endpoint, the newest one of so many services, if it is newer than this node's own. The newest is first.
+    /// Returns each standby archive's endpoint with its newest snapshot that covers all `services`,
+    /// newest first. Snapshots that are not newer than this node's own are omitted.
     pub(crate) fn standby_snapshots(&self, services: usize) -> Vec<(String, SnapshotSet)> {
         let own = self
             .snapshots(services)

@@ -17,7 +17,7 @@ const STAMP: Stamp = Stamp {
     timestamp: 1_000,
 };
 
-/// A recording log in memory, and the file that its writes make.
+/// A recording log in memory, and the file contents that its writes produce.
 struct Bench {
     log: RecordingLog,
     file: Vec<u8>,
@@ -31,7 +31,7 @@ impl Bench {
         Self { log, file }
     }
 
-    /// The steps of a change, none of them done.
+    /// Returns the steps of a change without applying them to the file.
     fn steps(&mut self, change: Change) -> Vec<Step> {
         self.log.steps_of(change, STAMP)
     }
@@ -49,7 +49,7 @@ impl Bench {
     }
 }
 
-/// At most so many bytes of a write.
+/// Applies a step to `file`, cutting a write off after `most` bytes.
 fn apply(file: &mut Vec<u8>, step: &Step, most: usize) {
     match step {
         Step::Write { at, bytes, .. } => {
@@ -79,7 +79,7 @@ const fn term(term: i64, base: i64) -> Change {
     Change::Term { term, base }
 }
 
-/// 08 §2.5: the calls that Java's election makes of these changes.
+/// 08 §2.5: the Java peer makes the calls that Aeron's election would make for these changes.
 #[test]
 fn java_writes_the_same_bytes_and_reads_ours() {
     let theirs = FreshDir::on_disk("recording-log-java");
@@ -131,7 +131,8 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     assert_eq!(lines, expected);
 }
 
-/// Entries of Java's that a consensus module of ours does not write are kept, and what follows them is behind them.
+/// Entries that Java wrote are preserved, including standby snapshots, and new entries are appended
+/// after them.
 #[test]
 fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
     let fresh = FreshDir::on_disk("recording-log-snapshots");
@@ -187,7 +188,8 @@ fn we_go_on_behind_snapshots_of_java_and_java_reads_it() {
     assert_eq!(snapshots.count(), 5 + 2 + 1, "{lines:?}");
 }
 
-/// 09 §19.4, "Durable writes": a term that was said is on disk; what a crash leaves between is a ladder that a node may have.
+/// 09 §19.4, "Durable writes": a reported term is on disk, and a crash during a change leaves a
+/// valid term history.
 #[test]
 fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_one() {
     let histories: [&[Change]; 3] = [
@@ -218,7 +220,7 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_
                 let Step::Write { at, bytes, .. } = step else {
                     panic!("{change:?} replaces the file");
                 };
-                // Entries are appended with a growing file; what is there already is overwritten in one sector at once.
+                // Only appends can be torn. An overwrite lies within one sector, so it is atomic.
                 for most in file.len() - *at as usize..bytes.len() {
                     let mut cut = file.clone();
                     apply(&mut cut, step, most);
@@ -251,7 +253,8 @@ fn assert_between(before: &Shown, after: &Shown, found: &Shown) {
     }
 }
 
-/// A truncation's clamp is redone by its intent (09 §19.4 R): doing it again after any part of it gives the same.
+/// After a crash, the stored truncation intent makes the node repeat the clamp (09 §19.4 R). The
+/// result must be the same however much of the first attempt was written.
 #[test]
 fn a_clamp_that_was_cut_off_is_done_again() {
     let mut bench = Bench::of(Vec::new());

@@ -1,8 +1,8 @@
-//! The term history, or *ladder*: the `TERM` entries of the recording log that have been written to
-//! disk (spec 09 §16, §19.4 F and R).
+//! The term history: the `TERM` entries of the recording log that have been written to disk (spec
+//! 09 §16, §19.4 F and R, where it is called the *ladder*).
 //!
-//! Start with [`TermHistory`]. It changes only when a write has completed, and it is the only source of
-//! [`TermOnDisk`], the proof that a term's entry is on disk.
+//! Start with [`TermHistory`]. It changes only when a write has completed, and it is the only
+//! source of [`TermOnDisk`], the proof that a term's entry is on disk.
 
 mod planned;
 mod repair;
@@ -10,13 +10,14 @@ mod repair;
 pub(crate) use planned::Planned;
 pub use repair::TermEvent;
 
-/// A TERM entry that is on disk: whoever says a term has it in writing (spec 09 §19.4 F).
+/// Proof that a term's `TERM` entry is on disk. A member needs it before it reports that term to
+/// others (spec 09 §19.4 F).
 ///
 /// ```
 /// # use taranis_cluster::term_history::{TermHistory, TermOnDisk};
 /// let proof: Option<TermOnDisk> = TermHistory::default().proof(3);
 /// ```
-/// Without a ladder that was read or written, it does not compile:
+/// Code outside this crate cannot create the proof directly or from made-up entries:
 /// ```compile_fail
 /// # use taranis_cluster::term_history::{TermHistory, TermOnDisk};
 /// let proof: Option<TermOnDisk> = Some(TermOnDisk { term: 3, base: 0 });
@@ -31,132 +32,146 @@ pub struct TermOnDisk {
     base: i64,
 }
 
-/// The doc test names it: were it only renamed, the test would still fail to compile.
+/// Keeps the `compile_fail` doc test meaningful: if this constructor were renamed, the test would
+/// pass for the wrong reason.
 const _: fn(Vec<TermEntry>) -> TermHistory = TermHistory::read;
 
 impl TermOnDisk {
-    /// The term.
+    /// Returns the leadership term.
     #[must_use]
     pub const fn term(self) -> i64 {
         self.term
     }
 
-    /// The term's first byte in the log.
+    /// Returns the log position at which the term begins.
     #[must_use]
     pub const fn base(self) -> i64 {
         self.base
     }
 }
 
-/// One TERM entry.
+/// A `TERM` entry of the recording log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermEntry {
-    /// leadershipTermId.
+    /// The term (`leadershipTermId`).
     pub term: i64,
-    /// termBaseLogPosition.
+    /// The log position at which the term begins (`termBaseLogPosition`).
     pub base: i64,
-    /// logPosition: where the next term starts; none while open.
+    /// The log position at which the next term begins (`logPosition`), or `None` while the term is
+    /// open.
     pub end: Option<i64>,
-    /// The frame at `base` is known to be the term's NewLeadershipTermEvent (the frame decides, not the ladder: §19.4 G).
+    /// Whether the frame at `base` is known to be this term's `NewLeadershipTermEvent`. Only that
+    /// frame, not the entry, shows that the term really began (§19.4 G).
     pub event_in_log: bool,
 }
 
-/// One write to the TERM entries, forced as far as the sync level asks.
+/// A change to the `TERM` entries. It is synced to disk if the sync level requires that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// `ensureCoherent` as §19.4 F has it: the last end first becomes `base`, whatever it was; terms between are empty at `base`; then the open entry.
+    /// Opens a term, like Aeron's `ensureCoherent` but as amended by §19.4 F. The last term's end
+    /// is set to `base` regardless of its old value, each skipped term gets an empty entry at
+    /// `base`, and then the new term's open entry is added.
     Term {
         /// The term to open.
         term: i64,
-        /// Its first byte.
+        /// The log position at which the term begins.
         base: i64,
     },
-    /// Aeron's `ensureCoherent` (§16.4): the end already written wins over the base given.
+    /// Opens a term exactly as Aeron's `ensureCoherent` does (§16.4). If the last term already has
+    /// an end position, that is used instead of `base`.
     AeronTerm {
         /// The term to open.
         term: i64,
-        /// Its first byte, unless the last entry ends elsewhere.
+        /// The log position at which the term begins, unless the last entry already has an end.
         base: i64,
-        /// The end, when known.
+        /// The term's end position, if it is known.
         end: Option<i64>,
     },
-    /// The end of a term's entry.
+    /// Sets the end position of a term.
     End {
-        /// The term.
+        /// The term to update.
         term: i64,
-        /// Where the next one starts.
+        /// The log position at which the next term begins.
         end: i64,
     },
-    /// §19.4 R (c): entries with a greater base get base = end = `to`, any other greater end becomes `to`.
+    /// Adjusts the entries after a log truncation, by lowering every base and end position above
+    /// `to` to `to`. An entry whose base is lowered also ends there (§19.4 R (c)).
     Clamp {
-        /// The position truncated to.
+        /// The position to which the log was truncated.
         to: i64,
     },
-    /// Entries whose base lies above the recorded bytes are marked invalid (§19.4 D, D 1 holds before).
+    /// Invalidates the entries whose base lies beyond the recorded log (§19.4 D). The node must
+    /// already satisfy rule D 1.
     Invalidate {
         /// The append position.
         above: i64,
     },
 }
 
-/// A change that has been written; the ladder takes nothing else.
+/// Proof that a change has been written. A `TermHistory` accepts changes only in this form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermHistoryWritten(Change);
 
 impl TermHistoryWritten {
-    /// For the writer of `recording.log`, when its write and force have completed.
+    /// Creates the proof. Only the writer of `recording.log` may call this, after the write and any
+    /// fsync have completed.
     pub(crate) const fn completed(change: Change) -> Self {
         Self(change)
     }
 }
 
-/// How many terms a node can have missed. It writes an entry for each, and no greater term takes one back: a damaged or forged message must not be enough to end a
-/// cluster for good. But a member that nobody hears stands for election every second or so, and has to be let in again after ten days of that.
+/// The maximum number of terms that a node can skip at once. Each skipped term needs an entry and
+/// terms never decrease, so without a limit one corrupt or forged message could disable a cluster
+/// permanently. However, an isolated member starts an election about once a second, and must still
+/// be able to rejoin after ten days of that.
 pub(crate) const GAP_MAX: i64 = 1 << 20;
 
-/// The TERM entries on disk, ascending by term.
+/// The `TERM` entries that are on disk, in ascending order of term.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TermHistory {
     entries: Vec<TermEntry>,
 }
 
-/// What follows a member's last term on this node's ladder (spec 09 §11.6, the `next*` fields).
+/// The result of looking up the term that follows another member's last term (spec 09 §11.6, the
+/// `next*` fields).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// The entry of the next term.
     Entry(TermEntry),
-    /// This node's ladder ends at or below the member's term.
+    /// This node's history has no term above the member's last term.
     End,
-    /// The ladder has a later term but not the next one: no answer is a true one (§19.4 R).
+    /// This node's history has a later term but lacks the next one, so no correct answer can be
+    /// given (§19.4 R).
     Hole,
 }
 
 impl TermHistory {
-    /// For the reader of `recording.log` alone: its valid TERM entries.
+    /// Creates a history from the valid `TERM` entries of `recording.log`. Only that file's reader
+    /// may call this.
     pub(crate) fn read(mut entries: Vec<TermEntry>) -> Self {
         entries.sort_by_key(|entry| entry.term);
         Self { entries }
     }
 
-    /// The entries, ascending by term.
+    /// Returns the entries in ascending order of term.
     #[must_use]
     pub fn entries(&self) -> &[TermEntry] {
         &self.entries
     }
 
-    /// The last entry.
+    /// Returns the entry of the highest term.
     #[must_use]
     pub fn last(&self) -> Option<&TermEntry> {
         self.entries.last()
     }
 
-    /// The highest term on disk, -1 without one.
+    /// Returns the highest term on disk, or -1 if there is none.
     #[must_use]
     pub fn last_term(&self) -> i64 {
         self.last().map_or(-1, |entry| entry.term)
     }
 
-    /// The entry of `term`.
+    /// Returns the entry of `term`.
     #[must_use]
     pub fn entry(&self, term: i64) -> Option<&TermEntry> {
         let index = self
@@ -166,7 +181,7 @@ impl TermHistory {
         self.entries.get(index)
     }
 
-    /// The proof that `term` is on disk.
+    /// Returns proof that `term` is on disk, or `None` if it has no entry.
     #[must_use]
     pub fn proof(&self, term: i64) -> Option<TermOnDisk> {
         self.entry(term).map(|entry| TermOnDisk {
@@ -175,7 +190,7 @@ impl TermHistory {
         })
     }
 
-    /// What a member whose last term is `term` needs next.
+    /// Looks up the next term for a member whose last term is `term`.
     #[must_use]
     pub fn next_after(&self, term: i64) -> Next {
         match self.entry(term.saturating_add(1)) {
@@ -185,14 +200,18 @@ impl TermHistory {
         }
     }
 
-    /// Base of the newest term from `strict_from` on whose first frame is in the log: a quorum had that TERM at that base (§19.4 G, the floor's third term).
+    /// Returns the base of the newest term whose first event is in the log, provided that the term
+    /// is at least `strict_from`. Under the strict rules, that event proves that a quorum had
+    /// adopted the term at that base, so the log before it is committed (§19.4 G, the third part of
+    /// the floor).
     #[must_use]
     pub fn proven_base(&self, strict_from: i64) -> Option<i64> {
         let newest = self.entries.iter().rev().find(|entry| entry.event_in_log)?;
         (newest.term >= strict_from).then_some(newest.base)
     }
 
-    /// Takes over a completed write; the proof of the term it opened.
+    /// Applies a change that has been written. If the change opens a term, returns the proof for
+    /// it.
     pub fn complete(&mut self, written: TermHistoryWritten) -> Option<TermOnDisk> {
         self.apply(written.0);
         match written.0 {
@@ -201,7 +220,7 @@ impl TermHistory {
         }
     }
 
-    /// What it becomes by writes that are still to be made.
+    /// Returns a copy on which to plan changes that have not been written yet.
     pub(crate) fn planned(&self) -> Planned {
         Planned::new(self.clone())
     }
@@ -224,7 +243,7 @@ impl TermHistory {
         }
     }
 
-    /// The frame at the base of `term` has been appended or read.
+    /// Records that the first event of `term` has been appended to the log or read from it.
     pub(crate) fn event_seen(&mut self, term: i64) {
         if let Ok(index) = self.entries.binary_search_by_key(&term, |entry| entry.term) {
             self.entries[index].event_in_log = true;
@@ -235,7 +254,7 @@ impl TermHistory {
         if self.last_term() >= term {
             return;
         }
-        // A log that starts above 0 (seeded from a snapshot) has no earlier terms to name.
+        // A log that starts above position 0, from a snapshot, needs no entries for earlier terms.
         let first = match self.entries.last_mut() {
             Some(last) => {
                 last.end = Some(base);

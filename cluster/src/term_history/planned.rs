@@ -2,7 +2,8 @@
 
 use super::{Change, TermEntry, TermHistory};
 
-/// The entries as they will be. They prove nothing: there is no way from here to a [`super::TermOnDisk`] but by the write.
+/// A term history that includes changes which have not been written yet. It cannot produce a
+/// [`super::TermOnDisk`] until the write completes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Planned(TermHistory);
 
@@ -11,8 +12,10 @@ impl Planned {
         Self(term_history)
     }
 
-    /// Of a log that a snapshot at `position` leads to, in a term that began at `base`, in the place of one that had come to `last_term` (spec 09 §19.4 S 3). Earlier
-    /// terms are not named: whoever is in one of them needs that snapshot, too.
+    /// Returns the history of a log that is replaced by a snapshot at `position` (spec 09 §19.4 S
+    /// 3). The snapshot's term began at `base`, and the replaced log had reached `last_term`.
+    /// Earlier terms are omitted, because a member that is still in one of them needs the snapshot
+    /// too.
     pub(crate) fn of_snapshot((term, base): (i64, i64), position: i64, last_term: i64) -> Self {
         let mut term_history = TermHistory::default();
         term_history.entries.push(TermEntry {
@@ -28,22 +31,23 @@ impl Planned {
         Self(term_history)
     }
 
-    /// The entries, ascending by term.
+    /// Returns the entries in ascending order of term.
     pub(crate) fn entries(&self) -> &[TermEntry] {
         self.0.entries()
     }
 
-    /// The entry of `term`.
+    /// Returns the entry of `term`.
     pub(crate) fn entry(&self, term: i64) -> Option<&TermEntry> {
         self.0.entry(term)
     }
 
-    /// Plans a change more.
+    /// Applies another change to the plan.
     pub(crate) fn change(&mut self, change: Change) {
         self.0.apply(change);
     }
 
-    /// For the writer of `recording.log`, when the write has completed.
+    /// Converts the plan into a `TermHistory`. Only the writer of `recording.log` may call this,
+    /// after the write has completed.
     pub(crate) fn completed(self) -> TermHistory {
         self.0
     }

@@ -3,20 +3,22 @@
 
 use super::{Planned, TermEntry, TermHistory};
 
-/// A NewLeadershipTermEvent found in the log: the first frame of its term, but for padding.
+/// A `NewLeadershipTermEvent` found in the log. Apart from padding, it is the first frame of its
+/// term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermEvent {
-    /// leadershipTermId.
+    /// The event's `leadershipTermId`.
     pub term: i64,
-    /// termBaseLogPosition, which is where the frame starts, or the padding before it.
+    /// The event's `termBaseLogPosition`, where the frame or the padding before it starts.
     pub base: i64,
 }
 
 impl TermHistory {
-    /// Compares each term that has bytes with the frame at its base: one read per term.
+    /// Checks that each non-empty term has its event at its base position, using one read per term.
+    /// It also updates each entry's `event_in_log`.
     ///
-    /// `event_at` reads the frame at a position, if that is a NewLeadershipTermEvent. Marks what it finds; the error is where a scan has to start: the last
-    /// good base.
+    /// `event_at` returns the frame at a position if it is a `NewLeadershipTermEvent`. On a
+    /// mismatch, the error is the last correct base position, from which the log must be scanned.
     pub(crate) fn check(
         &mut self,
         log_start: i64,
@@ -51,10 +53,12 @@ impl TermHistory {
         if agrees { Ok(()) } else { Err(good) }
     }
 
-    /// The ladder rebuilt from the `events` of the log from `scanned_from` on, ascending.
+    /// Rebuilds the history from `events`, the term events found in the log from `scanned_from` on,
+    /// in ascending order.
     ///
-    /// Terms with bytes get their event's position; a term without gets the base of the next one that has some, else `append`. Nothing is added above the
-    /// highest term and the highest never drops, so rank and promise stay.
+    /// A non-empty term gets its event's position. An empty term gets the base of the next
+    /// non-empty term, or `append` if there is none. The highest term does not change, so neither
+    /// does the term that the member reports and honours in elections.
     pub(crate) fn rebuilt(&self, scanned_from: i64, append: i64, events: &[TermEvent]) -> Planned {
         let Some(highest) = self.entries.last().map(|last| last.term) else {
             return Planned::new(Self::default());
