@@ -182,7 +182,7 @@ sbe::messages! {
         catchup_endpoint: &'a str,
     }
 
-    /// A follower's request to stop the catch-up replay, because it has caught up.
+    /// The leader's notice to a follower that its catch-up replay has ended.
     StopCatchup = 57, block 12 {
         leadership_term_id: i64,
         follower_member_id: i32,

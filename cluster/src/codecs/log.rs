@@ -45,7 +45,8 @@ sbe::messages! {
         flags: i32 = since 11 or 0,
     }
 
-    /// The first message of every leadership term. `log_position` is the position after this message.
+    /// The first message of every leadership term. `log_position` is the position after this
+    /// message.
     NewLeadershipTermEvent = 24, block 48 {
         leadership_term_id: i64,
         log_position: i64,

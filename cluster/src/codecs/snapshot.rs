@@ -47,7 +47,8 @@ sbe::messages! {
         deadline: i64,
     }
 
-    /// The state of the consensus module. The fields about service messages repeat those of the tracker of service 0.
+    /// The state of the consensus module. The fields about service messages duplicate those of
+    /// service 0's `PendingMessageTracker`.
     ConsensusModule = 105, block 28 {
         next_session_id: i64,
         next_service_session_id: Option<i64> = since 3 or None,

@@ -1,37 +1,40 @@
 //! The interface that the demo requires of a service: its request and response formats, and its
 //! counters.
 
-/// The service's messages and counters: requests with an id, answers with the request's number in the service.
+/// The message formats and counters of the service that the demo runs. Each request has an id, and
+/// each response carries the sequence number that the service gave the request.
 #[derive(Clone, Copy, Debug)]
 pub struct Application {
-    /// Bytes of a request before its padding, which the demo fills.
+    /// The minimum length of a request in bytes. The demo fills the padding that follows.
     pub request_min: usize,
-    /// Makes a request of `size` bytes, at least the least: its id, and a value that may be anything.
+    /// Encodes a request with the given id and an arbitrary value. It is `size` bytes long, but no
+    /// shorter than `request_min`.
     pub request: fn(id: i64, value: i64, size: usize) -> Vec<u8>,
-    /// Reads an answer; `None` when it is none.
+    /// Decodes a response, or returns `None` if the bytes are not a response.
     pub answer: fn(&[u8]) -> Option<Answered>,
-    /// The service's digest with one request more: digest so far, number, id, bytes.
+    /// Updates the service's digest with one request. The arguments are the previous digest and the
+    /// request's sequence number, id and bytes.
     pub digest: fn(u64, i64, i64, &[u8]) -> u64,
-    /// Types of the service's counters.
+    /// The type ids of the service's counters.
     pub counters: CounterTypes,
 }
 
-/// An answer, as far as it matters here.
+/// The fields of a response that the demo needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
-    /// Of the request.
+    /// The id of the request.
     pub id: i64,
-    /// Which request of the service it was, from 1.
+    /// The sequence number that the service gave the request, starting at 1.
     pub number: i64,
 }
 
-/// Types of the counters that the service publishes.
+/// The type ids of the counters that the service publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CounterTypes {
-    /// Requests applied. Stored after the other two.
+    /// The counter of applied requests. The service must update it after the other two.
     pub count: i32,
-    /// The digest over all of them.
+    /// The counter that holds the digest of all applied requests.
     pub digest: i32,
-    /// The log position behind the last.
+    /// The counter that holds the log position after the last applied request.
     pub position: i32,
 }

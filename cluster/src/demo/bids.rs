@@ -4,41 +4,41 @@ use hdrhistogram::Histogram;
 
 use super::{schedule::Schedule, workload::id_of};
 
-/// Longest round trip that is told from longer ones: ten minutes.
+/// The longest round-trip time that the histograms can record, ten minutes.
 const RTT_MAX_NS: u64 = 600_000_000_000;
 
-/// All bids of a run, in the order in which they are to be sent.
+/// The state of all bids of a run, in sending order.
 #[derive(Debug)]
 pub(crate) struct Bids {
     schedule: Schedule,
-    /// By index; 0 while it is not answered.
+    /// The sequence number that the service gave each bid, or 0 while the bid is unanswered.
     numbers: Vec<i64>,
     is_repeated: Vec<bool>,
-    /// The next to be sent, if it is due: below `sent` again.
+    /// The index of the next bid to send. It is below `sent` while bids are being resent.
     cursor: usize,
-    /// How many were sent at least once.
+    /// The number of bids that have been sent at least once.
     sent: usize,
-    /// From here on they are held back.
+    /// The index from which bids are held back even if they are due.
     held_from: usize,
-    /// All before it are answered.
+    /// The index of the first unanswered bid.
     settled: usize,
     acknowledged: usize,
     conflicts: Vec<String>,
-    /// Of bids that met no change of leader, and of all.
+    /// The round-trip times of bids that no leader change affected. `all` covers every bid.
     steady: Histogram<u64>,
     all: Histogram<u64>,
-    /// Bids due before this met a change of leader, if they are not answered yet.
+    /// Unanswered bids that were due before this time count as affected by a leader change.
     steady_from_ns: i64,
 }
 
-/// What an answer was.
+/// The classification of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// The first to this bid.
+    /// The first response to its bid.
     First,
-    /// One more, as after sending a bid again.
+    /// A repeated response, for example after the bid was resent.
     Again,
-    /// To no bid of this run.
+    /// A response whose id matches no bid of this run.
     Foreign,
 }
 
@@ -64,7 +64,8 @@ impl Bids {
         }
     }
 
-    /// The bid to be sent next, if one is due: those to be sent again first, in their order.
+    /// Returns the index of the next bid to send, if one is due. Bids to resend come first, in
+    /// order.
     pub(crate) fn next_due(&mut self, now_ns: i64) -> Option<usize> {
         while self.cursor < self.sent && self.number_at(self.cursor).is_some() {
             self.cursor += 1;
@@ -74,22 +75,23 @@ impl Bids {
         is_due.then_some(self.cursor)
     }
 
-    /// When the next bid falls due that was not sent yet; `None` while there is none to be sent.
+    /// Returns the due time of the first unsent bid, or `None` if all are sent or held back.
     pub(crate) fn next_due_ns(&self) -> Option<i64> {
         (self.sent < self.held_from).then(|| self.schedule.due_ns(self.sent))
     }
 
-    /// So many more are due at the start.
+    /// Moves the schedule earlier, so that `bids` more bids are due at the start.
     pub(crate) fn bring_forward(&mut self, bids: usize) {
         self.schedule.bring_forward(bids);
     }
 
-    /// Keeps bids back from this one on, due or not: a short run must not be over before its leader is killed.
+    /// Holds back the bids from `index` on, even if they are due. This keeps a short run from
+    /// finishing before its leader is killed.
     pub(crate) fn hold_from(&mut self, index: usize) {
         self.held_from = index.min(self.numbers.len());
     }
 
-    /// The bid that [`Self::next_due`] gave was taken.
+    /// Records that the bid returned by [`Self::next_due`] was sent.
     pub(crate) fn on_sent(&mut self) {
         if self.cursor < self.sent
             && let Some(is_repeated) = self.is_repeated.get_mut(self.cursor)
@@ -100,12 +102,12 @@ impl Bids {
         self.sent = self.sent.max(self.cursor);
     }
 
-    /// All that was sent and is not answered is to be sent again.
+    /// Schedules all sent but unanswered bids to be resent.
     pub(crate) fn send_again(&mut self) {
         self.cursor = self.settled.min(self.sent);
     }
 
-    /// Bids that have got a greater number count as never answered.
+    /// Marks the bids whose sequence number is above `kept` as unanswered.
     pub(crate) fn forget_above(&mut self, kept: i64) {
         for (index, number) in self.numbers.iter_mut().enumerate() {
             if *number > kept {
@@ -116,12 +118,14 @@ impl Bids {
         }
     }
 
-    /// The leader is gone: what is not answered, and what falls due from now on, is held up by that.
+    /// Records the loss of the leader. Unanswered bids and bids that fall due from now on are
+    /// excluded from the steady-state round-trip times.
     pub(crate) fn on_leader_lost(&mut self) {
         self.steady_from_ns = i64::MAX;
     }
 
-    /// Whether all that is due was sent; if so, round trips are again those of a steady leader.
+    /// Returns whether all due bids have been sent. If so, later bids count towards the
+    /// steady-state round-trip times again.
     pub(crate) fn is_steady_again(&mut self, now_ns: i64) -> bool {
         if self.next_due(now_ns).is_some() {
             return false;
@@ -170,7 +174,7 @@ impl Bids {
         self.acknowledged
     }
 
-    /// How many bids were sent more than once.
+    /// Returns the number of bids that were sent more than once.
     pub(crate) fn repeats(&self) -> usize {
         self.is_repeated
             .iter()
@@ -178,12 +182,12 @@ impl Bids {
             .count()
     }
 
-    /// The first bid that is not answered; the number of bids when all are.
+    /// Returns the index of the first unanswered bid, or the number of bids if all are answered.
     pub(crate) fn settled(&self) -> usize {
         self.settled
     }
 
-    /// Whether something was sent that is not answered.
+    /// Returns whether any bid that was sent is still unanswered.
     pub(crate) fn has_unanswered(&self) -> bool {
         self.settled < self.sent
     }
@@ -192,19 +196,21 @@ impl Bids {
         self.acknowledged == self.numbers.len()
     }
 
-    /// Answers that contradict each other.
+    /// Returns descriptions of the responses that were inconsistent.
     pub(crate) fn conflicts(&self) -> &[String] {
         &self.conflicts
     }
 
-    /// Ids and numbers of the answered bids, by id; and whether the bid was sent more than once.
+    /// Returns the id and sequence number of each answered bid, and whether it was resent, in id
+    /// order.
     pub(crate) fn answered(&self) -> impl Iterator<Item = (i64, i64, bool)> {
         let both = self.numbers.iter().zip(&self.is_repeated).enumerate();
         both.filter(|(_, (number, _))| **number != 0)
             .map(|(index, (number, repeated))| (id_of(index), *number, *repeated))
     }
 
-    /// Round trips in ns: of bids that met no change of leader, and of all.
+    /// Returns the round-trip times in nanoseconds, first of the bids that no leader change
+    /// affected and then of all bids.
     pub(crate) fn round_trips(&self) -> (&Histogram<u64>, &Histogram<u64>) {
         (&self.steady, &self.all)
     }
@@ -289,7 +295,7 @@ mod tests {
         assert_eq!(bids.conflicts().len(), 3);
     }
 
-    /// Coordinated omission: a bid that could only be sent late counts from when it was due.
+    /// To avoid coordinated omission, a bid that was sent late is timed from when it was due.
     #[test]
     fn round_trips_count_from_when_a_bid_was_due() {
         let mut bids = bids(2);

@@ -13,12 +13,13 @@ use crate::{
     node::{Invoked, NodeBuilder, NodeSettings},
 };
 
-/// What of the driver has its turns between those of the client: a bid need not wait for another thread on its way out, nor an answer on its way in.
+/// The driver agents that run on the client's thread, so that bids and responses do not wait for
+/// another thread.
 const INVOKED: [&str; 3] = ["sender", "receiver", "conductor"];
 
-/// A client without a session. It lives by its turns.
+/// An Aeron client with an embedded driver. It makes progress only when `turn` is called.
 pub(super) struct Client {
-    // Dropped in this order: the client says good-bye to a driver that still runs.
+    // Fields are dropped in this order, so the client closes while its driver is still running.
     aeron: client::Client,
     driver: Invoked,
     signals: Option<Signals>,
@@ -44,25 +45,25 @@ impl Client {
         })
     }
 
-    /// One turn of driver and client; what it came to.
+    /// Runs one duty cycle of the driver and the client, and returns the work count.
     pub(super) fn turn(&mut self) -> usize {
         let driven = match self.driver.cycle() {
             Ok(CycleStatus::Worked(work)) => work,
-            // Why it ended is told by the next check.
+            // The next call of `check` reports why the driver stopped.
             Ok(CycleStatus::Ended) | Err(_) => 0,
         };
         driven + self.aeron.invoke()
     }
 
-    /// Waits for something to come in, but not for longer.
+    /// Parks the thread until input arrives, for at most `max_ns`.
     pub(super) fn wait(&mut self, max_ns: i64) {
         if let Ok(max_ns) = u64::try_from(max_ns) {
-            // Refused to other threads than that of the turns.
+            // Parking fails only on a thread other than the one that runs the duty cycles.
             let _ = self.driver.park(max_ns);
         }
     }
 
-    /// Begins to open a session with the members that take ingress there.
+    /// Starts to open a session with the cluster at the given ingress endpoints.
     pub(super) fn connect(&self, ingress_endpoints: &str) -> Result<Connect, DemoError> {
         let context = ClusterContext {
             ingress_channel: "aeron:udp?term-length=1m".to_owned(),
@@ -76,7 +77,7 @@ impl Client {
         Ok(Connect::new(context, Now::read())?)
     }
 
-    /// The session, once it is open.
+    /// Polls the connection attempt, and returns the session once it is open.
     pub(super) fn poll(&self, connect: &mut Connect) -> Result<Option<Session>, DemoError> {
         let session = connect.poll(self.aeron.aeron(), Now::read())?;
         Ok(session.map(|session| Session {
@@ -85,7 +86,8 @@ impl Client {
         }))
     }
 
-    /// Whether somebody asked this process to end, or its driver did.
+    /// Returns an error if this process has received a termination signal or its driver has
+    /// stopped.
     pub(super) fn check(&self) -> Result<(), DemoError> {
         if let Some(signal) = self.signals.as_ref().and_then(Signals::raised) {
             return Err(DemoError::Interrupted(signal));
@@ -97,16 +99,16 @@ impl Client {
     }
 }
 
-/// How long a session may be silent before it says that it lives.
+/// The idle time after which a session sends a keep-alive.
 const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 
-/// An open session.
+/// An open session with the cluster.
 pub(super) struct Session {
     session: ClusterSession,
     last_word_ns: i64,
 }
 
-/// What one poll of a session brought besides answers.
+/// The result of polling a session, apart from the responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Polled {
     pub(super) fragments: usize,
@@ -114,7 +116,7 @@ pub(super) struct Polled {
 }
 
 impl Session {
-    /// Takes answers, and says that the session lives where it was silent.
+    /// Passes each response to `on_answer`, and sends a keep-alive if the session has been idle.
     pub(super) fn poll(
         &mut self,
         now: Now,
@@ -132,7 +134,7 @@ impl Session {
             Egress::Session { .. } => {}
         })?;
         if self.is_connected() && now.mono_ns.saturating_sub(self.last_word_ns) > KEEP_ALIVE_NS {
-            // One that is not taken is tried again in the next turn.
+            // A keep-alive that fails is retried in the next duty cycle.
             if self.session.keep_alive(now).is_ok() {
                 self.last_word_ns = now.mono_ns;
             }
@@ -143,7 +145,8 @@ impl Session {
         })
     }
 
-    /// Whether the message was taken. What is not, is to be offered again: that the session is over comes with the next poll.
+    /// Offers a message and returns whether it was accepted. If it was not, the caller should
+    /// retry. The next poll reports whether the session has ended.
     pub(super) fn offer(&mut self, message: &[u8], now: Now) -> bool {
         let is_taken = self.session.offer(message, now).is_ok();
         if is_taken {
@@ -152,12 +155,12 @@ impl Session {
         is_taken
     }
 
-    /// Whether offers go to a leader.
+    /// Returns whether the session is connected to a leader.
     pub(super) fn is_connected(&self) -> bool {
         self.session.state() == State::Connected
     }
 
-    /// The leader in use.
+    /// Returns the member id of the session's current leader.
     pub(super) fn leader(&self) -> usize {
         usize::try_from(self.session.leader_member_id()).unwrap_or(0)
     }

@@ -10,28 +10,29 @@ use crate::{
     node::{Member, Members, NodeSettings, ThreadingMode},
 };
 
-/// Members of the demo's cluster.
+/// The number of members in the demo's cluster.
 pub(super) const NODES: usize = 3;
-/// Ports of a member: ingress, consensus, log, archive.
+/// The number of ports that a member needs: ingress, consensus, log and archive.
 const PORTS: usize = 4;
 
-/// After how long a silent leader is given up.
+/// The time after which followers consider a silent leader to have failed.
 pub(super) const HEARTBEAT_TIMEOUT: Nanos = Nanos(1_000_000_000);
-/// How long a ballot may take.
+/// The time limit for one round of voting.
 pub(super) const ELECTION_TIMEOUT: Nanos = Nanos(500_000_000);
-/// How long a starting node waits for all.
+/// How long a starting node waits for all other members.
 pub(super) const CANVASS_TIMEOUT: Nanos = Nanos(4_000_000_000);
-/// How long the client waits for a new leader: a few elections.
+/// How long the client waits for a new leader, which is enough for several elections.
 pub(super) const NEW_LEADER_TIMEOUT: Nanos = Nanos(30_000_000_000);
 
 const LOG_TERM: &str = "512k";
 const TERM: Bytes = Bytes(4 << 20);
-/// Short, so that a few seconds of bids are some of them, which go with the snapshots.
+/// The archive's segment length. It is small, so that a few seconds of bids fill several segments
+/// that can be purged after a snapshot.
 const SEGMENT: Bytes = Bytes(512 << 10);
-/// Snapshots that a node keeps, and its log from the oldest of them on.
+/// The number of snapshots that a node keeps. It keeps its log from the oldest of them on.
 pub(super) const SNAPSHOTS_KEPT: usize = 2;
 
-/// Three members with free ports of the loopback interface.
+/// Returns three members that use free ports on the loopback interface.
 pub(super) fn members() -> Result<Members, DemoError> {
     let ports = free_ports(NODES * PORTS)?;
     let mut id = 0;
@@ -56,7 +57,7 @@ pub(super) fn members() -> Result<Members, DemoError> {
     Ok(Members::new(members).expect("ids count up, and the endpoints have ports"))
 }
 
-/// The settings of one member.
+/// Returns the settings of one member.
 pub(super) fn node(places: &Places, members: &Members, member: usize) -> NodeSettings {
     let mut settings = driver(&places.aeron(member));
     settings.process.threading_mode = ThreadingMode::Auto;
@@ -75,13 +76,13 @@ pub(super) fn node(places: &Places, members: &Members, member: usize) -> NodeSet
     cluster.election_timeout = ELECTION_TIMEOUT;
     cluster.startup_canvass_timeout = CANVASS_TIMEOUT;
     cluster.snapshots_kept = SNAPSHOTS_KEPT;
-    // Its machine stays on.
+    // The demo kills only processes, never the machine, so the log can be purged at once.
     cluster.purge_delay = Nanos(0);
     settings.fill_from_members();
     settings
 }
 
-/// A driver for a few streams on a machine that many share.
+/// Returns the settings of a small driver, suitable for a few streams on a shared machine.
 pub(super) fn driver(aeron_dir: &Path) -> NodeSettings {
     let mut settings = NodeSettings::default();
     settings.process.threading_mode = ThreadingMode::Shared;
@@ -98,7 +99,7 @@ mod tests {
     use super::*;
     use crate::node::ProcessRole;
 
-    /// What a node will read is what was meant.
+    /// The generated settings are valid, and a node reads them back unchanged from TOML.
     #[test]
     fn configurations_are_complete_and_can_be_taken() {
         let places = Places::make(None).unwrap();

@@ -8,86 +8,86 @@ use crate::{
     client::ClusterError, command_line::OutputError, node::NodeError, operator::OperatorError,
 };
 
-/// A demo that ended before it could verify anything. All its processes are gone, and its directories unless they were to be
-/// kept.
+/// The error for a demo run that stopped before it could verify its result. All of the run's
+/// processes have exited, and its directories are removed unless they were to be kept.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DemoError {
-    /// Somebody asked for the end.
+    /// The process received the named termination signal.
     #[error("interrupted by {0}; all nodes are stopped, and what was not to be kept is removed")]
     Interrupted(&'static str),
-    /// The demo's own driver ended.
+    /// The demo client's media driver stopped.
     #[error("the client's media driver ended: {by}: {why}")]
     DriverEnded {
-        /// The agent or thread.
+        /// The agent or thread that stopped the driver.
         by: String,
-        /// In words.
+        /// The reason that the driver stopped.
         why: String,
     },
-    /// A node ended by itself.
+    /// A node exited unexpectedly.
     #[error("node {member} ended by itself ({status}); the last it said:\n{said}")]
     NodeEnded {
-        /// Which.
+        /// The node's member id.
         member: usize,
-        /// How.
+        /// The node's exit status.
         status: String,
-        /// The end of its output.
+        /// The last lines of the node's output.
         said: String,
     },
-    /// Something did not happen in time.
+    /// A step of the demo timed out.
     #[error("{waiting_for}: not within {seconds} s\n{seen}")]
     Timeout {
-        /// What.
+        /// The event that the demo was waiting for.
         waiting_for: &'static str,
-        /// How long it was waited for.
+        /// The timeout in seconds.
         seconds: i64,
-        /// What was seen last.
+        /// The last observed state and output of the nodes.
         seen: String,
     },
-    /// A directory that is to be kept has something in it.
+    /// The directory given for keeping the nodes' files is not empty.
     #[error("--dir {}: it is not empty; allowed is a directory that is empty, or not there", .0.display())]
     NotEmpty(PathBuf),
-    /// Nobody can be told how it goes.
+    /// The progress output could not be written.
     #[error(transparent)]
     Output(#[from] OutputError),
-    /// The demo's own driver does not start.
+    /// The demo client's media driver failed to start.
     #[error(transparent)]
     Driver(#[from] NodeError),
-    /// The demo's own client.
+    /// The demo's Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The way to a session with the cluster.
+    /// A session with the cluster could not be opened.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
-    /// The session with the cluster, once it was open.
+    /// The open session with the cluster failed.
     #[error("{cause}\n{seen}")]
     Session {
-        /// What it says.
+        /// The session's error.
         cause: ClusterError,
-        /// What the nodes showed last.
+        /// The last observed state and output of the nodes.
         seen: String,
     },
-    /// The cluster does not take a snapshot.
+    /// A snapshot request failed.
     #[error(transparent)]
     Order(#[from] OperatorError),
-    /// The system refuses.
+    /// An operating system call failed.
     #[error("{what}: {cause}")]
     System {
-        /// What was asked for.
+        /// The operation or resource that failed.
         what: String,
-        /// What it says.
+        /// The error from the operating system.
         cause: io::Error,
     },
 }
 
 impl DemoError {
-    /// For `map_err`: what was asked for.
+    /// Returns a closure for `map_err` that wraps an I/O error with the description `what`.
     pub fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         |cause| Self::System { what, cause }
     }
 
-    /// Whether the user's flags are at fault.
+    /// Returns whether the error was caused by invalid flags or settings.
     pub fn is_of_settings(&self) -> bool {
         match self {
             Self::NotEmpty(_) => true,

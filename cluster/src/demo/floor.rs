@@ -11,17 +11,19 @@ use std::{io, net::UdpSocket, thread, time::Duration};
 use hdrhistogram::Histogram;
 use taranis_runtime::clock::Now;
 
-/// Times that a datagram goes there and back: client, leader, follower, leader, client are four hops.
+/// The number of round trips in a sample. A bid takes four hops: from the client to the leader, to
+/// a follower, back to the leader and back to the client.
 const ROUNDS: usize = 2;
-/// Between two samples, so that both threads wait in the kernel as those of an idle node do.
+/// The pause between samples, which lets both threads block in the kernel like those of an idle
+/// node.
 const PAUSE: Duration = Duration::from_micros(200);
-/// A datagram on the loopback interface that takes longer is lost.
+/// The time after which a loopback datagram is considered lost.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Bytes of a usual bid with its headers.
+/// The length in bytes of a typical bid, including its headers.
 const LENGTH: usize = 256;
 
-/// Times of four hops between two threads, each of which waits for the other's datagram. Blocks for about half a millisecond a
-/// sample.
+/// Measures the time of four UDP hops between two threads that block on their sockets. Blocks for
+/// about half a millisecond per sample.
 pub(super) fn four_hops(samples: usize) -> io::Result<Histogram<u64>> {
     let (near, far) = (
         UdpSocket::bind("127.0.0.1:0")?,
@@ -49,7 +51,8 @@ fn pass_on(socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
     socket.send(&bytes[..length]).map(|_| ())
 }
 
-/// With room for whatever a sample may take: what does not fit would count as the longest that does.
+/// Returns an empty histogram whose range covers the slowest possible sample, so that no value is
+/// clamped.
 fn empty() -> io::Result<Histogram<u64>> {
     let longest_ns = TIMEOUT.as_nanos() as u64 * ROUNDS as u64;
     Histogram::new_with_bounds(1, longest_ns, 3).map_err(io::Error::other)

@@ -7,14 +7,14 @@ use taranis_runtime::clock::Now;
 use super::error::DemoError;
 use crate::command_line::tell;
 
-/// Tells people what happens, and when.
+/// A printer of progress messages with the elapsed time.
 pub(super) struct Narrator<'a> {
     output: &'a mut dyn Write,
     began_ns: i64,
 }
 
 impl<'a> Narrator<'a> {
-    /// Whose time begins now.
+    /// Creates a printer that measures elapsed time from now.
     pub(super) fn new(output: &'a mut dyn Write) -> Self {
         Self {
             output,
@@ -22,12 +22,12 @@ impl<'a> Narrator<'a> {
         }
     }
 
-    /// A line of its own.
+    /// Prints `text` as a line without a timestamp.
     pub(super) fn say(&mut self, text: &str) -> Result<(), DemoError> {
         Ok(tell(self.output, &format!("{text}\n"))?)
     }
 
-    /// Something that happened just now.
+    /// Prints `text` as a line that starts with the elapsed time.
     pub(super) fn event(&mut self, text: &str) -> Result<(), DemoError> {
         let tenths = (Now::read().mono_ns - self.began_ns) / 100_000_000;
         let (seconds, tenth) = (tenths / 10, tenths % 10);

@@ -17,14 +17,15 @@ use taranis_runtime::{
 
 use super::error::DemoError;
 
-/// How long nodes may take to end when asked to.
+/// How long the nodes may take to exit after `SIGTERM`.
 const STOP_TIMEOUT_NS: i64 = 15_000_000_000;
-/// Between two looks at a process that is to end.
+/// The interval at which a stopping process is polled.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
-/// Lines of a node's output that are shown when it failed.
+/// The number of output lines that are shown for a failed node.
 const LAST_LINES: usize = 12;
 
-/// Child processes, each with a configuration and a file for what it says. Dropping it kills them and waits for their end.
+/// The nodes' child processes, each with a configuration file and an output file. Dropping this
+/// value kills the processes and waits for them to exit.
 #[derive(Debug)]
 pub(super) struct Nodes {
     program: PathBuf,
@@ -39,7 +40,7 @@ struct Node {
 }
 
 impl Nodes {
-    /// None runs yet.
+    /// Creates an empty set of nodes that will run `program`.
     pub(super) fn new(program: &Path) -> Self {
         Self {
             program: program.to_owned(),
@@ -47,7 +48,7 @@ impl Nodes {
         }
     }
 
-    /// One more, in a directory of its own, with that text as its configuration.
+    /// Adds a node without starting it, and writes `config` to `node.toml` in its directory.
     pub(super) fn add(&mut self, directory: &Path, config: &str) -> Result<(), DemoError> {
         fs::create_dir_all(directory)
             .map_err(DemoError::system(directory.display().to_string()))?;
@@ -61,9 +62,11 @@ impl Nodes {
         Ok(())
     }
 
-    /// Starts one that does not run; gives its process id. In a group of its own: a terminal's Ctrl-C is this process's to
-    /// handle. Without an environment, whose variables would win over the configuration. It ends with this thread, also where that
-    /// is killed.
+    /// Starts a node that is not running, and returns its process id.
+    ///
+    /// The node gets its own process group, so that only the demo receives a terminal's Ctrl-C. Its
+    /// environment is cleared, because variables would override its configuration. It exits when
+    /// the calling thread does, even if the demo is killed.
     pub(super) fn start(&mut self, member: usize) -> Result<u32, DemoError> {
         let program = self.program.clone();
         let node = self.node(member);
@@ -93,7 +96,7 @@ impl Nodes {
         Ok(pid)
     }
 
-    /// Kills one with SIGKILL, and waits until it is gone.
+    /// Kills a node with `SIGKILL` and waits for it to exit.
     pub(super) fn kill(&mut self, member: usize) -> Result<(), DemoError> {
         let Some(mut child) = self.node(member).child.take() else {
             return Ok(());
@@ -104,7 +107,7 @@ impl Nodes {
             .map_err(DemoError::system(format!("killing node {member}")))
     }
 
-    /// Deletes what one that was killed has on disk, but for its configuration.
+    /// Deletes a killed node's archive and cluster directories, but keeps its configuration.
     pub(super) fn wipe(&mut self, member: usize) -> Result<(), DemoError> {
         for name in ["archive", "cluster"] {
             let directory = self.node(member).config.with_file_name(name);
@@ -114,13 +117,14 @@ impl Nodes {
         Ok(())
     }
 
-    /// Whether one has the beginning of its log, which is the first recording of its archive.
+    /// Returns whether a node still has the first segment of its log, which is recording 0 in its
+    /// archive.
     pub(super) fn has_first_segment(&mut self, member: usize) -> bool {
         let config = &self.node(member).config;
         config.with_file_name("archive").join("0-0.rec").exists()
     }
 
-    /// What one has: memory that it shares with nobody, and bytes of its archive's files.
+    /// Returns a node's private memory and the total size of its archive's files, in bytes.
     pub(super) fn sizes(&mut self, member: usize) -> (u64, u64) {
         let node = self.node(member);
         let memory = node
@@ -133,7 +137,7 @@ impl Nodes {
         (memory, lengths.sum())
     }
 
-    /// Whether all that were started still run.
+    /// Returns an error if any started node has exited.
     pub(super) fn check(&mut self) -> Result<(), DemoError> {
         for (member, node) in self.nodes.iter_mut().enumerate() {
             let Some(child) = &mut node.child else {
@@ -149,7 +153,9 @@ impl Nodes {
         Ok(())
     }
 
-    /// Asks all to end, and waits for it, as long as the check holds. One that does not end in time, or not with status 0, is an error; it is killed.
+    /// Sends `SIGTERM` to all nodes and waits for them to exit, unless `check` fails first. Returns
+    /// an error if a node does not exit in time or with status 0. Any remaining nodes are killed on
+    /// drop.
     pub(super) fn stop(
         &mut self,
         mut check: impl FnMut() -> Result<(), DemoError>,
@@ -189,7 +195,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// What each said last.
+    /// Returns the last lines of each node's output.
     pub(super) fn said(&self) -> String {
         let texts: Vec<_> = self
             .nodes
@@ -211,7 +217,7 @@ impl Drop for Nodes {
     fn drop(&mut self) {
         for node in &mut self.nodes {
             if let Some(child) = &mut node.child {
-                // It may have ended by itself.
+                // The process may already have exited.
                 let _ = child.kill();
             }
         }
@@ -231,7 +237,7 @@ fn ended_by_itself(member: usize, status: ExitStatus, output: &Path) -> DemoErro
     }
 }
 
-/// Of a process; 0 where it has ended.
+/// Returns the resident anonymous memory of a process in bytes, or 0 if it has exited.
 fn own_memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = (status.lines()).find_map(|line| line.strip_prefix("RssAnon:"));
@@ -259,7 +265,7 @@ mod tests {
 
     use super::*;
 
-    /// A program that takes the place of `taranis node`.
+    /// Writes a shell script that stands in for `taranis node`.
     fn stub(fresh: &FreshDir, script: &str) -> PathBuf {
         let path = fresh.join("stub");
         fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -274,7 +280,7 @@ mod tests {
             loop {
                 match nodes.start(member) {
                     Ok(pid) => break pid,
-                    // A child that another test is starting still holds the script open.
+                    // A child process that another test is starting still has the script open.
                     Err(error) => assert!(error.to_string().contains("Text file busy"), "{error}"),
                 }
             }

@@ -4,44 +4,47 @@ use std::{fmt, path::PathBuf};
 
 use taranis_runtime::signals::Signals;
 
-/// Longest message; a message of the log may be an eighth of its term, and takes several fragments long before.
+/// The maximum bid size. A log message is limited to an eighth of the term length, and is
+/// fragmented well below this size.
 const SIZE_MAX: usize = 32_768;
-/// Shortest message: the auction's bid.
+/// The minimum bid size, which is that of an auction bid without padding.
 const SIZE_MIN: usize = 24;
 
-/// Options of one run.
+/// The options of a demo run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The program whose `node` subcommand is a node: this one's own executable.
+    /// The executable whose `node` subcommand runs a node. It is normally the current executable.
     pub program: PathBuf,
-    /// Bids to be sent; at least 10.
+    /// The number of bids to send, at least 10.
     pub messages: u32,
-    /// Bids per second.
+    /// The number of bids to send per second.
     pub rate: u32,
-    /// Bytes of a bid.
+    /// The range of bid sizes.
     pub sizes: Sizes,
-    /// Where to keep what the nodes write, if it is to be kept.
+    /// A directory in which to keep the nodes' files. If it is `None`, a temporary directory is
+    /// used and then removed.
     pub dir: Option<PathBuf>,
-    /// Where to write the result for machines.
+    /// A file to which the result is written as JSON.
     pub json: Option<PathBuf>,
-    /// The process's signals, if it gives them to the run: one of them ends it, and nothing is left behind.
+    /// The process's termination signals, if the run should handle them. A signal stops the run,
+    /// which then cleans up its processes and temporary files.
     pub signals: Option<Signals>,
 }
 
-/// Shortest and longest bid, in bytes.
+/// An inclusive range of bid sizes, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
-    /// Shortest.
+    /// The size of the shortest bid.
     pub min: usize,
-    /// Longest.
+    /// The size of the longest bid.
     pub max: usize,
 }
 
 impl Sizes {
-    /// Reads `MIN..MAX`, both included.
+    /// Parses `MIN..MAX`, where both bounds are inclusive.
     ///
     /// # Errors
-    /// What is allowed, in words.
+    /// Returns a description of the allowed values if the text is malformed or out of range.
     pub fn parse(text: &str) -> Result<Self, String> {
         let allowed = || format!("allowed is MIN..MAX with {SIZE_MIN} <= MIN <= MAX <= {SIZE_MAX}");
         let (min, max) = text.split_once("..").ok_or_else(allowed)?;

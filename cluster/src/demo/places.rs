@@ -10,13 +10,14 @@ use taranis_runtime::mem::space::free_bytes;
 
 use super::error::DemoError;
 
-/// What the Aeron directories of three nodes and a client may need.
+/// The shared memory that the Aeron directories of three nodes and a client may need.
 const SHM_NEEDED: u64 = 512 << 20;
 const SHM: &str = "/dev/shm";
-/// Names that are tried.
+/// The maximum number of directory names to try.
 const TRIES: usize = 1_000;
 
-/// The directories of a run; removed when dropped, unless they are to be kept. Those in shared memory are always removed.
+/// The directories of a run. They are removed on drop unless they are to be kept. The Aeron
+/// directories are always removed.
 #[derive(Debug)]
 pub(super) struct Places {
     root: PathBuf,
@@ -25,7 +26,8 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// Makes them: under `keep`, or under the system's temporary folder.
+    /// Creates the directories under `keep`, or under the system's temporary directory if it is
+    /// `None`.
     pub(super) fn make(keep: Option<&Path>) -> Result<Self, DemoError> {
         let failed = |dir: &Path| DemoError::system(dir.display().to_string());
         let root = match keep {
@@ -37,7 +39,7 @@ impl Places {
                 .map_err(failed(dir))?,
             None => fresh_in(&env::temp_dir())?,
         };
-        // Nodes are other processes, perhaps with another idea of where they are.
+        // Use an absolute path, because the nodes may have a different working directory.
         let root = fs::canonicalize(&root).map_err(failed(&root))?;
         let mut places = Self {
             aeron_root: root.join("aeron"),
@@ -50,22 +52,22 @@ impl Places {
         Ok(places)
     }
 
-    /// What is the member's, but shared memory.
+    /// Returns the directory for all of a member's files except its Aeron directory.
     pub(super) fn node(&self, member: usize) -> PathBuf {
         self.root.join(format!("node-{member}"))
     }
 
-    /// The member's Aeron directory.
+    /// Returns a member's Aeron directory.
     pub(super) fn aeron(&self, member: usize) -> PathBuf {
         self.aeron_root.join(format!("node-{member}"))
     }
 
-    /// The Aeron directory of the client.
+    /// Returns the client's Aeron directory.
     pub(super) fn client(&self) -> PathBuf {
         self.aeron_root.join("client")
     }
 
-    /// Where everything is, and what becomes of it, in words.
+    /// Describes for the user where the directories are and whether they will be kept.
     pub(super) fn describe(&self) -> String {
         let root = self.root.display();
         let aeron = self.aeron_root.display();
@@ -88,7 +90,7 @@ impl Places {
 
 impl Drop for Places {
     fn drop(&mut self) {
-        // What is gone already is what is wanted.
+        // Errors are ignored, because the directory may already be gone.
         let _ = fs::remove_dir_all(&self.aeron_root);
         if !self.is_kept {
             let _ = fs::remove_dir_all(&self.root);
@@ -96,7 +98,8 @@ impl Drop for Places {
     }
 }
 
-/// Makes a directory that was not there: process ids come back, and a process may run several demos.
+/// Creates a directory with an unused name. The process id alone is not unique, because ids are
+/// reused and one process may run several demos.
 fn fresh_in(parent: &Path) -> Result<PathBuf, DemoError> {
     let pid = process::id();
     for number in 0..TRIES {

@@ -6,18 +6,19 @@ use taranis_runtime::cycle::Rng;
 
 use super::error::DemoError;
 
-/// Below the range that the system gives out by itself, so that a port stays free while its node is away.
+/// The ports to choose from. They lie below the ephemeral range, so a port stays free while its
+/// node is down.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
 const TRIES: usize = 2_000;
 
-/// That many different UDP ports of the loopback interface that are free now.
+/// Returns `count` distinct UDP ports that are currently free on the loopback interface.
 #[expect(
     clippy::disallowed_types,
     reason = "a supervisor looks for ports before there is any agent"
 )]
 pub(super) fn free_ports(count: usize) -> Result<Vec<u16>, DemoError> {
     let mut rng = Rng::new();
-    // Held until all are found, so that none is found twice.
+    // Keep the sockets bound until all ports are found, so that no port is chosen twice.
     let mut held = Vec::new();
     for _ in 0..TRIES {
         if held.len() == count {

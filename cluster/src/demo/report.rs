@@ -11,57 +11,59 @@ use super::{
 };
 use crate::command_line::{bytes, grouped, time};
 
-/// What came of a run.
+/// The result of a demo run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Bids that were to be sent.
+    /// The number of bids in the run.
     pub messages: u64,
-    /// Bytes of all of them.
+    /// The total size of all bids, in bytes.
     pub bytes: u64,
-    /// From the start of the last node to an elected leader.
+    /// The time from starting the last node until a leader was elected.
     pub election_ms: i64,
-    /// The first leader.
+    /// The member id of the first leader.
     pub first_leader: usize,
-    /// The leader that was killed.
+    /// The member id of the leader that was killed.
     pub killed: usize,
-    /// The leader after it.
+    /// The member id of the leader that replaced it.
     pub second_leader: usize,
-    /// From the kill to the first newly committed bid.
+    /// The time from killing the leader until the next bid was committed.
     pub failover_ms: i64,
-    /// From the killed node's new start to its having caught up with the live log.
+    /// The time from restarting the killed node until it had caught up with the live log.
     pub catchup_ms: i64,
-    /// The follower that lost its disk.
+    /// The member id of the follower whose files were deleted.
     pub wiped: usize,
-    /// From its new start to its having caught up.
+    /// The time from restarting the wiped follower until it had caught up.
     pub healing_ms: i64,
-    /// Whether the others had deleted the beginning of the log by then: it is back from its leader's snapshot and what came after.
+    /// Whether the leader had already purged the start of its log, so that the wiped follower
+    /// recovered from the leader's snapshot and the log after it.
     pub is_from_snapshot: bool,
-    /// Bids that were sent more than once.
+    /// The number of bids that were sent more than once.
     pub repeats: u64,
-    /// Round trips of bids that met no change of leader.
+    /// The round-trip times of the bids that no leader change affected.
     pub steady: Percentiles,
-    /// Round trips of all bids.
+    /// The round-trip times of all bids.
     pub all: Percentiles,
-    /// Four bare socket hops between threads that wait: as many as a bid and its answer take.
+    /// The machine's latency floor: the time of four plain UDP hops between blocking threads. A bid
+    /// and its response take the same number of hops.
     pub floor: Percentiles,
-    /// What the service of node 0 says of itself at the end.
+    /// The final state of the service on node 0.
     pub first_state: Option<ServiceState>,
-    /// Whether it all holds.
+    /// The result of the verification.
     pub verdict: Verdict,
 }
 
-/// Round trips in microseconds, each counted from when the bid was due.
+/// Percentiles of round-trip time, in microseconds. A bid is timed from when it was due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Percentiles {
-    /// 50 %.
+    /// The median.
     pub p50: u64,
-    /// 90 %.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 %.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 99.9 %.
+    /// The 99.9th percentile.
     pub p999: u64,
-    /// All of them.
+    /// The maximum.
     pub max: u64,
 }
 
@@ -111,8 +113,11 @@ impl Report {
         self.floor = Percentiles::of(four_hops);
     }
 
-    /// One line of JSON. `rtt_us` has the round trips of all bids, `rtt_steady_us` those of bids that met no change of leader,
-    /// `floor_us` what the machine takes for as many bare socket hops; `verified` is false whenever anything differs.
+    /// Formats the report as one line of JSON.
+    ///
+    /// `rtt_us` has the round-trip times of all bids, and `rtt_steady_us` those of the bids that no
+    /// leader change affected. `floor_us` has the time of the same number of plain UDP hops.
+    /// `verified` is false if the verification found any difference.
     pub fn to_json(&self) -> String {
         let Verdict {
             acknowledged,
@@ -140,7 +145,7 @@ impl Report {
         )
     }
 
-    /// A few lines for people.
+    /// Formats the report as human-readable text.
     pub fn to_text(&self) -> String {
         let Self {
             first_leader,
@@ -179,7 +184,7 @@ impl Report {
         )
     }
 
-    /// What a node without a disk comes back from.
+    /// Describes the data from which the wiped follower recovered.
     pub(super) const fn source(&self) -> &'static str {
         if self.is_from_snapshot {
             "the leader's snapshot and the log after it"
@@ -188,7 +193,7 @@ impl Report {
         }
     }
 
-    /// Whether it holds, and the proof, or else what differs.
+    /// Formats the verdict: the matching digest if verification passed, or else the differences.
     fn conclusion(&self) -> String {
         if !self.verdict.holds() {
             let differences = self.verdict.differences.iter();
@@ -203,7 +208,7 @@ impl Report {
         }) = self.first_state
         {
             let position = grouped(position.unsigned_abs());
-            // Writing into a string can't fail.
+            // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
                 "               (digest {digest:016x} at log position {position}: theirs, and the client's from the answers)"
@@ -213,7 +218,7 @@ impl Report {
     }
 }
 
-/// Milliseconds in the unit that people read.
+/// Formats a number of milliseconds in a human-readable unit.
 pub(super) fn millis(ms: i64) -> String {
     time(u64::try_from(ms).unwrap_or(0).saturating_mul(1_000_000))
 }

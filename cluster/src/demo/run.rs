@@ -33,32 +33,35 @@ use crate::{
     operator::{self, Order},
 };
 
-/// How long each step may take before the run is given up.
+/// How long a step may go without progress before the run fails.
 const TIMEOUT_NS: i64 = 60_000_000_000;
-/// How long a snapshot may take: less than this process's driver may be silent.
+/// The timeout for a snapshot. This process's driver does not run during the wait, so it must be
+/// shorter than the driver timeout.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it is waited for a log that may be too short to be purged.
+/// How long to wait for the log to be purged. A short log may never be.
 const PURGE_NS: i64 = 1_000_000_000;
-/// How long members may take to agree once everything is answered.
+/// How long the members may take to agree after all bids are answered.
 const SETTLE_NS: i64 = 30_000_000_000;
-/// An unanswered bid that nothing else explains is sent again after this.
+/// The time after which an unanswered bid is resent even though the session is still connected.
 const STUCK_NS: i64 = 5_000_000_000;
-/// Between two looks at processes, signals and counters.
+/// The interval between checks of processes, signals and counters.
 const LOOK_NS: i64 = 5_000_000;
 const PROGRESS_NS: i64 = 1_000_000_000;
-/// Bids sent in one turn.
+/// The maximum number of bids sent in one duty cycle.
 const BURST: usize = 32;
-/// Longest wait for something to come in: what is due by the clock is looked for as often.
+/// The longest wait for input, which bounds how late timed work can be.
 const WAIT_NS: i64 = 1_000_000;
-/// Before a bid is offered again that was not taken.
+/// The delay before a bid is offered again after a failed offer.
 const AGAIN_NS: i64 = 100_000;
-/// Samples of the machine's floor.
+/// The number of samples used to measure the machine's latency floor.
 const FLOOR_SAMPLES: usize = 500;
 
-/// Runs the demo, with progress and its report on `output`; gives what came of it, also where the verification fails. Blocks.
+/// Runs the demo, writing its progress and report to `output`. Blocks until the run is over, and
+/// returns the report even if the verification fails.
 ///
 /// # Errors
-/// [`DemoError`] when it could not come to its end. In any case no child process is left, and no directory but that of `--dir`.
+/// Returns [`DemoError`] if the run could not be completed. In every case, all child processes are
+/// stopped and all directories except that of `--dir` are removed.
 pub fn run(
     options: &Options,
     application: &Application,
@@ -66,7 +69,7 @@ pub fn run(
 ) -> Result<Report, DemoError> {
     end_waits_on_time();
     let places = Places::make(options.dir.as_deref())?;
-    // It may be in one of them.
+    // Prepare the JSON file after the directories, because it may be inside one of them.
     let json = options.json.as_deref().map(prepare).transpose()?;
     let mut client = Client::start(&configs::driver(&places.client()), options.signals.clone())?;
     let mut stage = Stage::new((options, application), output, &mut client);
@@ -77,7 +80,7 @@ pub fn run(
     let mut stage = load.end(&mut report)?;
     let floor = floor::four_hops(FLOOR_SAMPLES).map_err(DemoError::system("UDP sockets"))?;
     report.take_floor(&floor);
-    // First of all: what becomes of the file does not change it.
+    // Print the report first, so that it is shown even if the JSON file cannot be written.
     stage.narrator.say(&report.to_text())?;
     if let (Some(json), Some(path)) = (json, &options.json) {
         json.write(&report.to_json()).map_err(of_json(path))?;
@@ -93,7 +96,7 @@ fn of_json(path: &Path) -> impl FnOnce(io::Error) -> DemoError {
     DemoError::system(format!("--json {}", path.display()))
 }
 
-/// The nodes, and who looks after them.
+/// The supervisor that starts and monitors the demo's nodes.
 pub(super) struct Stage<'a> {
     options: &'a Options,
     application: &'a Application,
@@ -106,7 +109,7 @@ pub(super) struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    /// No node runs yet.
+    /// Creates a supervisor without starting any nodes.
     pub(super) fn new(
         (options, application): (&'a Options, &'a Application),
         output: &'a mut dyn Write,
@@ -124,7 +127,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Starts all nodes, and has the client connect once they have elected a leader.
+    /// Starts all nodes, and connects the client once they have elected a leader.
     pub(super) fn begin(
         mut self,
         places: &Places,
@@ -162,7 +165,7 @@ impl<'a> Stage<'a> {
         ))
     }
 
-    /// Starts all; gives where they take ingress.
+    /// Starts all nodes and returns their ingress endpoints.
     fn start_nodes(&mut self, places: &Places) -> Result<String, DemoError> {
         let members = configs::members()?;
         for member in 0..NODES {
@@ -190,7 +193,7 @@ impl<'a> Stage<'a> {
         })
     }
 
-    /// Waits, while the nodes live and nobody asks for the end.
+    /// Calls `poll` until it returns a value. Fails on a timeout, a signal or the exit of a node.
     fn await_that<T>(
         &mut self,
         waiting_for: &'static str,
@@ -212,7 +215,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Whether it was time to look; and then: all nodes run, and nobody asked for the end.
+    /// Checks for signals and exited nodes if a check is due, and returns whether it was.
     fn watch(&mut self, now_ns: i64) -> Result<bool, DemoError> {
         if now_ns < self.next_look_ns {
             return Ok(false);
@@ -230,8 +233,9 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Whether each leads or follows. One that is not there yet has no log: without the leader nobody could tell it from one
-    /// that lost its disk, and it could not be counted on.
+    /// Returns whether every node has finished its election. A node that has not joined yet has no
+    /// log. If the leader were killed, that node would look like one that lost its disk, and could
+    /// not be counted on to elect a new leader.
     fn are_all_in(&mut self) -> bool {
         (0..NODES).all(|member| self.look(member).is_in())
     }
@@ -252,7 +256,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// What the nodes show, and what they said last.
+    /// Describes each node's counters and its last lines of output.
     fn seen(&mut self) -> String {
         let mut seen: Vec<_> = (0..NODES)
             .map(|member| format!("node {member}: {}", self.look(member).describe()))
@@ -266,23 +270,24 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// The bids on their way, with all that happens meanwhile.
+/// The load generator, which keeps sending bids while the demo injects failures.
 pub(super) struct Load<'a> {
     pub(super) stage: Stage<'a>,
     session: Session,
     workload: Workload,
     pub(super) bids: Bids,
-    /// The next bid's bytes, until it is taken.
+    /// The index and bytes of a bid whose offer failed, kept for the retry.
     staged: Option<(usize, Vec<u8>)>,
-    /// The largest number in an answer.
+    /// The highest sequence number in any response.
     newest: i64,
-    /// From when on there was no leader, or not all was sent that fell due meanwhile.
+    /// Whether the leader was lost and the bids that fell due since then have not all been sent.
     is_disturbed: bool,
-    /// Until the first commit after a kill: the session counts as connected for as long as it does not miss the dead leader.
+    /// Whether the leader was killed and no bid has been committed since. The session cannot show
+    /// this, because it stays connected until it notices that the leader is dead.
     is_leaderless: bool,
-    /// The first unanswered bid, and since when it is that.
+    /// The index of the first unanswered bid, and the time at which it became the first.
     settled: (usize, i64),
-    /// When there is a word of progress next, and how long after that again.
+    /// The time of the next progress message. `progress_ns` is the interval between messages.
     next_progress_ns: i64,
     pub(super) progress_ns: i64,
 }
@@ -328,12 +333,12 @@ impl<'a> Load<'a> {
         Ok(())
     }
 
-    /// What was to be done, as [`verify`] wants to know it.
+    /// Returns the application and the workload, which [`verify`] needs.
     pub(super) const fn work(&self) -> (&Application, &Workload) {
         (self.stage.application, &self.workload)
     }
 
-    /// The nodes' end, and the client's.
+    /// Closes the session, adds the bid statistics to `report` and stops the nodes.
     pub(super) fn end(self, report: &mut Report) -> Result<Stage<'a>, DemoError> {
         let Load {
             session,
@@ -353,7 +358,7 @@ impl<'a> Load<'a> {
         match stopped {
             Ok(()) => stage.tell("all nodes have ended in order")?,
             Err(error @ DemoError::Interrupted(_)) => return Err(error),
-            // What was found before is told all the same.
+            // Record the failure as a difference, so that the earlier results are still reported.
             Err(error) => report
                 .verdict
                 .differences
@@ -362,7 +367,7 @@ impl<'a> Load<'a> {
         Ok(stage)
     }
 
-    /// Kills whoever leads, once all are there.
+    /// Waits until all nodes have joined, then kills and restarts the leader.
     pub(super) fn kill_and_restart(&mut self, report: &mut Report) -> Result<(), DemoError> {
         let leader = self.work_until("all nodes to be in the cluster", |load| {
             let leader = load.session.leader();
@@ -372,7 +377,7 @@ impl<'a> Load<'a> {
         self.kill_and_return(leader, report)
     }
 
-    /// Kills a leader, and has it come back.
+    /// Kills the given leader, restarts it and waits for it to catch up.
     fn kill_and_return(&mut self, killed: usize, report: &mut Report) -> Result<(), DemoError> {
         report.killed = killed;
         self.kill_leader(killed, report)?;
@@ -401,7 +406,7 @@ impl<'a> Load<'a> {
         self.stage.tell("all bids are answered")
     }
 
-    /// Kills the leader as a crash would; comes back with the first bid that was committed after that.
+    /// Kills the leader to simulate a crash, and returns once a new leader has committed a bid.
     fn kill_leader(&mut self, killed: usize, report: &mut Report) -> Result<(), DemoError> {
         let answered = grouped(self.bids.acknowledged() as u64);
         let began_ns = Now::read().mono_ns;
@@ -412,7 +417,8 @@ impl<'a> Load<'a> {
         self.stage.tell(&format!(
             "{answered} bids answered; node {killed}, the leader, was killed"
         ))?;
-        // What it had applied was committed before; its counters outlive it.
+        // The dead leader's counters are still readable. The bids that it applied were committed
+        // before the kill.
         let applied = self
             .stage
             .look(killed)
@@ -432,7 +438,8 @@ impl<'a> Load<'a> {
         ))
     }
 
-    /// Has a follower come back without a disk, once the others have deleted what came before their snapshots: whole segments, if the run has come that far.
+    /// Takes snapshots, then deletes a follower's files and waits for it to recover. The snapshots
+    /// let the other nodes purge the start of their logs, if the run has filled whole segments.
     fn wipe_follower(&mut self, report: &mut Report) -> Result<(), DemoError> {
         let leader = self.session.leader();
         for _ in 0..SNAPSHOTS_KEPT {
@@ -463,7 +470,8 @@ impl<'a> Load<'a> {
             .tell(&format!("node {wiped} is back after {took}, from {source}"))
     }
 
-    /// Clients wait for a moment, this one too.
+    /// Asks the leader to take a snapshot and waits for it. Clients, including this one, pause
+    /// briefly.
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
         let view = self.stage.views.get(self.session.leader());
         let aeron_dir = view.map_or_else(|| Path::new(""), View::aeron_dir);
@@ -472,7 +480,7 @@ impl<'a> Load<'a> {
         self.stage.tell(&said)
     }
 
-    /// What the services show once they agree, or when they do not in time.
+    /// Waits until the services agree or the timeout expires, and returns their states.
     pub(super) fn settle(&mut self) -> Result<Vec<Option<ServiceState>>, DemoError> {
         let deadline_ns = Now::read().mono_ns + SETTLE_NS;
         let acknowledged = i64::try_from(self.bids.acknowledged()).unwrap_or(i64::MAX);
@@ -487,7 +495,8 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// Sends and takes answers until something is there; looks for it every few milliseconds.
+    /// Sends bids and handles responses until `there` returns a value. It is called every few
+    /// milliseconds.
     pub(super) fn work_until<T>(
         &mut self,
         waiting_for: &'static str,
@@ -516,7 +525,7 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// Until the next bid is due.
+    /// Returns how long to wait before the next attempt to send.
     fn pause_ns(&self, now: Now) -> i64 {
         match self.bids.next_due_ns() {
             Some(due_ns) if due_ns > now.mono_ns => WAIT_NS.min(due_ns - now.mono_ns),
@@ -557,7 +566,7 @@ impl<'a> Load<'a> {
         BURST
     }
 
-    /// Notices a lost leader, and what got lost without one; tells of progress.
+    /// Tracks the loss of the leader, resends bids that remain unanswered, and prints progress.
     fn mind(&mut self, now_ns: i64) -> Result<(), DemoError> {
         let is_connected = self.session.is_connected();
         if !is_connected && !self.is_disturbed {

@@ -1,8 +1,8 @@
 //! The send schedule for bids. Due times are evenly spaced and do not depend on earlier responses,
 //! which avoids coordinated omission.
 
-/// Due times. Round trips count from them, not from when a bid was sent: a client that is held up does not hide by how long
-/// (coordinated omission).
+/// The due times of bids. Round trips are timed from the due time rather than the send time, so
+/// that a stalled client does not hide its delay (coordinated omission).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Schedule {
     start_ns: i64,
@@ -10,7 +10,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// The first bid is due at `start_ns`.
+    /// Creates a schedule whose first bid is due at `start_ns`.
     pub(crate) fn new(start_ns: i64, per_second: u32) -> Self {
         Self {
             start_ns,
@@ -18,12 +18,12 @@ impl Schedule {
         }
     }
 
-    /// So many more bids are due at its start.
+    /// Moves the schedule earlier, so that `bids` more bids are due at its original start.
     pub(crate) fn bring_forward(&mut self, bids: usize) {
         self.start_ns -= self.due_ns(bids) - self.start_ns;
     }
 
-    /// When the bid with this index, from 0, is due; on the monotonic clock.
+    /// Returns the due time, on the monotonic clock, of the bid with this zero-based index.
     pub(crate) fn due_ns(&self, index: usize) -> i64 {
         let offset = index as u128 * 1_000_000_000 / u128::from(self.per_second);
         self.start_ns

@@ -24,37 +24,40 @@ use crate::command_line::{bytes, grouped};
 const SECOND_NS: i64 = 1_000_000_000;
 const KILL_NS: i64 = 60 * SECOND_NS;
 const SAMPLE_NS: i64 = 10 * SECOND_NS;
-/// Snapshots of an hour; never more often than twice a minute, nor less than once in five.
+/// The target number of snapshots in a run. The interval is clamped to between 30 seconds and five
+/// minutes.
 const SNAPSHOTS: i64 = 12;
 const SNAPSHOT_NS: (i64, i64) = (30 * SECOND_NS, 5 * KILL_NS);
-/// How much more a node may have in the last quarter than it had in the second. Its service remembers bids.
+/// The memory growth allowed between the second and last quarters of the run, in addition to 50%.
+/// Some growth is expected, because the service remembers bids.
 const MEMORY_MORE: u64 = 64 << 20;
 const LOG_MORE: u64 = 16 << 20;
 
-/// What came of a soak.
+/// The result of a soak test.
 #[derive(Clone, Debug, Default)]
 pub struct SoakReport {
-    /// How long it took.
+    /// The duration of the test in minutes.
     pub minutes: u32,
-    /// Nodes that were killed, a leader each time.
+    /// The number of times that the leader was killed.
     pub kills: u32,
-    /// Snapshots that the cluster has taken.
+    /// The number of snapshots that the cluster took.
     pub snapshots: u32,
-    /// The longest time from a kill to the first bid that was committed after it.
+    /// The longest time from killing a leader until the next bid was committed.
     pub failover_ms: i64,
-    /// Most memory of a node's own in the second quarter of the time, and in the last.
+    /// The peak private memory of any node in bytes, in the second and last quarters of the test.
     pub memory: (u64, u64),
-    /// Longest archive of a node in the second quarter of the time, and in the last.
+    /// The peak archive size of any node in bytes, in the second and last quarters of the test.
     pub archive: (u64, u64),
-    /// Whether it all holds.
+    /// The result of the verification.
     pub verdict: Verdict,
 }
 
-/// Runs the demo's nodes for so many minutes, with progress and its report on `output`. Bids for which that time is too short at their rate are sent
-/// at once, before it begins. Blocks.
+/// Runs a soak test for `minutes` minutes, writing its progress and report to `output`. Bids that
+/// do not fit into that time at the configured rate are sent in a burst before it begins. Blocks
+/// until the test is over.
 ///
 /// # Errors
-/// As [`run`](super::run).
+/// Fails in the same cases as [`run`](super::run).
 pub fn soak(
     options: &Options,
     minutes: u32,
@@ -92,7 +95,7 @@ pub fn soak(
     Ok(report)
 }
 
-/// A soak under way.
+/// The state of a running soak test.
 struct Soak {
     began_ns: i64,
     length_ns: i64,
@@ -100,7 +103,7 @@ struct Soak {
     report: SoakReport,
 }
 
-/// The most that one of the nodes had at a moment.
+/// The highest memory use and archive size among the nodes at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     at_ns: i64,
@@ -153,7 +156,8 @@ impl Soak {
         Ok(())
     }
 
-    /// Everything is answered, and the nodes agree; nothing has grown without end.
+    /// Waits for all responses, then verifies that the nodes agree and that their memory and
+    /// archives have not kept growing.
     fn conclude(mut self, load: &mut Load<'_>) -> Result<SoakReport, DemoError> {
         load.finish_bids()?;
         let members = load.settle()?;
@@ -206,7 +210,7 @@ impl Load<'_> {
 }
 
 impl SoakReport {
-    /// A few lines for people.
+    /// Formats the report as human-readable text.
     pub fn to_text(&self) -> String {
         let Self {
             minutes,
@@ -225,7 +229,7 @@ impl SoakReport {
         );
         for (what, (before, after)) in [("memory ", memory), ("archive", archive)] {
             let (before, after) = (bytes(*before), bytes(*after));
-            // Writing into a string can't fail.
+            // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
                 "  {what}      {before} at most of a node in the second quarter, {after} in the last"

@@ -3,40 +3,41 @@
 
 use super::{application::Application, bids::Bids, workload::Workload};
 
-/// What one member's service says of itself.
+/// The state that one member's service publishes in its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceState {
-    /// Bids applied.
+    /// The number of bids applied.
     pub count: i64,
-    /// Digest over number, id and bytes of all of them.
+    /// A digest of the sequence number, id and bytes of every applied bid.
     pub digest: u64,
-    /// Log position behind the last.
+    /// The log position after the last applied bid.
     pub position: i64,
 }
 
-/// What came of the comparison.
+/// The result of comparing the client's responses with the members' states.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// Bids answered.
+    /// The number of bids that were answered.
     pub acknowledged: u64,
-    /// Bids never answered, and answered ones that the worst member does not have.
+    /// The number of unanswered bids, plus the most answered bids that any one member is missing.
     pub lost: u64,
-    /// Bids that were applied, or numbers that were given, more than once.
+    /// The number of bids applied more than once, or sequence numbers assigned more than once.
     pub duplicated: u64,
-    /// Whether all members have the client's digest, at one position.
+    /// Whether all members have the digest that the client computed, at the same log position.
     pub digest_equal: bool,
-    /// What differs, in words; nothing where it holds.
+    /// A description of each difference. It is empty if the verification passed.
     pub differences: Vec<String>,
 }
 
 impl Verdict {
-    /// Whether nothing differs.
+    /// Returns whether the verification passed.
     pub fn holds(&self) -> bool {
         self.differences.is_empty()
     }
 }
 
-/// Compares the client's answers with each member's service. A member whose counters could not be read has none.
+/// Compares the client's responses with each member's service state. An element of `members` is
+/// `None` if that member's counters could not be read.
 pub(crate) fn verify(
     bids: &Bids,
     (application, workload): (&Application, &Workload),
@@ -111,7 +112,8 @@ impl Verdict {
     }
 }
 
-/// The digest over the answered bids in the order of their numbers; `None` when those are not 1, 2, 3 and so on.
+/// Returns the digest of the answered bids in sequence order, or `None` if their sequence numbers
+/// are not consecutive from 1.
 fn client_digest(
     bids: &Bids,
     (application, workload): (&Application, &Workload),
@@ -120,7 +122,8 @@ fn client_digest(
     let mut by_number: Vec<(i64, i64)> = Vec::with_capacity(bids.acknowledged());
     let mut newest_in_order = 0;
     for (id, number, is_repeated) in bids.answered() {
-        // Bids that were sent once went over one stream in their order; one that was sent again may be overtaken.
+        // Bids that were sent once travelled in order on one stream. Only a resent bid may be
+        // overtaken.
         if !is_repeated {
             if number < newest_in_order {
                 verdict.differ(format!(
@@ -162,7 +165,8 @@ mod tests {
         Workload::new(application(), Sizes { min: 32, max: 288 })
     }
 
-    /// Applies bids as a service does, and gives its state with the number of each.
+    /// Applies bids in the given order as a service would. Returns the resulting state and each
+    /// bid's sequence number.
     fn service(order: &[usize]) -> (ServiceState, Vec<(usize, i64)>) {
         let (mut digest, mut numbers) = (0, Vec::new());
         for (number, index) in (1..).zip(order.iter().copied()) {
@@ -197,7 +201,7 @@ mod tests {
         (0..COUNT).collect()
     }
 
-    /// What goes wrong on one node only is found on that node.
+    /// Has only node 1 apply the bids in `order`, and checks that the verdict blames that node.
     fn one_bad(order: &[usize]) -> Verdict {
         let (good, numbers) = service(&in_order());
         let (bad, _) = service(order);
@@ -240,7 +244,7 @@ mod tests {
             .filter(|index| *index != 20)
             .collect();
         assert_eq!(one_bad(&order).lost, 1);
-        // Lost everywhere after it was answered.
+        // The bid was answered and then lost on every member.
         let (_, numbers) = service(&in_order());
         let (short, _) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(short); 3]);
@@ -252,7 +256,8 @@ mod tests {
         let mut order = in_order();
         order.insert(21, 20);
         assert_eq!(one_bad(&order).duplicated, 1);
-        // Applied twice everywhere: the answers' numbers have a gap, or the bid has two numbers.
+        // Every member applied the bid twice, so it has two sequence numbers or the responses have
+        // a gap.
         let (state, numbers) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(state); 3]);
         assert!(verdict.duplicated >= 1 && !verdict.holds(), "{verdict:?}");
@@ -270,7 +275,8 @@ mod tests {
         let mut order = in_order();
         order.swap(20, 21);
         assert_eq!(one_bad(&order).lost, 0);
-        // On all members alike, and so in the answers: the client sent them in another order.
+        // All members and responses agree on an order, but it is not the order in which the client
+        // sent.
         let (state, numbers) = service(&order);
         let verdict = judge(&answered(&numbers), &[Some(state); 3]);
         assert_eq!(

@@ -14,23 +14,23 @@ use taranis_transport::{
 use super::{application::CounterTypes, verify::ServiceState};
 use crate::election::Code;
 
-/// By the value of the node role's counter (09 §0.2).
+/// The role names, indexed by the value of the node role counter (09 §0.2).
 const ROLES: [&str; 3] = ["follower", "candidate", "leader"];
-/// Value of the node role's counter of a leader.
+/// The value of the node role counter on a leader.
 const LEADER: i64 = 2;
-/// Value of the election's counter when there is none (08 §6.1).
+/// The value of the election state counter when no election is running (08 §6.1).
 const NO_ELECTION: i64 = 17;
 
-/// A node's counters, read from its CnC file as any other process can.
+/// A reader of a node's counters, which maps the node's CnC file as an external tool would.
 #[derive(Debug)]
 pub(super) struct View {
     aeron_dir: PathBuf,
     types: CounterTypes,
-    /// Of the process that has the directory now.
+    /// The id of the process that currently owns the directory, and its counters.
     opened: Option<(u32, CountersReader)>,
 }
 
-/// What a node showed at one moment.
+/// The values of a node's counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shown {
     pub(super) role: Option<i64>,
@@ -48,17 +48,19 @@ impl View {
         }
     }
 
-    /// Whose counters these are, for whoever gives orders.
+    /// Returns the node's Aeron directory, which admin commands need.
     pub(super) fn aeron_dir(&self) -> &Path {
         &self.aeron_dir
     }
 
-    /// The node may have begun anew within its process, with other counters.
+    /// Makes the next read reopen the CnC file. A node that restarts within its process has new
+    /// counters.
     pub(super) fn reopen(&mut self) {
         self.opened = None;
     }
 
-    /// What the node with that process id shows; nothing before its driver has started.
+    /// Reads the counters of the node with process id `pid`. All values are `None` until its driver
+    /// has started.
     pub(super) fn look(&mut self, pid: u32) -> Shown {
         if self.opened.as_ref().is_none_or(|(owner, _)| *owner != pid) {
             self.opened = open(&self.aeron_dir, pid).map(|counters| (pid, counters));
@@ -69,7 +71,7 @@ impl View {
         let mut shown = Shown::default();
         let (mut count, mut digest, mut position) = (None, None, None);
         let types = self.types;
-        // The service stores its count last, so it is read first.
+        // The service updates its count last, so read the count first.
         if let Some(counter) = counters.iter().find(|one| one.type_id() == types.count) {
             count = Some(counter.value());
         }
@@ -96,17 +98,18 @@ impl View {
 }
 
 impl Shown {
-    /// Leads, and its election is over.
+    /// Returns whether the node is the leader and has finished its election.
     pub(super) fn is_leader(&self) -> bool {
         self.role == Some(LEADER) && self.is_in()
     }
 
-    /// Out of its election: leads, or follows a leader.
+    /// Returns whether the node has finished its election, as either leader or follower.
     pub(super) fn is_in(&self) -> bool {
         self.election == Some(NO_ELECTION)
     }
 
-    /// Out of its election, and as far as a leader was before.
+    /// Returns whether the node has finished its election and has reached the commit position and
+    /// bid count in `leader`.
     pub(super) fn has_caught_up(&self, leader: &Self) -> bool {
         let applied = |shown: &Self| shown.service.map(|service| service.count);
         self.is_in()
@@ -116,7 +119,7 @@ impl Shown {
             && applied(self) >= applied(leader)
     }
 
-    /// In words, for whoever waits in vain.
+    /// Describes the node's state for an error message.
     pub(super) fn describe(&self) -> String {
         let (Some(role), Some(election)) = (self.role, self.election) else {
             return "it shows nothing yet".to_owned();

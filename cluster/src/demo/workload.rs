@@ -5,12 +5,13 @@ use taranis_runtime::cycle::Rng;
 
 use super::{application::Application, options::Sizes};
 
-/// All runs send the same.
+/// A fixed seed, so that all runs send the same bids.
 const SEED: u64 = 0x07A2_A115;
-/// One bid of so many is all zeros but for its id; so is the first, whose id is zero, too.
+/// One in this many bids is all zeros except for its id. This includes the first bid, whose id is
+/// also zero.
 const ZEROS_ONE_IN: usize = 8;
 
-/// Bids by index. The index is the id.
+/// A generator of bids by index. A bid's index is also its id.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
     application: Application,
@@ -27,13 +28,13 @@ impl Workload {
         }
     }
 
-    /// The same, but for one bit of the last byte of the bid with this index.
+    /// Returns a workload that flips one bit in the last byte of the bid with this index.
     pub(crate) fn flipping(mut self, index: Option<usize>) -> Self {
         self.flipped = index;
         self
     }
 
-    /// The bid with this index; the same whenever it is asked for.
+    /// Returns the bid with this index. Every call returns the same bytes.
     pub(crate) fn bid(&self, index: usize) -> Vec<u8> {
         let mut bytes = self.unflipped(index);
         if self.flipped == Some(index)
@@ -58,13 +59,13 @@ impl Workload {
         bytes
     }
 
-    /// Bytes of the first `count` bids.
+    /// Returns the total size in bytes of the first `count` bids.
     pub(crate) fn bytes(&self, count: usize) -> u64 {
         (0..count).map(|index| self.bid(index).len() as u64).sum()
     }
 }
 
-/// A bid's id.
+/// Returns the id of the bid with this index.
 pub(crate) fn id_of(index: usize) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
@@ -74,7 +75,8 @@ pub(super) mod tests {
     use super::*;
     use crate::demo::{Answered, CounterTypes};
 
-    /// A service of the tests' own: ids first, a digest that any change of order, number or byte changes.
+    /// Returns a test application whose messages start with the id, and whose digest is sensitive
+    /// to any change of order, sequence number or content.
     pub(in crate::demo) fn application() -> Application {
         Application {
             request_min: 24,
