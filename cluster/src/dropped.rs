@@ -7,7 +7,7 @@ const PREFIX: &str = "a message of ";
 pub(crate) fn detail(session_id: i64, length: usize, max: usize) -> String {
     format!(
         "{PREFIX}{length} bytes from clusterSessionId={session_id} is too long for the log and was \
-         dropped; allowed are {max}, or more with a larger term-length of the log channel"
+         dropped; the limit is {max} bytes, which a larger term-length on the log channel raises"
     )
 }
 

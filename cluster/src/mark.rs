@@ -72,10 +72,10 @@ enum Cause {
     Mark(#[from] MarkFileError),
     #[error(transparent)]
     Region(#[from] OutOfRegion),
-    #[error("componentType={found}: its owner's is {wanted}")]
+    #[error("the mark file has componentType={found}, expected {wanted}")]
     Component { found: i32, wanted: i32 },
     #[error(
-        "channels, directory and name take {len} bytes: at most {max} have room before the error log"
+        "the channels, directories and names take {len} bytes, but the header has room for {max}"
     )]
     TooLong { len: usize, max: usize },
 }

@@ -64,7 +64,7 @@ impl Members {
 
     fn checked(members: Vec<Member>) -> Result<Self, BadMembers> {
         if members.is_empty() {
-            return Err(BadMembers("there is no member".to_owned()));
+            return Err(BadMembers("the member list is empty".to_owned()));
         }
         for (at, member) in members.iter().enumerate() {
             let id = member.id;
@@ -72,7 +72,7 @@ impl Members {
                 return Err(BadMembers(format!("id `{id}` is below 0")));
             }
             if members.iter().take(at).any(|other| other.id == id) {
-                return Err(BadMembers(format!("id `{id}` is there twice")));
+                return Err(BadMembers(format!("id `{id}` is duplicated")));
             }
             let mut named = VALUES.iter().skip(1).zip(member.endpoints());
             if let Some((name, endpoint)) = named.find(|(_, endpoint)| !is_endpoint(endpoint)) {
@@ -99,7 +99,7 @@ impl Members {
     }
 
     /// Returns the number of members.
-    #[expect(clippy::len_without_is_empty, reason = "there is always one")]
+    #[expect(clippy::len_without_is_empty, reason = "the list is never empty")]
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -177,7 +177,7 @@ impl Member {
         Ok(Self {
             id: id
                 .parse()
-                .map_err(|_| BadMembers(format!("id `{id}` is no number")))?,
+                .map_err(|_| BadMembers(format!("id `{id}` is not a number")))?,
             ingress: needed(1),
             consensus: needed(2),
             log: needed(3),
@@ -250,7 +250,7 @@ mod tests {
         for (bad, fault) in [
             ("", "`` has 1 values, not 6 to 8"),
             ("|", "`` has 1 values, not 6 to 8"),
-            ("x,a:1,a:2,a:3,a:0,a:5", "id `x` is no number"),
+            ("x,a:1,a:2,a:3,a:0,a:5", "id `x` is not a number"),
             ("-1,a:1,a:2,a:3,a:0,a:5", "id `-1` is below 0"),
             (
                 "0,a:1,a:2,a:3,a:0",
@@ -282,7 +282,7 @@ mod tests {
             ),
             (
                 "0,a:1,a:2,a:3,a:0,a:5|0,b:1,b:2,b:3,b:0,b:5",
-                "id `0` is there twice",
+                "id `0` is duplicated",
             ),
         ] {
             let refused = bad.parse::<Members>().unwrap_err();

@@ -40,7 +40,7 @@ impl Turns {
             }
             self.turn();
         }
-        panic!("the driver does not answer");
+        panic!("the driver did not respond");
     }
 
     /// Starts a driver in the given directory and connects a client to it.
@@ -83,6 +83,6 @@ impl Turns {
                 return (turns, aeron);
             }
         }
-        panic!("the driver can't be attached to");
+        panic!("could not connect to the driver");
     }
 }

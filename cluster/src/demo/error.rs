@@ -14,7 +14,7 @@ use crate::{
 #[non_exhaustive]
 pub enum DemoError {
     /// The process received the named termination signal.
-    #[error("interrupted by {0}; all nodes are stopped, and what was not to be kept is removed")]
+    #[error("interrupted by {0}; all nodes were stopped and temporary files were removed")]
     Interrupted(&'static str),
     /// The demo client's media driver stopped.
     #[error("the client's media driver ended: {by}: {why}")]
@@ -25,7 +25,7 @@ pub enum DemoError {
         why: String,
     },
     /// A node exited unexpectedly.
-    #[error("node {member} ended by itself ({status}); the last it said:\n{said}")]
+    #[error("node {member} exited unexpectedly ({status}); its last output was:\n{said}")]
     NodeEnded {
         /// The node's member id.
         member: usize,
@@ -35,7 +35,7 @@ pub enum DemoError {
         said: String,
     },
     /// A step of the demo timed out.
-    #[error("{waiting_for}: not within {seconds} s\n{seen}")]
+    #[error("timed out after {seconds} s waiting for {waiting_for}\n{seen}")]
     Timeout {
         /// The event that the demo was waiting for.
         waiting_for: &'static str,
@@ -45,7 +45,7 @@ pub enum DemoError {
         seen: String,
     },
     /// The directory given for keeping the nodes' files is not empty.
-    #[error("--dir {}: it is not empty; allowed is a directory that is empty, or not there", .0.display())]
+    #[error("--dir {}: it is not empty; use an empty or new directory", .0.display())]
     NotEmpty(PathBuf),
     /// The progress output could not be written.
     #[error(transparent)]

@@ -3,7 +3,7 @@
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the floor is the bare socket, without the product's way to it"
+    reason = "the latency floor is measured on plain sockets, without the I/O backend"
 )]
 
 use std::{io, net::UdpSocket, thread, time::Duration};

@@ -180,9 +180,9 @@ impl Nodes {
                 check()?;
                 if Now::read().mono_ns > deadline_ns {
                     return Err(DemoError::Timeout {
-                        waiting_for: "the end of a node that was asked to end",
+                        waiting_for: "a node to exit after SIGTERM",
                         seconds: STOP_TIMEOUT_NS / 1_000_000_000,
-                        seen: format!("node {member} said:\n{}", last_lines(&node.output)),
+                        seen: format!("output of node {member}:\n{}", last_lines(&node.output)),
                     });
                 }
                 thread::park_timeout(LOOK_AGAIN);

@@ -74,7 +74,9 @@ impl Places {
         let is_in_shm = !self.aeron_root.starts_with(&self.root);
         match (is_in_shm, self.is_kept) {
             (true, false) => format!("{root} and, for shared memory, {aeron}; removed at the end"),
-            (true, true) => format!("{root}, kept; for shared memory {aeron}, removed at the end"),
+            (true, true) => {
+                format!("{root} (kept) and {aeron} (shared memory, removed at the end)")
+            }
             (false, is_kept) => {
                 let end = if is_kept {
                     "kept"
@@ -82,7 +84,9 @@ impl Places {
                     "removed at the end"
                 };
                 let needed = SHM_NEEDED >> 20;
-                format!("{root}, {end}; with the shared memory, as {SHM} has no {needed} MiB free")
+                format!(
+                    "{root} ({end}); also used for shared memory, as {SHM} has under {needed} MiB free"
+                )
             }
         }
     }

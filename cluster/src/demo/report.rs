@@ -168,17 +168,17 @@ impl Report {
         let repeated = grouped(self.repeats);
         format!(
             "\n\
-             \x20 election     {election:<8} until node {first_leader} led\n\
-             \x20 fail-over    {failover:<8} from the kill of node {killed} to the first new bid, committed by node {second_leader}\n\
-             \x20 catch-up     {catchup:<8} from the new start of node {killed} until it was where the leader is\n\
-             \x20 new disk     {snapshot_install:<8} until node {wiped}, which had lost its files, was there too: from {source}\n\
+             \x20 election     {election:<8} until node {first_leader} was elected\n\
+             \x20 failover     {failover:<8} from killing node {killed} to the first new bid, committed by node {second_leader}\n\
+             \x20 catch-up     {catchup:<8} from restarting node {killed} until it caught up with the leader\n\
+             \x20 wiped disk   {snapshot_install:<8} until node {wiped}, whose files were deleted, recovered from {source}\n\
              \n\
              \x20 round trips      {heads}\n\
-             \x20   steady leader  {steady}   bids that met no change of leader\n\
-             \x20   all bids       {all}   each from when it was due, however long it had to wait\n\
-             \x20   four hops      {floor}   the machine's floor: bare sockets between threads that wait for them\n\
+             \x20   steady leader  {steady}   bids not affected by a leader change\n\
+             \x20   all bids       {all}   each from when it was due, including any wait to send it\n\
+             \x20   four hops      {floor}   the machine's floor: plain UDP between blocking threads\n\
              \n\
-             \x20 bids         {sent} sent, {size} in all; {answered} answered; {repeated} had to be sent more than once\n\
+             \x20 bids         {sent} sent, {size} in total; {answered} answered; {repeated} had to be sent more than once\n\
              \n{}",
             self.conclusion()
         )
@@ -211,7 +211,7 @@ impl Report {
             // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
-                "               (digest {digest:016x} at log position {position}: theirs, and the client's from the answers)"
+                "               (digest {digest:016x} at log position {position}: the same on all nodes and the client)"
             );
         }
         text
@@ -280,13 +280,13 @@ mod tests {
     fn the_text_tells_times_in_units_people_read() {
         let text = report().to_text();
         for part in [
-            "  election     812 ms   until node 0 led\n",
-            "  fail-over    1.65 s   from the kill of node 1 to the first new bid, committed by node 2\n",
-            "  catch-up     402 ms   from the new start of node 1 ",
-            "    steady leader     210 us   999 us  1.00 ms  12.3 ms  20.0 ms   bids that met no change of leader\n",
+            "  election     812 ms   until node 0 was elected\n",
+            "  failover     1.65 s   from killing node 1 to the first new bid, committed by node 2\n",
+            "  catch-up     402 ms   from restarting node 1 ",
+            "    steady leader     210 us   999 us  1.00 ms  12.3 ms  20.0 ms   bids not affected by a leader change\n",
             "    all bids          210 us   999 us  1.00 ms  12.3 ms   2.35 s   each from when it was due",
             "    four hops         210 us   999 us  1.00 ms  12.3 ms  1.50 ms   the machine's floor: ",
-            "50,000 sent, 8.00 MB in all; 50,000 answered; 1,234 had to be sent more than once\n",
+            "50,000 sent, 8.00 MB in total; 50,000 answered; 1,234 had to be sent more than once\n",
             "  verified     nothing was lost",
             "(digest 00000000000000ff at log position 9,000,000: ",
         ] {

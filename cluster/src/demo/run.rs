@@ -139,8 +139,8 @@ impl<'a> Stage<'a> {
         report.election_ms = since_ms(began_ns);
         report.first_leader = leader;
         let took = millis(report.election_ms);
-        self.tell(&format!("node {leader} leads after {took}"))?;
-        self.await_that("all nodes to be in the cluster", |stage| {
+        self.tell(&format!("node {leader} was elected leader after {took}"))?;
+        self.await_that("all nodes to join the cluster", |stage| {
             Ok(stage.are_all_in().then_some(()))
         })?;
         let session = self.connect(&endpoints)?;
@@ -156,9 +156,9 @@ impl<'a> Stage<'a> {
         } = self.options;
         let (messages, rate) = (grouped((*messages).into()), grouped((*rate).into()));
         self.narrator.say(&format!(
-            "Three nodes on this machine elect a leader, take {messages} bids, and lose their leader half-way.\n\n\
-             \x20 bids         {rate} a second, of {min} to {max} bytes\n\
-             \x20 time-outs    leader's heartbeat {HEARTBEAT_TIMEOUT}, election {ELECTION_TIMEOUT}, start-up canvass {CANVASS_TIMEOUT}; \
+            "Three nodes on this machine elect a leader and process {messages} bids. Halfway through, the leader is killed.\n\n\
+             \x20 bids         {rate} per second, {min} to {max} bytes each\n\
+             \x20 timeouts     leader heartbeat {HEARTBEAT_TIMEOUT}, election {ELECTION_TIMEOUT}, startup canvass {CANVASS_TIMEOUT}; \
              the client waits {NEW_LEADER_TIMEOUT} for a new leader\n\
              \x20 directories  {}\n",
             places.describe()
@@ -356,20 +356,20 @@ impl<'a> Load<'a> {
             client.check()
         });
         match stopped {
-            Ok(()) => stage.tell("all nodes have ended in order")?,
+            Ok(()) => stage.tell("all nodes shut down cleanly")?,
             Err(error @ DemoError::Interrupted(_)) => return Err(error),
             // Record the failure as a difference, so that the earlier results are still reported.
             Err(error) => report
                 .verdict
                 .differences
-                .push(format!("not all nodes ended in order: {error}")),
+                .push(format!("not all nodes shut down cleanly: {error}")),
         }
         Ok(stage)
     }
 
     /// Waits until all nodes have joined, then kills and restarts the leader.
     pub(super) fn kill_and_restart(&mut self, report: &mut Report) -> Result<(), DemoError> {
-        let leader = self.work_until("all nodes to be in the cluster", |load| {
+        let leader = self.work_until("all nodes to join the cluster", |load| {
             let leader = load.session.leader();
             let are_there = load.stage.are_all_in() && load.stage.look(leader).is_leader();
             are_there.then_some(leader)
@@ -384,7 +384,7 @@ impl<'a> Load<'a> {
         let began_ns = Now::read().mono_ns;
         self.stage.restart(killed)?;
         self.stage
-            .tell(&format!("node {killed} started again on its directories"))?;
+            .tell(&format!("node {killed} restarted with its existing files"))?;
         let mut leader = Shown::default();
         self.work_until("the killed node to catch up", |load| {
             let shown = load.stage.look(killed);
@@ -432,7 +432,7 @@ impl<'a> Load<'a> {
         self.is_leaderless = false;
         report.second_leader = self.session.leader();
         self.stage.tell(&format!(
-            "node {} leads; first new bid committed {} after the kill",
+            "node {} is the new leader; first new bid committed {} after the kill",
             report.second_leader,
             millis(report.failover_ms)
         ))
@@ -453,11 +453,12 @@ impl<'a> Load<'a> {
         let wiped = (leader + 1) % NODES;
         self.stage.nodes.kill(wiped)?;
         self.stage.nodes.wipe(wiped)?;
-        self.stage
-            .tell(&format!("node {wiped} was killed, and lost its disk"))?;
+        self.stage.tell(&format!(
+            "node {wiped} was killed and its files were deleted"
+        ))?;
         let began_ns = Now::read().mono_ns;
         self.stage.restart(wiped)?;
-        self.work_until("the node without a disk to be back", |load| {
+        self.work_until("the wiped node to recover", |load| {
             if let Some(view) = load.stage.views.get_mut(wiped) {
                 view.reopen();
             }
@@ -467,7 +468,7 @@ impl<'a> Load<'a> {
         (report.wiped, report.healing_ms) = (wiped, since_ms(began_ns));
         let (took, source) = (millis(report.healing_ms), report.source());
         self.stage
-            .tell(&format!("node {wiped} is back after {took}, from {source}"))
+            .tell(&format!("node {wiped} recovered in {took} from {source}"))
     }
 
     /// Asks the leader to take a snapshot and waits for it. Clients, including this one, pause
@@ -591,7 +592,7 @@ impl<'a> Load<'a> {
             let (answered, all) = (self.bids.acknowledged() as u64, self.bids.count() as u64);
             if answered < all {
                 let others = if self.is_leaderless {
-                    "; the others wait for a leader"
+                    "; the rest are waiting for a new leader"
                 } else {
                     ""
                 };

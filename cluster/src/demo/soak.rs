@@ -70,7 +70,7 @@ pub fn soak(
     let mut stage = Stage::new((options, application), output, &mut client);
     let rate = grouped(options.rate.into());
     stage.narrator.say(&format!(
-        "Three nodes take {rate} bids a second for {minutes} minutes. Every minute their leader is killed and started again.\n\n\
+        "Three nodes process {rate} bids per second for {minutes} minutes. Every minute the leader is killed and restarted.\n\n\
          \x20 directories  {}\n",
         places.describe()
     ))?;
@@ -182,7 +182,7 @@ impl Soak {
             if is_flat && after > before + before / 2 + more {
                 let (before, after) = (bytes(before), bytes(after));
                 verdict.differences.push(format!(
-                    "a node's {what} grows: from {before} in the second quarter to {after} in the last"
+                    "a node's {what} grew from {before} in the second quarter to {after} in the last"
                 ));
             }
         }
@@ -225,21 +225,23 @@ impl SoakReport {
         let failover = millis(*failover_ms);
         let mut text = format!(
             "\n  {answered} bids answered in {minutes} minutes, {kills} leaders killed, {snapshots} snapshots taken\n\
-             \x20 fail-over    {failover} at most\n"
+             \x20 failover     {failover} at most\n"
         );
         for (what, (before, after)) in [("memory ", memory), ("archive", archive)] {
             let (before, after) = (bytes(*before), bytes(*after));
             // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
-                "  {what}      {before} at most of a node in the second quarter, {after} in the last"
+                "  {what}      per-node peak of {before} in the second quarter, {after} in the last"
             );
         }
         for difference in &verdict.differences {
             let _ = writeln!(text, "  DIFFERS      {difference}");
         }
         if verdict.holds() {
-            text.push_str("  verified     nothing was lost, and nothing grows\n");
+            text.push_str(
+                "  verified     nothing was lost, and resource use did not keep growing\n",
+            );
         }
         text
     }

@@ -52,7 +52,7 @@ pub(crate) fn verify(
     if unanswered > 0 {
         let first = bids.settled();
         verdict.differ(format!(
-            "{unanswered} bids were never answered, the first of them {first}"
+            "{unanswered} bids were never answered, starting with bid {first}"
         ));
     }
     verdict.differences.extend_from_slice(bids.conflicts());
@@ -81,7 +81,7 @@ pub(crate) fn verify(
             let expected =
                 digest.map_or_else(|| "none".to_owned(), |digest| format!("{digest:016x}"));
             verdict.differ(format!(
-                "node {member}: digest {:016x} at log position {}, the answers' is {expected}",
+                "node {member}: digest {:016x} at log position {}, but the responses give {expected}",
                 state.digest, state.position
             ));
         }
@@ -97,7 +97,7 @@ pub(crate) fn verify(
             .map(|state| state.position.to_string())
             .collect();
         verdict.differ(format!(
-            "log positions behind the last bid: {}",
+            "log positions after the last bid differ: {}",
             all.join(", ")
         ));
     }
@@ -314,6 +314,6 @@ mod tests {
             &answered(&numbers),
             &[Some(state), Some(behind), Some(state)],
         );
-        assert!(verdict.differences[0].starts_with("log positions behind the last bid:"));
+        assert!(verdict.differences[0].starts_with("log positions after the last bid differ:"));
     }
 }

@@ -122,7 +122,7 @@ impl Shown {
     /// Describes the node's state for an error message.
     pub(super) fn describe(&self) -> String {
         let (Some(role), Some(election)) = (self.role, self.election) else {
-            return "it shows nothing yet".to_owned();
+            return "no counters yet".to_owned();
         };
         let name = |names: &[&'static str], code: i64| {
             let at = usize::try_from(code).ok();

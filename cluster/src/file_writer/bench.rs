@@ -93,7 +93,7 @@ impl Bench {
             let mut chores = self.desk.take_blocking_ops();
             let mut ops = self.desk.take_file_ops();
             ops.retain(|op| !matches!(op, HeldOp::Adopt { .. }));
-            assert!(chores.len() + ops.len() <= 1, "one thing after the other");
+            assert!(chores.len() + ops.len() <= 1, "one operation at a time");
             if chores.is_empty() && ops.is_empty() {
                 return None;
             }

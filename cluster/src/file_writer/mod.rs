@@ -315,7 +315,7 @@ impl Doing {
         match self {
             Self::Open => "opening",
             Self::Write(_) => "writing",
-            Self::Clear(_) | Self::Create(_) | Self::Fill(_) => "writing anew",
+            Self::Clear(_) | Self::Create(_) | Self::Fill(_) => "rewriting",
             Self::Rename(_) => "renaming",
             Self::Close(_) => "closing",
         }

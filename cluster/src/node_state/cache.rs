@@ -97,7 +97,7 @@ impl PageCache {
         tracing::info!(
             target: crate::NOTICE,
             "{directory}: this member does not trust its unsynced data, because {cause}. It votes \
-             only after it has heard all members, and copies the end of its log again"
+             only after it has heard from all members, and copies the end of its log again"
         );
         false
     }

@@ -374,9 +374,9 @@ type Bad = (usize, &'static str);
 
 /// Decodes the candidate term, and the Taranis entry if the file has one.
 fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
-    let major = i32_at(file, 0).ok_or((0, "the file is empty; expected is a version"))? >> 16;
+    let major = i32_at(file, 0).ok_or((0, "the file is empty; expected a version"))? >> 16;
     if major != 0 {
-        return Err((0, "version of another major; expected is 0"));
+        return Err((0, "unsupported major version; expected 0"));
     }
     let mut candidate = None;
     let mut at = FIRST_AT;
@@ -401,7 +401,7 @@ fn decode(file: &[u8]) -> Result<(Candidate, Option<NodeStateEntry>), Bad> {
 
 /// Returns the template id and frame length of the entry at offset `at`.
 fn entry_at(file: &[u8], at: usize) -> Result<(u16, usize), Bad> {
-    let bad = (at, "no entry; expected are entries up to a footer");
+    let bad = (at, "no entry; expected entries up to a footer");
     let template = file
         .get(at + 2..)
         .and_then(|rest| rest.first_chunk())

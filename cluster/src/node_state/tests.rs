@@ -104,7 +104,7 @@ fn a_damaged_file_is_refused_with_path_and_place() {
     );
     let major = refusal(|file| file[2] = 1);
     assert!(
-        major.contains("byte 0: version of another major"),
+        major.contains("byte 0: unsupported major version"),
         "{major}"
     );
     let cut = refusal(|file| file.truncate(50));
@@ -148,11 +148,11 @@ fn a_node_that_forces_nothing_is_impaired_after_a_restart_of_its_machine() {
     let mut disk = whole_node(UNNAMED);
     let mut open = |cache, durability| starts_impaired(&mut disk, cache, durability);
     let (taken, forced) = (Durability::Taken, Durability::OnDisk);
-    assert!(!open(CACHE, taken), "an older release has not said");
+    assert!(!open(CACHE, taken), "an older release stores no id");
     assert!(!open(CACHE, taken));
     assert!(!open(cache(8, 80), forced), "nothing is lost");
     assert!(open(cache(9, 90), taken));
-    assert!(open(cache(9, 90), taken), "until it has healed");
+    assert!(open(cache(9, 90), taken), "until it has recovered");
 }
 
 #[test]

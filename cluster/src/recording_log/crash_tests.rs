@@ -53,7 +53,7 @@ fn dies_anywhere(
     let mut log = open(&mut start.clone());
     ask(&mut log);
     let new = shown(&log.planned);
-    assert_ne!(old, new, "nothing to die in");
+    assert_ne!(old, new, "the change has no effect");
     let mut seen = Vec::new();
     deaths(|death: Death| {
         let mut log = open(&mut start.clone());

@@ -82,7 +82,7 @@ pub enum Kind {
 pub enum BadRecordingLog {
     /// An entry's type is neither one that Aeron defines nor the marker of a removed entry.
     #[error(
-        "byte {at}: entry type is {value}; expected is 0, 1 or 2, with bit 31 set if invalid, or -1 if removed"
+        "byte {at}: entry type is {value}; expected 0, 1 or 2, with bit 31 set if invalid, or -1 if removed"
     )]
     Type {
         /// The byte offset in the file.
@@ -91,7 +91,7 @@ pub enum BadRecordingLog {
         value: i32,
     },
     /// A field of a valid entry is out of range.
-    #[error("byte {at}: {field} is {value}; expected is {expected}")]
+    #[error("byte {at}: {field} is {value}; expected {expected}")]
     Field {
         /// The byte offset in the file.
         at: usize,
@@ -115,7 +115,7 @@ pub enum BadRecordingLog {
     },
     /// A term has two valid `TERM` entries.
     #[error(
-        "byte {at}: duplicate TERM entry for leadershipTermId={term}; expected is one valid entry a term"
+        "byte {at}: duplicate TERM entry for leadershipTermId={term}; expected one valid entry per term"
     )]
     DuplicateTerm {
         /// The byte offset of the second entry.
@@ -125,7 +125,7 @@ pub enum BadRecordingLog {
     },
     /// The archive endpoint of a standby snapshot is invalid.
     #[error(
-        "byte {at}: archive endpoint has {length} bytes; expected are 1 to {ENDPOINT_LENGTH_MAX} of US-ASCII"
+        "byte {at}: archive endpoint has {length} bytes; expected 1 to {ENDPOINT_LENGTH_MAX} US-ASCII characters"
     )]
     Endpoint {
         /// The byte offset of the endpoint's length field.

@@ -61,7 +61,10 @@ pub(super) fn dies_anywhere(
         ask(&mut log);
         let mut bench = Bench::new(start.clone(), FILE_NAME);
         let torn = bench.run_to(&mut log.writer, death);
-        assert!(log.next_done().is_none(), "it is none of the election's");
+        assert!(
+            log.next_done().is_none(),
+            "snapshot writes are not reported to the election"
+        );
         let is_said = log.has_written_snapshots();
         check(&open(&mut bench.disk), is_said);
         torn

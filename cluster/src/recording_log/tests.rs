@@ -110,7 +110,7 @@ fn java_writes_the_same_bytes_and_reads_ours() {
     assert_eq!(
         entry,
         NodeStateEntry::ABSENT,
-        "a node that has run Java is a whole one"
+        "a node that has run Java is not impaired"
     );
 
     let both = FreshDir::on_disk("recording-log-ours");
@@ -330,7 +330,7 @@ fn a_file_that_is_none_is_refused_with_path_and_place() {
     let error = RecordingLog::open(&mut OsDisk, fresh.path(), Durability::Taken).unwrap_err();
     let text = error.to_string();
     assert!(
-        text.contains("recording.log: byte 108: entry type is 9; expected is 0, 1 or 2"),
+        text.contains("recording.log: byte 108: entry type is 9; expected 0, 1 or 2"),
         "{text}"
     );
 }

@@ -100,8 +100,8 @@ pub enum Change {
         /// The position to which the log was truncated.
         to: i64,
     },
-    /// Invalidates the entries whose base lies beyond the recorded log (§19.4 D). The node must
-    /// already satisfy rule D 1.
+    /// Invalidates the entries whose base lies beyond the recorded log. The node must first be
+    /// marked as having lost data (§19.4 D, D 1).
     Invalidate {
         /// The append position.
         above: i64,

@@ -130,7 +130,7 @@ mod tests {
             assert_eq!(
                 term_history.check(0, append, at),
                 Ok(()),
-                "a rebuilt ladder agrees with its log"
+                "a rebuilt history agrees with its log"
             );
         }
         term_history
