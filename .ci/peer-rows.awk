@@ -1,4 +1,4 @@
-# Compares what tests said of their peers (second file) with what must have been done (first file).
+# Compares the peer rows that the tests printed (second file) with the required rows (first file).
 FNR == NR {
     if ($0 !~ /^#/ && NF == 4) expected[$1 " " $2 " " $3] = $4
     next
@@ -11,7 +11,7 @@ FNR == NR {
     }
     key = field["peer"] " " field["direction"] " " field["transport"]
     if (field["bytes"] + 0 == 0) { print "without bytes: " key; bad = 1 }
-    # Of a row that comes twice, the shorter counts.
+    # If a row appears twice, the lower message count is used.
     if (!(key in seen) || field["messages"] + 0 < seen[key]) seen[key] = field["messages"] + 0
 }
 END {

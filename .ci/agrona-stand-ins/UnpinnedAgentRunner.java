@@ -6,7 +6,9 @@ import org.agrona.concurrent.AgentRunner;
 import org.agrona.concurrent.IdleStrategy;
 import org.agrona.concurrent.status.AtomicCounter;
 
-/** Stands in for the constructor of Agrona 2.7's runner that takes a CPU. It cannot pin a thread. */
+/**
+ * Replaces the constructor of Agrona 2.7's `AgentRunner` that takes a CPU. It cannot pin a thread.
+ */
 public final class UnpinnedAgentRunner extends AgentRunner
 {
     public UnpinnedAgentRunner(

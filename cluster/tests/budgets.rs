@@ -1,7 +1,8 @@
-//! The transport's instruction budgets as a small program of their own, for release builds.
+//! The transport's instruction budget tests as a separate small program, for release builds.
 //!
-//! In this package, `cargo test --release --test budgets` shares every artifact with the README's
-//! `cargo run --release`. A plain `cargo test` runs the same tests with the driver's.
+//! Because the program is in this package, `cargo test --release --test budgets` shares every
+//! artifact with the README's `cargo run --release`. A plain `cargo test` also runs these tests as
+//! part of the driver's tests.
 
 #[path = "../../transport/tests/driver/instructions.rs"]
 mod instructions;
@@ -9,7 +10,7 @@ mod instructions;
 #[expect(dead_code, reason = "the driver's other tests use the rest")]
 mod turns;
 
-/// `turns` counts allocations.
+/// The `turns` module needs this allocator to count allocations.
 #[global_allocator]
 static ALLOCATOR: taranis_runtime::testing::CountingAllocator =
     taranis_runtime::testing::CountingAllocator;

@@ -1,4 +1,4 @@
-//! The catalog's file, byte by byte, against the catalog in memory (06 §3.1, 07 §6).
+//! Compares the bytes of the catalog file with the in-memory catalog (06 §3.1, 07 §6).
 
 use taranis_archive::{
     catalog::{
@@ -12,7 +12,7 @@ use taranis_runtime::sbe::Decode as _;
 
 use super::stream::new_recording;
 
-/// A catalog and its file.
+/// An in-memory catalog together with the bytes of its file.
 pub(crate) struct Twin {
     pub(crate) catalog: Catalog,
     pub(crate) file: Vec<u8>,
@@ -59,7 +59,7 @@ const STOP: Stop = Stop {
     timestamp_ms: 1_700_000_009_999,
 };
 
-/// 06 §3.1: offsets of header and entry.
+/// Checks the field offsets of the catalog header and of an entry (06 §3.1).
 #[test]
 fn a_new_catalog_and_its_first_entry_are_as_the_format_says() {
     let mut twin = Twin::new(1 << 20, None);
@@ -84,7 +84,7 @@ fn a_new_catalog_and_its_first_entry_are_as_the_format_says() {
     assert!(frame[length..].iter().all(|byte| *byte == 0));
 }
 
-/// 06 §3.1, the table of mutable fields.
+/// Covers the table of mutable fields in 06 §3.1.
 #[test]
 fn every_edit_leaves_file_and_memory_the_same() {
     for checksum in [None, Some(Checksum::Crc32), Some(Checksum::Crc32c)] {
@@ -125,7 +125,7 @@ fn every_edit_leaves_file_and_memory_the_same() {
     }
 }
 
-/// 06 §3.1, its trap: every following entry moves, whatever its state.
+/// A longer replacement moves every later entry, whatever that entry's state (06 §3.1).
 #[test]
 fn a_longer_replacement_moves_all_entries_behind_it() {
     for checksum in [None, Some(Checksum::Crc32c)] {
@@ -150,7 +150,7 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
     }
 }
 
-/// 06 check 13, and its rule of growth.
+/// Covers check 13 of 06 and the catalog's growth rule.
 #[test]
 fn a_full_catalog_grows_by_half() {
     let mut twin = Twin::new(1024, None);
@@ -183,11 +183,12 @@ fn edits_of_what_is_not_there_change_nothing() {
         "(recordingId=0) state transition Deleted -> Invalid is not allowed"
     );
     assert!(twin.file == twin.catalog.image());
-    // Ids never come back.
+    // Recording ids are never reused.
     assert_eq!(twin.add(named("aeron:ipc", 2)), 1);
 }
 
-/// 07 §6: pages by id are complete and ordered while recordings are purged in between.
+/// Listings that page by id stay complete and ordered even if recordings are purged between pages
+/// (07 §6).
 #[test]
 fn lists_and_lookups_go_by_id() {
     let mut twin = Twin::new(1 << 20, None);
@@ -232,7 +233,7 @@ fn lists_and_lookups_go_by_id() {
     assert_eq!(last(0, 3, 1001, b"host:5"), None);
 }
 
-/// 06 §2.4: the entry's padding is part of the message.
+/// The descriptor message includes the padding of the catalog entry (06 §2.4).
 #[test]
 fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
     let mut twin = Twin::new(1 << 16, None);
@@ -260,7 +261,8 @@ fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
     );
 }
 
-/// A bad file is refused with the offset and what was expected; no bytes make the reader panic.
+/// A damaged file is rejected with an error that gives the offset and the expected value. No input
+/// makes the decoder panic.
 #[test]
 fn damaged_files_are_refused() {
     let mut twin = Twin::new(2048, Some(Checksum::Crc32));
@@ -300,14 +302,15 @@ fn damaged_files_are_refused() {
         for bit in 0..8 {
             let mut file = twin.file.clone();
             file[at] ^= 1 << bit;
-            // Refused or read; never a panic.
+            // Decoding may succeed or fail, but it must not panic.
             let _: Result<Catalog, BadCatalog> = Catalog::decode(&file, None);
         }
     }
     assert!(layout::decode_header(&[]).is_err());
 }
 
-/// An add that was cut short is invisible, and harms nothing that follows (deviation D-21).
+/// An interrupted `added` edit leaves no visible entry and does not affect later edits (deviation
+/// D-21).
 #[test]
 fn an_add_cut_short_after_any_write_leaves_a_catalog() {
     let mut twin = Twin::new(4096, None);

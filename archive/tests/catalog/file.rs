@@ -1,4 +1,4 @@
-//! The catalog's file: opened at start, written with tickets (06 §3.1).
+//! Tests of how the catalog file is opened at startup and written asynchronously (06 §3.1).
 
 use std::path::Path;
 
@@ -26,7 +26,8 @@ use super::{plain::run, stream::new_recording};
 
 const DIRECTORY: &str = "/archive";
 
-/// 06 §3.1: created with its capacity, opened with at least that.
+/// A catalog is created with the configured capacity, and has at least that capacity when it is
+/// reopened (06 §3.1).
 #[test]
 fn a_catalog_is_created_once_and_opened_ever_after() {
     let mut disk = MemoryDisk::default();
@@ -41,7 +42,7 @@ fn a_catalog_is_created_once_and_opened_ever_after() {
     assert_eq!(kept.capacity(), 1 << 17);
 }
 
-/// A creation that was cut short left an empty file, or zeros: there is nothing in it to lose.
+/// An interrupted creation leaves an empty or zero-filled file, which is safe to overwrite.
 #[test]
 fn a_creation_that_was_cut_short_is_made_good() {
     for left in [&b""[..], &[0; 4096]] {
@@ -57,7 +58,8 @@ fn a_creation_that_was_cut_short_is_made_good() {
     }
 }
 
-/// A power cut may leave a name without what was written: recordings that are there are not forgotten for that.
+/// A power cut can preserve a file's name but lose its content. An empty catalog must not make the
+/// archive forget recordings whose segment files exist.
 #[test]
 fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
     let directory = Path::new(DIRECTORY);
@@ -80,7 +82,8 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
     }
 }
 
-/// Whatever the sync level: entries are whole and new ids too, and a file has its bytes before it has its name.
+/// At every sync level, new entries and new ids are fsynced, and so is the content of a new file
+/// before the file is renamed.
 #[test]
 fn new_entries_and_new_files_are_forced_and_stops_are_not() {
     let (mut file, mut desk) = adopted_with(Durability::Taken);
@@ -176,7 +179,8 @@ fn tell(file: &mut CatalogFile, desk: &mut HeldQueues, ticket: Ticket, outcome: 
     file.work(files, chores).ok();
 }
 
-/// Each write begins when the one before is complete, so a crash leaves the first of them.
+/// Each write starts only after the previous one has completed, so a crash leaves a prefix of the
+/// writes.
 #[test]
 fn writes_are_in_order_and_short_ones_go_on() {
     let (mut file, mut desk) = adopted();
@@ -222,7 +226,8 @@ fn a_failed_write_is_said_and_nothing_more_is_written() {
     }
 }
 
-/// 06 §3.1, deviation D-22: a full disk is met before the catalog changes, and the file goes on.
+/// A full disk is detected before the catalog changes, and the file stays usable (06 §3.1,
+/// deviation D-22).
 #[test]
 fn a_full_disk_refuses_room_and_breaks_nothing() {
     let (mut file, mut desk) = adopted();
@@ -243,7 +248,7 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
         tell(&mut file, &mut desk, ticket, Outcome::Failed(full));
         assert_eq!(file.has_room(room), Err(full));
     }
-    // Somebody has made room on the disk meanwhile.
+    // Disk space has been freed in the meantime.
     assert_eq!(file.has_room(here), Ok(false));
     file.work(&mut desk.files, &mut desk.chores).unwrap();
     let (ticket, at, zeros) = written(&mut desk);
@@ -252,7 +257,8 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
     assert_eq!(file.has_room(here), Ok(true));
 }
 
-/// Whatever else the archive has under way, a catalog that was written whole takes the old one's place.
+/// A fully rewritten catalog replaces the old file even if other blocking operations fill the
+/// archive's queue for a while.
 #[test]
 fn a_rewrite_waits_until_there_is_room_for_a_blocking_op() {
     let (mut file, mut desk) = adopted_with(Durability::Taken);
@@ -305,7 +311,7 @@ fn long_channel() -> String {
     format!("aeron:ipc?alias={}", "y".repeat(200))
 }
 
-/// Edits of each kind, and the room that each needs.
+/// Edits of each kind, each with a function that returns the file space it needs.
 const EDITS: [(RoomOf, Edit); 8] = [
     ADDED,
     ADDED,
@@ -335,7 +341,8 @@ const ADDED: (RoomOf, Edit) = (
     |catalog| catalog.added(new_recording(0, 65_536, 6)).unwrap().1,
 );
 
-/// Makes the edits in a real file, each as soon as there is room, and ends when all are written.
+/// An agent that applies the edits to a real file, each as soon as its space is available. It stops
+/// when all edits are written.
 struct Editor {
     directory: std::path::PathBuf,
     catalog: Catalog,
@@ -394,12 +401,13 @@ impl Agent for Editor {
     }
 }
 
-/// 06 §3.1, replace: entries that move are written into a new file, which takes the old one's place whole.
+/// An edit that moves entries writes a new file, which atomically replaces the old one (06 §3.1,
+/// replace).
 #[test]
 fn a_rewrite_replaces_the_file_and_later_writes_go_to_the_new_one() {
     let directory = FreshDir::on_disk("rewrite");
     let mut catalog = catalog::open(&mut OsDisk, directory.path(), 1024, None).unwrap();
-    // What a rewrite that was cut short left behind.
+    // This file is the leftover of an interrupted rewrite.
     std::fs::write(directory.join("archive.catalog.updated"), b"old").unwrap();
     run(Box::new(Editor {
         directory: directory.path().to_owned(),

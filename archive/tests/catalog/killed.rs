@@ -1,4 +1,4 @@
-//! A recorder killed in the middle of its writes (07 §9; deviation D-20).
+//! Tests of recovery after a recorder is killed with writes in flight (07 §9; deviation D-20).
 
 use std::path::PathBuf;
 
@@ -22,11 +22,11 @@ use super::stream::{Scene, Stream, Truth, new_recording, settings};
 
 const BOOT: Option<u128> = Some(77);
 
-/// One life of a recording: some steps of publishing, writing and completing, then a kill.
+/// One run of a recorder: some steps that publish, write and complete writes, followed by a kill.
 struct Life {
     scene: Scene,
     slot: ProgressSlot,
-    /// What was acknowledged: the rec-pos counter.
+    /// The acknowledged position, that is, the value of the `rec-pos` counter.
     acknowledged: i64,
 }
 
@@ -39,13 +39,14 @@ impl Life {
         while !self.scene.pending.is_empty() && rng.u8(0..3) > 0 {
             let index = rng.usize(0..self.scene.pending.len());
             self.scene.complete(index);
-            // Now and then the process dies between the two stores.
+            // Sometimes the process dies between the stores to the progress slot and to the
+            // counter.
             self.slot.advance(self.scene.writer.recorded());
             self.acknowledged = self.scene.recorded();
         }
     }
 
-    /// The process dies: of each write under way some sectors are there.
+    /// Simulates a kill: only some sectors of each in-flight write reach the file.
     fn kill(mut self, rng: &mut fastrand::Rng) -> (MemoryDisk, Truth, i64, i64) {
         let whole_prefix = rng.bool();
         for write in &self.scene.pending {
@@ -65,7 +66,7 @@ impl Life {
     }
 }
 
-/// Messages that are zeros, begin or end with zeros, or are not; and padding.
+/// Publishes a padding frame or a message that is all zeros, half zeros or random.
 fn publish(stream: &mut Stream, rng: &mut fastrand::Rng) {
     let length = rng.usize(0..9_000);
     let mut message = vec![0; length];
@@ -79,9 +80,10 @@ fn publish(stream: &mut Stream, rng: &mut fastrand::Rng) {
     stream.offer(&message);
 }
 
-/// What follows from a kill, for one seed.
+/// The result of recovery after one kill.
 struct Outcome {
-    /// Where Aeron's rule would have ended the same files, and whether everything before was written.
+    /// The stop position that Aeron's recovery rule chooses for the same files. `aeron_is_whole` is
+    /// whether all bytes before that position were written.
     aeron: i64,
     aeron_is_whole: bool,
     stop: i64,
@@ -202,7 +204,8 @@ fn check_catalog(disk: &MemoryDisk, catalog: &Catalog) {
     );
 }
 
-/// What is extended from here on is never mixed with what was cut off.
+/// Asserts that the segments hold only zeros after `stop`, so that an extension cannot mix with
+/// discarded data.
 fn check_nothing_behind(disk: &MemoryDisk, recording: &Recording, stop: i64) {
     let root = PathBuf::from("/archive");
     let mut last = i64::MIN;
@@ -231,20 +234,22 @@ fn check_nothing_behind(disk: &MemoryDisk, recording: &Recording, stop: i64) {
     );
 }
 
-/// 07 §9, D-20: whatever the payloads, and whatever of the writes under way is there.
+/// Recovery is correct for any payload and any subset of the in-flight writes (07 §9, D-20).
 #[test]
 fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
     let outcomes: Vec<Outcome> = (0..60).flat_map(live_and_die).collect();
     let moved = outcomes.iter().filter(|it| it.stop > 0).count();
     let in_flight = outcomes.iter().filter(|it| it.taken > it.stop).count();
     assert!(moved > 100 && in_flight > 50, "{moved} {in_flight}");
-    // Without the evidence the test would fail, and in both ways: so it tests something.
+    // Without the progress file, recovery would both cut acknowledged bytes and keep torn ones.
+    // This shows that the scenarios exercise both cases.
     let cut = outcomes.iter().filter(|it| it.aeron < it.stop).count();
     let kept = outcomes.iter().filter(|it| !it.aeron_is_whole).count();
     assert!(cut > 0 && kept > 0, "{cut} cut, {kept} kept");
 }
 
-/// The same under a power cut: the evidence is of another start of the machine, so Aeron's rule holds.
+/// After a power cut the progress file is from an earlier boot. It is ignored, so Aeron's recovery
+/// rule applies.
 #[test]
 fn evidence_of_another_boot_is_none() {
     let directory = FreshDir::in_shm("boot");
@@ -261,7 +266,8 @@ fn evidence_of_another_boot_is_none() {
     assert_eq!(read(BOOT), Evidence::default());
 }
 
-/// The same with checksums in the frames: the position counts, not the content.
+/// With checksums in the frames, the progress file's position still decides where the recording
+/// stops.
 #[test]
 fn a_killed_recorder_with_checksums_recovers_too() {
     let settings = WriterSettings {

@@ -1,4 +1,4 @@
-//! Catalog, segment files and their recovery (06 §3, 07 §4.2, §6, §9).
+//! Tests of the catalog, the segment files and their recovery (06 §3, 07 §4.2, §6, §9).
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod edits;

@@ -1,4 +1,5 @@
-//! Aeron's own catalog and archive tool on our files, and ours on theirs (06 checks 12, 16, 17; 07 checks 20, 26).
+//! Runs Aeron's catalog and archive tool on our files, and our code on Aeron's files (06 checks 12,
+//! 16, 17; 07 checks 20, 26).
 
 use std::{fs, path::Path, time::Duration};
 
@@ -37,7 +38,7 @@ struct Aeron {
 impl Aeron {
     fn start() -> Option<Self> {
         let program = Java::new("tests/peers/Catalogs.java");
-        // Aeron's checksums reach into the JDK.
+        // Aeron's checksums use JDK internals.
         let opened = "--add-opens=java.base/java.util.zip=ALL-UNNAMED";
         let mut peer = program.option(opened).start()?;
         peer.ready(SOON).unwrap();
@@ -66,7 +67,7 @@ fn class(checksum: Option<Checksum>) -> &'static str {
     }
 }
 
-/// What `Catalogs.java` writes.
+/// Returns the recording that `Catalogs.java` writes for this session id.
 fn sample(session: i32) -> NewRecording {
     let channel = "s".repeat(50 * session as usize);
     NewRecording {
@@ -75,7 +76,7 @@ fn sample(session: i32) -> NewRecording {
     }
 }
 
-/// 06 §3.1, check 12: identical bytes for the same inputs, with and without a checksum.
+/// The same inputs produce identical bytes, with and without a checksum (06 §3.1, check 12).
 #[test]
 fn the_same_recordings_make_the_same_file() {
     let Some(mut aeron) = Aeron::start() else {
@@ -115,7 +116,8 @@ fn the_same_recordings_make_the_same_file() {
     }
 }
 
-/// 06 check 16, 17; 07 check 26: the tool finds every frame of our segments right, and describes what we recorded.
+/// Aeron's tool verifies every frame of our segments and describes our recordings correctly (06
+/// checks 16, 17; 07 check 26).
 #[test]
 fn the_tool_verifies_what_we_recorded() {
     let Some(mut aeron) = Aeron::start() else {
@@ -147,7 +149,7 @@ fn the_tool_verifies_what_we_recorded() {
                     "{described}"
                 );
             }
-            // A byte that is not what was recorded is noticed: so it does look.
+            // The tool must detect a corrupted byte, which proves that it reads the frames.
             if checksum.is_some() {
                 let mut file = fs::read(directory.join("1-0.rec")).unwrap();
                 file[5000] ^= 1;
@@ -158,8 +160,8 @@ fn the_tool_verifies_what_we_recorded() {
     }
 }
 
-/// 07 §9, checks 20 and 21: where Aeron's archive refuses to start on a killed recorder's files, ours starts; and then
-/// Aeron's does.
+/// Aeron's archive refuses to start on a killed recorder's files. Our archive repairs them, and
+/// then Aeron's starts too (07 §9, checks 20 and 21).
 #[test]
 fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     let Some(mut aeron) = Aeron::start() else {
@@ -171,7 +173,7 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     let mut scene = Scene::new(settings, &recording, 1408);
     scene.turn();
     for _ in 0..3 {
-        // The third lies across a page, and has nothing but zeros there.
+        // The third frame crosses a page boundary and has only zeros in the second page.
         scene.stream.offer(&[0; 1376]);
         scene.settle();
     }
@@ -207,7 +209,8 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     assert!(described.contains("stopPosition=4224"), "{described}");
 }
 
-/// 07 §9: without evidence both rules come to the same stop, on files that Aeron accepts.
+/// Without a progress file, both implementations choose the same stop position for files that Aeron
+/// accepts (07 §9).
 #[test]
 fn without_evidence_we_recover_as_aeron_does() {
     let Some(mut aeron) = Aeron::start() else {

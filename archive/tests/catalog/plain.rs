@@ -1,4 +1,4 @@
-//! A recording from its start to its stop on a disk, through a backend.
+//! Tests that make a whole recording on a real disk, through the plain I/O backend.
 
 use std::{path::Path, sync::mpsc};
 
@@ -23,7 +23,7 @@ use taranis_runtime::{
 
 use super::stream::{Stream, Truth, new_recording};
 
-/// What is recorded, and how.
+/// The messages to record and the settings to record them with.
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) new: NewRecording,
@@ -83,7 +83,7 @@ pub(crate) fn run(agent: Box<dyn Agent>) {
         if invoker.cycle().unwrap() == CycleStatus::Ended {
             return;
         }
-        // Direct writes end when the disk has them.
+        // Direct writes complete only when the disk has the data.
         std::thread::yield_now();
     }
     panic!("not at its end");
@@ -214,7 +214,7 @@ impl Agent for Recorder {
 }
 
 impl Recording {
-    /// Returns whether everything is recorded.
+    /// Runs one duty cycle, and returns whether all messages are recorded.
     fn turn(&mut self, messages: &[Vec<u8>], cycle: &mut Cycle<'_>) -> bool {
         for message in messages.iter().skip(self.published).take(7) {
             if !self.stream.offer(message) {
@@ -240,7 +240,8 @@ impl Recording {
     }
 }
 
-/// 07 §4.2, 06 §3: catalog and segments on a disk, page cache and past it.
+/// The catalog and the segments on disk are correct with buffered and with direct I/O (07 §4.2,
+/// 06 §3).
 #[test]
 fn a_recording_on_disk_is_what_was_published() {
     for mode in [WriteMode::Buffered, WriteMode::Direct] {
@@ -258,7 +259,7 @@ fn a_recording_on_disk_is_what_was_published() {
     }
 }
 
-/// 06 §3.2, 07 §4.2 step 5: a recording does not begin in a file that is there.
+/// A new recording never writes into an existing segment file (06 §3.2, 07 §4.2 step 5).
 #[test]
 fn a_segment_that_is_there_already_ends_the_recording() {
     let directory = FreshDir::on_disk("exists");

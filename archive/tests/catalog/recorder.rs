@@ -1,4 +1,4 @@
-//! The writes of a recording, completed by hand (07 §4.2).
+//! Tests of the recording writer in which the test decides when each write completes (07 §4.2).
 
 use taranis_archive::{
     checksum::Checksum,
@@ -21,7 +21,8 @@ fn scene(mode: WriteMode, start: i64) -> Scene {
     scene
 }
 
-/// design.md, What the kernel holds: a position moves on completion, never on submission.
+/// The recorded position advances when a write completes, never when it is submitted (design.md,
+/// "What the kernel holds").
 #[test]
 fn a_position_keeps_still_while_completions_are_withheld() {
     for mode in MODES {
@@ -40,13 +41,14 @@ fn a_position_keeps_still_while_completions_are_withheld() {
     }
 }
 
-/// The recorded position is the end of the contiguous part, whatever the order of completions.
+/// The recorded position is the end of the contiguous written prefix, whatever the order of
+/// completions.
 #[test]
 fn a_write_that_completes_early_waits_for_those_before_it() {
     for mode in MODES {
         let mut scene = scene(mode, 0);
         while scene.pending.len() < 3 {
-            // More than a page, so that each turn has whole pages to write.
+            // Publish more than a page, so that each duty cycle has whole pages to write.
             for _ in 0..5 {
                 scene.stream.offer(&[2; 1376]);
             }
@@ -63,7 +65,8 @@ fn a_write_that_completes_early_waits_for_those_before_it() {
     }
 }
 
-/// design.md, Archive writes: the last partial page goes through a page zeroed beyond the position, one write per page.
+/// The last partial page is written from a buffer that is zeroed beyond the position, with one
+/// write per page at a time (design.md, "Archive writes").
 #[test]
 fn direct_writes_are_whole_pages_zero_beyond_the_position() {
     let start = 5 * 1024;
@@ -95,12 +98,14 @@ fn direct_writes_are_whole_pages_zero_beyond_the_position() {
     scene.check_recorded(&recording(start, 65_536, 7), start + 320);
 }
 
-/// 07 §4.2 step 5: the next file is made when the one before is full, and written, and not before.
+/// The next segment file is created only when the previous one is full and completely written
+/// (07 §4.2 step 5).
 #[test]
 fn a_segment_follows_when_the_one_before_is_written_whole() {
     for mode in MODES {
         let mut scene = scene(mode, 0);
-        // 46 frames of 1,408 bytes; the 47th does not fit, so the term ends with padding.
+        // A term holds 46 frames of 1,408 bytes. The 47th does not fit, so the term ends with
+        // padding.
         for _ in 0..42 {
             scene.stream.offer(&[5; 1376]);
             scene.settle();
@@ -129,7 +134,8 @@ fn a_segment_follows_when_the_one_before_is_written_whole() {
     }
 }
 
-/// 07 §4.2: of a padding frame only the header is written, and the position passes over all of it.
+/// Only the header of a padding frame is written, but the position advances over the whole frame
+/// (07 §4.2).
 #[test]
 fn padding_is_a_header_and_zeros() {
     for mode in MODES {
@@ -148,7 +154,7 @@ fn padding_is_a_header_and_zeros() {
     }
 }
 
-/// 06 §3.2: with a record checksum each data frame's session id is its checksum.
+/// With a record checksum, the session id field of each data frame holds the checksum (06 §3.2).
 #[test]
 fn checksums_take_the_session_ids_place_in_the_file_alone() {
     for mode in MODES {
@@ -180,12 +186,12 @@ fn checksums_take_the_session_ids_place_in_the_file_alone() {
             at = end;
             frames += 1;
         }
-        // Two messages are longer than a frame.
+        // Two of the messages need two frames each.
         assert_eq!(frames, 32);
     }
 }
 
-/// A short write goes on where it stopped: in direct mode at the begin of the page.
+/// A short write resumes where it stopped, or in direct mode at the start of that page.
 #[test]
 fn a_short_write_goes_on_with_its_rest() {
     for (mode, moved, rest) in [
@@ -210,7 +216,7 @@ fn a_short_write_goes_on_with_its_rest() {
     }
 }
 
-/// 07 §4.2: a full disk ends the recording at the last whole frame, with `STORAGE_SPACE`.
+/// A full disk ends the recording at the last whole frame, with `STORAGE_SPACE` (07 §4.2).
 #[test]
 fn a_failed_write_ends_the_recording_at_what_is_recorded() {
     for mode in MODES {
@@ -242,7 +248,8 @@ fn a_failed_write_ends_the_recording_at_what_is_recorded() {
     }
 }
 
-/// design.md, Archive writes: two to four writes in flight, at most 128 KiB per turn.
+/// At most four writes are in flight (design.md, "Archive writes", which allows two to four writes
+/// and 128 KiB per duty cycle).
 #[test]
 fn writes_are_bounded() {
     for mode in MODES {
@@ -261,7 +268,7 @@ fn writes_are_bounded() {
     }
 }
 
-/// design.md, Rules that keep it true: the data path allocates nothing.
+/// The data path does not allocate (design.md, "Rules that keep it true").
 #[test]
 fn taking_writing_and_completing_allocate_nothing() {
     for checksum in [None, Some(Checksum::Crc32c)] {
@@ -271,7 +278,7 @@ fn taking_writing_and_completing_allocate_nothing() {
                 ..settings(mode)
             };
             let mut scene = Scene::new(settings, &recording(0, 65_536, 7), 1408);
-            // The file is made, then its name is synced.
+            // The first duty cycle creates the file, and the second fsyncs its directory entry.
             scene.turn();
             scene.turn();
             for _ in 0..20 {

@@ -1,4 +1,5 @@
-//! Recovery without evidence: Aeron's rule, on made-up files (07 §9).
+//! Tests of recovery on synthetic files, mostly by Aeron's rule and without a progress file
+//! (07 §9).
 
 use std::{
     io,
@@ -26,7 +27,7 @@ use super::stream::{INITIAL_TERM_ID, TERM, new_recording};
 const ROOT: &str = "/archive";
 pub(super) const SEGMENT: usize = 2 * TERM as usize;
 
-/// A directory with one recording that was cut off.
+/// An archive directory with one interrupted recording.
 struct Case {
     disk: MemoryDisk,
     catalog: Catalog,
@@ -68,7 +69,8 @@ impl Case {
         self.repair_by(&Evidence::default(), rules)
     }
 
-    /// With a recorder that said it had written everything before `recorded`.
+    /// Runs recovery with a progress file which claims that everything before `recorded` was
+    /// written.
     fn repair_recorded(&mut self, recorded: i64) -> Result<Repair, RepairError> {
         let evidence = self.evidence(recorded);
         let rules = Rules {
@@ -103,7 +105,7 @@ fn path(name: &str) -> PathBuf {
     Path::new(ROOT).join(name)
 }
 
-/// A frame at a position of the stream.
+/// Returns a data frame for the given stream position.
 pub(super) fn frame(position: i64, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; 32];
     frame[..4].copy_from_slice(&(32 + payload.len() as i32).to_le_bytes());
@@ -119,7 +121,7 @@ pub(super) fn frame(position: i64, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Frames of 1,024 bytes up to `position`, from a segment's base on.
+/// Returns frames of 1,024 bytes from the segment's `base` up to `position`.
 pub(super) fn frames(base: i64, position: i64) -> Vec<u8> {
     let mut bytes = Vec::new();
     while base + (bytes.len() as i64) < position {
@@ -128,7 +130,7 @@ pub(super) fn frames(base: i64, position: i64) -> Vec<u8> {
     bytes
 }
 
-/// 07 §9 steps 1, 2, 5
+/// Covers steps 1, 2 and 5 of 07 §9.
 #[test]
 fn a_recording_stops_behind_its_last_frame() {
     let mut none = Case::new(4096);
@@ -158,7 +160,8 @@ fn a_recording_stops_behind_its_last_frame() {
     assert_eq!(follower.repair(TornTail::Refuse).unwrap().stop, 2 * TERM);
 }
 
-/// After a power cut any page may be missing. Where nothing tells what was written, frames do not go on.
+/// After a power cut any page may be missing. Without a progress file, the recording ends at the
+/// first gap.
 #[test]
 fn a_recording_ends_before_the_first_file_that_lacks_frames() {
     let mut hole = Case::new(0);
@@ -172,7 +175,7 @@ fn a_recording_ends_before_the_first_file_that_lacks_frames() {
     assert_eq!(gone.repair(TornTail::Refuse).unwrap().stop, 0);
 }
 
-/// A file that was made just before the power failed may come back without its length.
+/// A file created just before a power cut may be too short after the reboot.
 #[test]
 fn a_recording_ends_before_the_first_file_that_is_too_short() {
     let mut short = Case::new(0);
@@ -183,7 +186,7 @@ fn a_recording_ends_before_the_first_file_that_is_too_short() {
     assert_eq!(short.repair(TornTail::Refuse).unwrap().stop, 0);
 }
 
-/// Ids never come back, not even where an entry is lost and its files are not.
+/// A recording id is not reused even if its catalog entry is lost and only its files remain.
 #[test]
 fn the_next_recording_has_no_id_of_which_there_are_files() {
     let mut case = Case::new(0);
@@ -193,8 +196,8 @@ fn the_next_recording_has_no_id_of_which_there_are_files() {
     assert_eq!(case.catalog.next_recording_id(), 10);
 }
 
-/// D-20: a file system that was taken away by force, or a copy made while the archive ran, has not all that was written. Frames
-/// end where the recorder said, or it is not believed.
+/// After a forced unmount, or in a copy made while the archive ran, written data can be missing.
+/// The progress file is therefore trusted only if a frame ends at its position (D-20).
 #[test]
 fn evidence_that_the_files_do_not_bear_out_is_none() {
     let mut lost = Case::new(0);
@@ -211,7 +214,7 @@ fn evidence_that_the_files_do_not_bear_out_is_none() {
     assert_eq!(done.stop, 7168);
     assert!(done.cut.is_some(), "what nobody was told of goes");
 
-    // Right behind a file, with the next one made already, or not yet.
+    // The position is exactly at the end of a segment, with or without the next segment file.
     for is_made in [false, true] {
         let behind = |end: i64| {
             let mut case = Case::new(0);
@@ -225,8 +228,8 @@ fn evidence_that_the_files_do_not_bear_out_is_none() {
     }
 }
 
-/// 07 §9 step 4: a last frame with a page of zeros is refused by name, or cut off; nothing changes
-/// when refused.
+/// A last frame that contains a page of zeros is either cut off, or rejected with an error that
+/// names the file. A rejection changes no file (07 §9 step 4).
 #[test]
 fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
     let torn = || {
@@ -259,7 +262,7 @@ fn a_last_frame_that_may_be_torn_is_refused_or_cut_off() {
     assert!(case.disk.read(&file).unwrap() == cut);
 }
 
-/// 07 §9 step 4 and its traps
+/// Covers 07 §9 step 4 and its edge cases.
 #[test]
 fn what_proves_a_last_frame_whole() {
     let last = |payload: &[u8], at: i64| {
@@ -274,7 +277,7 @@ fn what_proves_a_last_frame_whole() {
     let mut payload = [0; 3000];
     payload[2999] = 1;
     assert_eq!(last(&payload, 3072), Some(3072 + 3040), "its last byte");
-    // Three pages, of which the middle one is zeros.
+    // The frame spans three pages, and the middle page is all zeros.
     let mut payload = vec![0; 9000];
     payload[8999] = 1;
     assert_eq!(last(&payload, 3072), None);
@@ -290,7 +293,7 @@ fn what_proves_a_last_frame_whole() {
     assert_eq!(padding.repair(TornTail::Refuse).unwrap().stop, TERM);
 }
 
-/// 07 §9 step 4: a matching checksum proves a frame of zeros whole.
+/// A matching checksum proves that a frame of zeros is complete (07 §9 step 4).
 #[test]
 fn a_checksum_proves_a_frame_of_zeros_whole() {
     for checksum in [Checksum::Crc32, Checksum::Crc32c] {
@@ -307,16 +310,17 @@ fn a_checksum_proves_a_frame_of_zeros_whole() {
     }
 }
 
-/// What a frame has in the place of its session id.
+/// The content of a frame's session id field.
 #[derive(Clone, Copy, Debug)]
 enum Mark {
     Sum(Checksum),
     Session(i32),
-    /// A checksum of bytes that it no longer has: these are zero.
+    /// The checksum of the original payload. The bytes in this range were zeroed afterwards.
     Lost(usize, usize),
 }
 
-/// How many of such frames a recording has after a boot, whether it had stopped or not.
+/// Returns how many of these frames survive recovery after a reboot, for an interrupted and for a
+/// stopped recording.
 fn kept_of(marks: &[Mark], byte: u8) -> [i64; 2] {
     let mut bytes = Vec::new();
     for mark in marks {
@@ -372,7 +376,8 @@ fn a_checksum_cuts_what_is_torn_and_leaves_other_damage_to_a_replay() {
     assert_eq!(kept_of(&[ours, Mark::Lost(600, 601), ours], 3), [3; 2]);
 }
 
-/// 07 §9: bytes that are no frame of this position of the stream end the recording, whatever length they claim.
+/// Bytes that are not a valid frame for their stream position end the recording, whatever length
+/// they claim (07 §9).
 #[test]
 fn bytes_that_are_no_frame_end_it() {
     for (at, value) in [(0, i32::MAX), (0, 31), (0, -5), (8, 4096), (20, 1)] {
@@ -388,7 +393,7 @@ fn bytes_that_are_no_frame_end_it() {
     }
 }
 
-/// 07 §9: entries that have a stop, or do not count, are left alone; and 500 are no trouble.
+/// Recovery leaves stopped, invalid and purged entries alone, and copes with 500 entries (07 §9).
 #[test]
 fn only_what_was_cut_off_is_repaired() {
     let mut case = Case::new(0);
@@ -422,7 +427,7 @@ fn only_what_was_cut_off_is_repaired() {
     assert_eq!(case.catalog.get(1).unwrap().stop, Some(stop));
 }
 
-/// 06 §3.1: a name that can't be a segment's stops the start.
+/// A segment file with a malformed name makes startup fail (06 §3.1).
 #[test]
 fn a_misnamed_segment_stops_the_start() {
     let mut case = Case::new(0);

@@ -1,4 +1,5 @@
-//! Recovery on a real file system: it tells sparse copies from lost writes, and keeps what it cuts.
+//! Tests of recovery on a real file system. Recovery must distinguish sparse copies from lost
+//! writes, and save the bytes that it cuts off.
 
 use std::{ops::Range, path::PathBuf};
 
@@ -30,9 +31,9 @@ const ZEROS_END: i64 = ZEROS_AT + 10_240;
 /// How a segment file stores its pages of zeros.
 #[derive(Clone, Copy)]
 enum Zeros {
-    /// They are holes, as `cp --sparse=always` leaves them.
+    /// The pages are holes, as `cp --sparse=always` leaves them.
     Holes,
-    /// They are allocated but unwritten, as a power cut leaves them.
+    /// The pages are allocated but unwritten, as a power cut leaves them.
     Unwritten,
 }
 

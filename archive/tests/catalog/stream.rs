@@ -1,4 +1,5 @@
-//! A stream in a log buffer, its recorder, and files whose writes a test completes by hand.
+//! Test fixtures: a stream in a log buffer, its recorder, and files whose writes complete only when
+//! the test says so.
 
 use std::{
     collections::BTreeMap,
@@ -28,7 +29,7 @@ pub(crate) const TERM: i64 = TERM_LENGTH as i64;
 pub(crate) const SECTOR: usize = 512;
 pub(crate) const INITIAL_TERM_ID: i32 = i32::MAX;
 
-/// A publication's log with its one subscriber, the recorder.
+/// A publication's log buffer, whose only subscriber is the recorder.
 pub(crate) struct Stream {
     appender: Appender,
     cleaner: Cleaner,
@@ -57,7 +58,8 @@ impl Stream {
         }
     }
 
-    /// Publishes a message, unless the recorder is too far behind; returns whether it did.
+    /// Publishes a message unless the recorder is too far behind, and returns whether it was
+    /// published.
     pub(crate) fn offer(&mut self, message: &[u8]) -> bool {
         let limit = self.limit();
         loop {
@@ -79,7 +81,8 @@ impl Stream {
         }
     }
 
-    /// What is recorded may be overwritten: as the driver does it, cleaned up to the position of the only subscriber.
+    /// Releases the log buffer up to `position` for reuse. Like the driver, it cleans up to the
+    /// position of the only subscriber.
     pub(crate) fn commit(&mut self, position: i64) {
         self.reader.commit(position);
         while self.cleaner.position() < position {
@@ -92,7 +95,7 @@ impl Stream {
     }
 }
 
-/// A recording being written, and what its files should hold.
+/// A recording in progress, with the expected content of its files.
 pub(crate) struct Scene {
     pub(crate) directory: PathBuf,
     pub(crate) disk: MemoryDisk,
@@ -100,24 +103,25 @@ pub(crate) struct Scene {
     pub(crate) writer: Writer,
     pub(crate) stream: Stream,
     pub(crate) pending: Vec<Pending>,
-    /// From the segment base of the recording's start on.
+    /// The expected bytes, starting at the base position of the recording's first segment.
     pub(crate) truth: Truth,
     open: BTreeMap<File, PathBuf>,
     opened: Option<PathBuf>,
 }
 
-/// A write that is under way.
+/// An in-flight write.
 pub(crate) struct Pending {
     pub(crate) ticket: Ticket,
     pub(crate) path: PathBuf,
     pub(crate) span: Span,
     pub(crate) at: u64,
     pub(crate) file: File,
-    /// The bytes when it was staged, which the kernel may take at any time until the completion.
+    /// A copy of the bytes at submission. They must not change, because the kernel may read them at
+    /// any time before the completion.
     bytes: Vec<u8>,
 }
 
-/// The bytes of a recording, and where its frames end.
+/// The expected bytes of a recording, and the end positions of its frames.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truth {
     pub(crate) base: i64,
@@ -174,7 +178,7 @@ impl Scene {
         Self::over(directory, disk, writer, stream, truth)
     }
 
-    /// A recording that goes on, on the files of an earlier scene.
+    /// Creates the fixture for a recording that is extended on existing files.
     pub(crate) fn over(
         directory: PathBuf,
         disk: MemoryDisk,
@@ -195,7 +199,8 @@ impl Scene {
         }
     }
 
-    /// A turn of the recorder. Chores are done at once, writes are held.
+    /// Runs one duty cycle of the recorder. Blocking operations run at once, but writes stay
+    /// pending.
     pub(crate) fn turn(&mut self) {
         self.writer.begin_turn();
         while let Some(limit) = self.writer.limit() {
@@ -213,7 +218,7 @@ impl Scene {
         self.do_blocking_ops();
     }
 
-    /// Completes a held write whole.
+    /// Completes the pending write at `index` in full.
     pub(crate) fn complete(&mut self, index: usize) {
         let write = self.pending.remove(index);
         write.land(&mut self.disk, |_| true);
@@ -226,7 +231,8 @@ impl Scene {
         }
     }
 
-    /// Gives the writer a completion; the stream may overwrite what is recorded now.
+    /// Passes a completion to the writer, and lets the stream reuse the bytes that are now
+    /// recorded.
     pub(crate) fn tell(&mut self, ticket: Ticket, outcome: Outcome) {
         let completion = Completion { ticket, outcome };
         let foreign = self.writer.ended(completion, &mut self.desk.files);
@@ -239,7 +245,7 @@ impl Scene {
         self.writer.recorded().position()
     }
 
-    /// Turns until everything published is recorded.
+    /// Runs duty cycles until all published messages are recorded.
     pub(crate) fn settle(&mut self) {
         for _ in 0..1_000 {
             self.turn();
@@ -252,7 +258,7 @@ impl Scene {
         panic!("does not settle: {:?}", self.writer);
     }
 
-    /// The files agree with the truth up to `position`.
+    /// Asserts that the files hold the expected bytes up to `position`.
     pub(crate) fn check_recorded(&self, recording: &Recording, position: i64) {
         self.truth
             .check(&self.disk, &self.directory, recording, position);
@@ -347,7 +353,7 @@ impl Scene {
 }
 
 impl Pending {
-    /// The sectors of it that `lands` says reach the file.
+    /// Writes to the file those sectors of this write for which `lands` returns true.
     pub(crate) fn land(&self, disk: &mut MemoryDisk, mut lands: impl FnMut(usize) -> bool) {
         let mut bytes = vec![0; self.span.len()];
         self.span.read(&mut bytes);
@@ -370,7 +376,7 @@ impl Pending {
         self.file == other.file && self.at < end(other) && other.at < end(self)
     }
 
-    /// A direct write's rules.
+    /// Returns whether the write meets the alignment that `access` requires.
     pub(crate) fn is_aligned(&self, access: FileAccess) -> bool {
         let parts = [self.at as usize, self.span.len(), self.span.as_ptr().addr()];
         access == FileAccess::Buffered || parts.iter().all(|part| part % 4096 == 0)
@@ -392,7 +398,7 @@ impl Truth {
         assert_eq!(at, end);
     }
 
-    /// What was never recorded never was.
+    /// Discards the expected bytes after `position`, because they were not recorded.
     pub(crate) fn cut(&mut self, position: i64) {
         self.bytes.truncate((position - self.base) as usize);
         self.frame_ends.retain(|end| *end <= position);

@@ -1,7 +1,7 @@
-//! The archive's messages against Aeron's own codecs (06 §1 to §3).
+//! Compares the archive's message codecs with Aeron's (06 §1 to §3).
 //!
-//! `aeron.txt` is what `peers/SbeCodecs.java` prints with Aeron 1.51.0.
-//! `TARANIS_REWRITE=1` writes it again, and must be used with that release.
+//! `aeron.txt` is the output of `peers/SbeCodecs.java` with Aeron 1.51.0. `TARANIS_REWRITE=1`
+//! regenerates the file, and must be used with that release.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod peer;
@@ -28,13 +28,13 @@ fn vectors() -> Vec<Vector> {
     messages::vectors(include_str!("aeron.txt"))
 }
 
-/// 06 §2, §3.3: there is no message of Aeron's schemas that is not declared, and none declared that Aeron does not have.
+/// We declare exactly the messages of Aeron's schemas (06 §2, §3.3).
 #[test]
 fn every_message_of_the_schemas_is_declared() {
     messages::check_complete(&table(), &vectors());
 }
 
-/// 06 §2: offsets, block lengths, order of variable data.
+/// Checks offsets, block lengths and the order of variable-length fields (06 §2).
 #[test]
 fn every_message_reads_and_writes_as_aeron_writes_it() {
     messages::check_both_ways(&table(), &vectors());
@@ -45,7 +45,7 @@ fn every_message_that_is_cut_off_is_refused() {
     messages::check_cut_off(&table(), &vectors());
 }
 
-/// 06 §1 rule 2, §2.4: the header's block length counts, and trailing bytes are tolerated.
+/// Decoders use the block length from the header and tolerate trailing bytes (06 §1 rule 2, §2.4).
 #[test]
 fn every_message_of_a_newer_sender_is_read() {
     messages::check_newer_sender(&table(), &vectors());
@@ -58,7 +58,7 @@ fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
     messages::check_noise(&table());
 }
 
-/// 06 §2.1, §2.2, §2.5: which stream carries what.
+/// Checks which messages each stream carries (06 §2.1, §2.2, §2.5).
 #[test]
 fn each_stream_knows_its_messages_and_no_others() {
     for Vector { name, bytes, .. } in vectors() {

@@ -1,4 +1,4 @@
-//! Real Aeron as the other side: its codecs encode for us, and decode what we encode (06 check 1).
+//! Tests against a running Aeron: we decode what its codecs encode, and vice versa (06 check 1).
 
 use std::fs;
 use std::time::Duration;

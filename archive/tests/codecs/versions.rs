@@ -1,4 +1,4 @@
-//! Peers of older versions, and files (06 §2.1, §2.2, §3).
+//! Tests of messages from older schema versions, and of the records in files (06 §2.1, §2.2, §3).
 
 use taranis_archive::codecs::catalog::{self, CatalogHeader, RecordingDescriptor};
 use taranis_archive::codecs::control::{AuthConnectRequest, ReplayRequest, ReplicateRequest2};
@@ -7,7 +7,8 @@ use taranis_archive::codecs::response::ControlResponse;
 use taranis_archive::codecs::{ControlReply, ControlResponseCode};
 use taranis_runtime::sbe::{Decode, Encode, Message, MessageHeader};
 
-/// Encodes as a sender of `version` would that has a block of `block_length` and no more than `parts` bytes after it.
+/// Encodes `message` as a sender of `version` would, with a fixed block of `block_length` bytes
+/// followed by `parts` bytes of variable-length data.
 fn older(message: &impl Message, version: u16, block_length: u16, parts: usize) -> Vec<u8> {
     let mut bytes = vec![0; message.encoded_len()];
     message.encode(&mut bytes).unwrap();
@@ -52,7 +53,7 @@ fn a_replay_request_of_version_6_has_defaults() {
     assert_eq!(ReplayRequest::decode(&bytes), Ok(expected));
 }
 
-/// 06 §2.1: `fileIoMaxLength` came with 7, `replayToken` with 10.
+/// `fileIoMaxLength` was added in version 7, and `replayToken` in version 10 (06 §2.1).
 #[test]
 fn a_replay_request_of_version_9_has_a_length_but_no_token() {
     let expected = ReplayRequest {
@@ -63,7 +64,7 @@ fn a_replay_request_of_version_9_has_a_length_but_no_token() {
     assert_eq!(ReplayRequest::decode(&bytes), Ok(expected));
 }
 
-/// 06 §2.1, check 2: three variable fields only.
+/// Version 6 has only three variable-length fields (06 §2.1, check 2).
 #[test]
 fn a_replicate_request_of_version_6_has_defaults() {
     let now = ReplicateRequest2 {
@@ -119,7 +120,7 @@ fn a_connect_request_of_version_11_has_no_client_info() {
     assert_eq!(AuthConnectRequest::decode(&bytes), Ok(expected));
 }
 
-/// 06 check 4: to the byte, as C clients rely on it.
+/// The encoding must match byte for byte, because C clients rely on it (06 check 4).
 #[test]
 fn an_ok_response_has_exactly_aerons_bytes() {
     let response = ControlResponse {
@@ -145,7 +146,7 @@ fn an_ok_response_has_exactly_aerons_bytes() {
     assert_eq!(bytes[..], expected);
 }
 
-/// 06 §2.4: the server sends catalog bytes with their alignment padding.
+/// The archive sends catalog entries with their alignment padding (06 §2.4).
 #[test]
 fn a_descriptor_with_padding_behind_it_is_read() {
     let descriptor = RecordingDescriptor {
@@ -173,7 +174,7 @@ fn a_descriptor_with_padding_behind_it_is_read() {
         Ok(ControlReply::RecordingDescriptor(descriptor))
     );
 
-    // The same without its message header is what stands in the catalog (06 §3.1).
+    // A catalog entry holds the same bytes without the message header (06 §3.1).
     let mut entry = vec![0xEE; 192];
     let length = descriptor.encode_body(&mut entry).unwrap();
     assert_eq!(length, 80 + 12 + 9 + 17 + 9);
@@ -184,7 +185,7 @@ fn a_descriptor_with_padding_behind_it_is_read() {
     );
 }
 
-/// 06 §3.1: the catalog's first 32 bytes.
+/// Checks the first 32 bytes of the catalog file (06 §3.1).
 #[test]
 fn a_catalog_header_fills_its_32_bytes() {
     let header = CatalogHeader {
@@ -202,7 +203,7 @@ fn a_catalog_header_fills_its_32_bytes() {
     );
 }
 
-/// 06 §3.3: before version 2 there was no archive id, before 1 no lengths.
+/// The archive id was added in version 2, and the length fields in version 1 (06 §3.3).
 #[test]
 fn a_mark_file_of_an_older_archive_has_defaults() {
     let now = MarkFileHeader {

@@ -1,8 +1,10 @@
-// Aeron's archive client, for tests of our archive.
+// Runs Aeron's archive client against our archive.
 //
-// Arguments: a driver's directory, the archive's control channel, how many messages, the archive's directory, a response channel.
-// Prints one line per thing it did, each
-// "OK <what>" with figures, and DONE with the bytes recorded at the end; a check that fails ends it with a stack trace.
+// Arguments: the driver directory, the archive's control channel, the number of messages, the
+// archive directory and a response channel.
+//
+// Prints "OK <what>" with figures for each step, and finally DONE with the number of bytes
+// recorded. A failed check ends the program with a stack trace.
 
 import io.aeron.Aeron;
 import io.aeron.ChannelUri;
@@ -105,7 +107,7 @@ public class ArchiveClientPeer
     }
 
     static long id;
-    /// Behind the first half of the messages.
+    /// The position after the first half of the messages.
     static long middle;
 
     static long recordAndExtend(final int messages)
@@ -316,7 +318,7 @@ public class ArchiveClientPeer
         System.out.println("OK truncated at " + cut + " of " + stop + " and purged");
     }
 
-    /// Records one segment from there on; meanwhile its subscription is listed, and its events are heard.
+    /// Records one segment from `start`, and checks its subscription listing and recording events.
     static long recordSegment(final long start, final RecordingEventsPoller events)
     {
         final String channel = new ChannelUriStringBuilder(CHANNEL).initialPosition(start, 7, 64 * 1024).build();

@@ -1,7 +1,10 @@
-// Aeron's archive client, which shows who it is, for tests of our archive.
+// Runs Aeron's archive client with credentials against our archive.
 //
-// Arguments: a driver's directory, the archive's control channel. Prints READY. Then each line of standard input is `CREDENTIALS ANSWER`, the
-// second for whoever asks; it connects with that, asks to purge recording 7, and prints what it was told. Ends when standard input does.
+// Arguments: the driver directory and the archive's control channel.
+//
+// Prints READY, and then reads lines of the form `CREDENTIALS ANSWER`, where ANSWER is used for a
+// challenge. For each line it connects, requests a purge of recording 7 and prints the response.
+// Exits when standard input closes.
 
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.security.CredentialsSupplier;

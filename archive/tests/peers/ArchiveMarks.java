@@ -1,11 +1,11 @@
-// Aeron's archive and archive tool on a directory that another archive may be using.
+// Runs Aeron's archive and archive tool on a directory that another archive may be using.
 //
-// Commands, one a line:
-//   pid DIR     what the tool reads of the owner in the mark file
-//   start DIR   starts an archive there, with a driver of its own; prints `DONE`
-//   verify DIR  whether the tool finds all frames and entries right by CRC-32C, and how many recordings
-//   stop        ends it in order; prints `DONE`
-// Anything that goes wrong is printed as `ERROR reason`.
+// Commands, one per line:
+//   pid DIR     prints the process id that the tool reads from the mark file
+//   start DIR   starts an archive with its own driver; prints `DONE`
+//   verify DIR  prints whether all frames and entries pass CRC-32C, and the number of recordings
+//   stop        shuts the archive down; prints `DONE`
+// A failure is printed as `ERROR reason`.
 
 import io.aeron.archive.Archive;
 import io.aeron.archive.ArchiveThreadingMode;

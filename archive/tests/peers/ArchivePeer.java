@@ -1,6 +1,7 @@
-// Aeron's archive with its media driver, for tests of our archive client.
+// Runs Aeron's archive and media driver, for tests of our archive client.
 //
-// Arguments: a directory, and `guarded` if clients are to show who they are. Prints READY <control channel> once clients can connect. Ends when standard input does.
+// Arguments: a directory, and optionally `guarded` to require authentication. Prints READY <control
+// channel> once clients can connect. Exits when standard input closes.
 
 import io.aeron.archive.Archive;
 import io.aeron.archive.ArchiveThreadingMode;
@@ -25,7 +26,8 @@ public class ArchivePeer
         final String aeronDirectory = args[0] + "/driver";
         final String channel = "aeron:udp?endpoint=127.0.0.1:" + freePort();
         final MediaDriver.Context driver = new MediaDriver.Context()
-            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
+            // Response channels are experimental before Aeron 1.48.
+            .enableExperimentalFeatures(true)
             .aeronDirectoryName(aeronDirectory)
             .threadingMode(ThreadingMode.SHARED)
             .publicationTermBufferLength(1024 * 1024)
@@ -49,13 +51,14 @@ public class ArchivePeer
             System.out.flush();
             while (System.in.read() >= 0)
             {
-                // Nothing is asked of it but to be there.
+                // Ignore the input, and run until it closes.
             }
         }
     }
 
     /**
-     * Below the range that the system gives out by itself, so that the port stays free while whoever has it is away.
+     * Returns a free port below the ephemeral range, so that the kernel does not assign it to
+     * another socket while its owner is down.
      */
     static int freePort() throws Exception
     {
@@ -68,13 +71,14 @@ public class ArchivePeer
             }
             catch (final BindException taken)
             {
-                // The next one.
+                // Try another port.
             }
         }
     }
 
     /**
-     * Knows `ann:secret`, and asks `bob` to repeat a word behind his name.
+     * An authenticator that accepts `ann:secret`, and challenges `bob` to append a word to his
+     * name.
      */
     static class Doorman implements Authenticator
     {

@@ -16,14 +16,15 @@ import org.agrona.concurrent.EpochClock;
 import org.agrona.concurrent.UnsafeBuffer;
 
 /**
- * Aeron's own catalog and tool on an archive's directory.
+ * Runs Aeron's catalog and archive tool on an archive directory.
  *
- * Commands, one a line; CHECKSUM is a class's name or `none`. What the tool prints goes to standard error:
- *   write DIR CHECKSUM CAPACITY   makes a catalog of three recordings; prints `DONE`
- *   start DIR CHECKSUM            opens it as an archive does at its start, with repair; prints `DONE`
- *   verify DIR CHECKSUM           every frame of every segment; prints `true` or `false`
+ * CHECKSUM is a class name or `none`. The tool's own output goes to standard error. Commands, one
+ * per line:
+ *   write DIR CHECKSUM CAPACITY   creates a catalog of three recordings; prints `DONE`
+ *   start DIR CHECKSUM            opens and repairs it as at archive startup; prints `DONE`
+ *   verify DIR CHECKSUM           checks every frame of every segment; prints `true` or `false`
  *   describe DIR ID               prints the descriptor
- * Anything that goes wrong is printed as `ERROR reason`.
+ * A failure is printed as `ERROR reason`.
  */
 public class Catalogs
 {

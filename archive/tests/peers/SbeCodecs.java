@@ -20,13 +20,14 @@ import org.w3c.dom.Element;
 import org.w3c.dom.Node;
 
 /**
- * Encodes and decodes messages with Aeron's own generated codecs, driven by the schemas in Aeron's jar (the arguments).
+ * Encodes and decodes messages with Aeron's generated codecs. The arguments name the schemas in
+ * Aeron's jar.
  *
- * Commands, one a line:
- *   samples N    prints every message with values of variant N as `name hex text`, then END
- *   decode HEX   prints the message decoded and encoded again as `name hex text`, or `ERROR reason`
+ * Commands, one per line:
+ *   samples N    prints every message with the values of variant N as `name hex text`, then END
+ *   decode HEX   prints the decoded and re-encoded message as `name hex text`, or `ERROR reason`
  *
- * The text is what Rust's derived Debug prints of the same struct, without Some(…).
+ * The text matches Rust's derived `Debug` output for the same struct, without Some(…).
  */
 public class SbeCodecs
 {

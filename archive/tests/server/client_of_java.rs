@@ -1,4 +1,4 @@
-//! The archive client against Aeron's own archive (06 §5–§8).
+//! Tests of our archive client against Aeron's Java archive (06 §5–§8).
 
 use std::fs;
 
@@ -57,7 +57,7 @@ impl JavaArchive {
         ArchiveContext {
             control_channel: self.control_channel.clone(),
             control_response_channel: "aeron:udp?endpoint=127.0.0.1:0".to_owned(),
-            // Processes start slowly where many do.
+            // Processes start slowly on a busy machine.
             message_timeout: Nanos(TIMEOUT.as_nanos() as i64),
             ..ArchiveContext::default()
         }
@@ -170,7 +170,8 @@ fn records_lists_and_replays_with_a_java_archive() {
         });
         (number == MESSAGES).then_some(())
     });
-    // 07 §7.3: the frame that a replay's length ends in is sent whole. The first has 64 bytes behind its header.
+    // A replay whose length ends inside a frame sends that whole frame (07 §7.3). The first frame
+    // has a payload of 64 bytes.
     let inside = Replay {
         length: 40,
         stream_id: 8,
@@ -208,7 +209,8 @@ fn refusals_carry_the_archives_code_and_words() {
     assert_eq!(missing, None);
 }
 
-/// Shows the first, and answers a challenge with the second and the word it was given.
+/// Test credentials. The first string is sent on connect. A challenge is answered with the second
+/// string followed by the challenge.
 struct Shown(&'static str, &'static str);
 
 impl CredentialsSupplier for Shown {

@@ -23,13 +23,13 @@ use crate::{
     own::{CHANNEL, MESSAGES, record, record_on, replay},
 };
 
-/// To the child alone: where it has a small disk of its own.
+/// The environment variable that gives the child process the mount point of its disk.
 const MOUNTED_AT: &str = "TARANIS_TEST_SMALL_DISK";
-/// Ends with this status where nothing may be mounted.
+/// The exit status of the child process if mounting is not permitted.
 const REFUSED: i32 = 77;
 const SMALL: &str = r#"mount -t tmpfs -o size=8m small "$TARANIS_TEST_SMALL_DISK""#;
 const CACHE_ALONE: &str = r#"mount -t ramfs cache "$TARANIS_TEST_SMALL_DISK""#;
-/// Its image is in a directory that only this process has left there.
+/// Mounts a copy-on-write file system over the directory that holds its own image file.
 const COPYING: &str = r#"truncate -s 112M "$TARANIS_TEST_SMALL_DISK/image" &&
     mkfs.btrfs -q -m single "$TARANIS_TEST_SMALL_DISK/image" >&2 &&
     mount -o loop "$TARANIS_TEST_SMALL_DISK/image" "$TARANIS_TEST_SMALL_DISK" &&
@@ -44,7 +44,8 @@ fn a_full_disk_ends_recordings_and_nothing_else() {
     run_on(SMALL, &["--map-root-user"], "child_on_a_small_disk");
 }
 
-/// There a store into a mapped file needs room, which is not to be had: it would end the process.
+/// On a full copy-on-write file system, a store to a mapped file needs space and would kill the
+/// process.
 #[test]
 fn an_archive_outlives_a_full_disk_that_copies_on_write() {
     run_on(COPYING, &[], "child_on_a_disk_that_copies");
@@ -75,7 +76,7 @@ fn child_on_a_disk_that_is_a_cache() {
     replay(&mut archive, snapshot, end, MESSAGES);
 }
 
-/// Runs a test in name spaces of its own, which take the mount with them.
+/// Runs a child test in new namespaces, so that its mount disappears when it exits.
 fn run_on(mount: &str, spaces: &[&str], child: &str) {
     let point = FreshDir::on_disk("small-disk");
     let mount = format!("{{ {mount}; }} || exit {REFUSED}; exec \"$@\"");
@@ -116,7 +117,7 @@ fn child_on_a_small_disk() {
     let filling = fill(&mut archive, &mut application);
     take_the_rest(disk);
 
-    // The rest of the archive's work needs no room.
+    // The archive's other operations need no disk space.
     replay(&mut archive, kept, end, MESSAGES);
     let longer = format!("aeron:ipc?alias={}", "x".repeat(1000));
     must_be_full(update_channel(&mut archive, kept, &longer));
@@ -151,7 +152,7 @@ fn child_on_a_disk_that_copies() {
     let (kept, _, end) = record(&mut archive, &mut application);
     fill(&mut archive, &mut application);
     take_the_rest(disk);
-    // What was mapped would be written back meanwhile, and its next store need room.
+    // Force writeback, after which the next store to a mapped page would need new space.
     for _ in 0..3 {
         is_marked_anew(disk);
         File::open(disk.join(MARK)).unwrap().sync_all().unwrap();
@@ -167,7 +168,7 @@ fn child_on_a_disk_that_copies() {
     is_marked_anew(disk);
 }
 
-/// Waits for the archive's next sign of life in its mark file, as Aeron's tools look for it.
+/// Waits for the archive's next heartbeat in its mark file, read as Aeron's tools read it.
 fn is_marked_anew(disk: &Path) {
     let activity = || {
         let region = FileRegions.open(&disk.join(MARK)).unwrap();
@@ -181,13 +182,13 @@ fn is_marked_anew(disk: &Path) {
     });
 }
 
-/// Not a page is left.
+/// Fills the disk until not even one page is free.
 fn take_the_rest(disk: &Path) {
     let mut rest = File::create(disk.join(REST)).unwrap();
     while rest.write_all(&[1; 4096]).is_ok() {}
 }
 
-/// Records until there is no room. Gives the recording.
+/// Records until the disk is full, and returns the recording id.
 fn fill(archive: &mut Archive<'_>, application: &mut Client) -> i64 {
     let asked = archive
         .session()

@@ -1,4 +1,4 @@
-//! A node of ours: a driver on one thread, an archive on another, and clients.
+//! A test node that runs our driver and our archive on separate threads, and creates clients.
 
 use std::{
     path::{Path, PathBuf},
@@ -92,14 +92,14 @@ impl OurNode {
         self.archive = Some(run_archive(&self.driver_dir, settings, plain()));
     }
 
-    /// Has an archive with these guards take the place of the one that runs.
+    /// Restarts the archive with this access control.
     pub(crate) fn guard(&mut self, guards: AccessControl) {
         self.stop_archive();
         let setup = set_up(&self.driver_dir, self.settings.clone()).unwrap();
         self.archive = Some(run_setup(setup.guarded_by(guards), plain()));
     }
 
-    /// Has an archive that records and replays with a checksum take the place of the one that runs.
+    /// Restarts the archive so that it records and replays with this checksum.
     pub(crate) fn use_checksum(&mut self, checksum: Checksum) {
         self.stop_archive();
         self.settings.0.record_checksum = Some(checksum);
@@ -120,7 +120,7 @@ impl OurNode {
         }
     }
 
-    /// From here on nothing of this node is heard any more: to others it is as dead as if it was killed.
+    /// Stops the driver before the archive, so that the node looks killed to other nodes.
     pub(crate) fn fall_silent(&mut self) {
         if let Some(driver) = self.driver.take() {
             driver.stop("test", "killed");
@@ -128,7 +128,7 @@ impl OurNode {
         self.stop_archive();
     }
 
-    /// Sets an archive up, and leaves it at that.
+    /// Runs the archive's setup without starting the archive.
     pub(crate) fn try_archive(&self) -> Result<(), SetupError> {
         set_up(&self.driver_dir, self.settings.clone()).map(drop)
     }
@@ -137,7 +137,7 @@ impl OurNode {
         &self.settings.0.dir
     }
 
-    /// The bytes of all segment files of a recording, one behind the other.
+    /// Returns the concatenated segment files of a recording.
     pub(crate) fn bytes_of(&self, recording_id: i64) -> Vec<u8> {
         segment_bytes(&self.settings.0.dir, recording_id)
     }
@@ -155,7 +155,8 @@ impl OurNode {
     }
 }
 
-/// A client's of an archive, as patient as the tests are: processes start slowly where many do.
+/// Returns an archive client context with the tests' long timeout, because processes start slowly
+/// on a busy machine.
 pub(crate) fn context_of(control_channel: &str, response_channel: &str) -> ArchiveContext {
     ArchiveContext {
         control_channel: control_channel.to_owned(),
@@ -174,7 +175,7 @@ impl Drop for OurNode {
     }
 }
 
-/// The bytes of all segment files of a recording, one behind the other.
+/// Returns the concatenated segment files of a recording.
 pub(crate) fn segment_bytes(directory: &Path, recording_id: i64) -> Vec<u8> {
     let prefix = format!("{recording_id}-");
     let mut segments: Vec<(u64, PathBuf)> = std::fs::read_dir(directory)
@@ -216,7 +217,7 @@ pub(crate) fn run_archive(
     run_setup(set_up(driver_dir, settings).unwrap(), backend)
 }
 
-/// Each agent on a thread of its own. The backend is for the first, which records.
+/// Runs each agent on its own thread. The first agent, which records, gets `backend`.
 fn run_setup(setup: ArchiveSetup, backend: BackendMaker) -> Runners {
     let backends = [backend, plain(), plain()];
     let agents = setup.into_agents().into_iter().zip(backends);
@@ -237,7 +238,7 @@ fn set_up(
         pid: std::process::id(),
         start_ms: now.epoch_ms(),
     };
-    // Whoever was killed before is known by it.
+    // The lock file identifies a previous owner that was killed.
     let lock = DirectoryLock::acquire(&settings.0.dir, me).unwrap();
     let owners = (me, lock.previous());
     ArchiveSetup::open(settings, context, &mut OsDisk, &names, now, owners)
@@ -265,7 +266,7 @@ fn run(
     runners
 }
 
-/// Waits until a recording has everything up to there.
+/// Waits until the recording has reached `end`.
 pub(crate) fn until_recorded(archive: &mut Archive<'_>, recording_id: i64, end: i64) {
     until("everything is recorded", || {
         let position = archive.recording_position(recording_id).unwrap();

@@ -1,4 +1,4 @@
-//! Aeron's own archive client for Java against our archive.
+//! Tests of Aeron's Java archive client against our archive.
 
 use taranis_runtime::testing::{FreshDir, free_ports, peer::Peer};
 

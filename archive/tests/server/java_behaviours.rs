@@ -1,4 +1,5 @@
-//! What Aeron's system tests ask of an archive (07 §15), asked of ours by Aeron's clients for Java.
+//! Checks the behaviours of Aeron's archive system tests (07 §15) on our archive, using Aeron's
+//! Java clients.
 
 use taranis_archive::{
     checksum::Checksum,
@@ -18,7 +19,7 @@ use crate::{
     logins::guards,
 };
 
-/// Streams end soon, and clients may be slow.
+/// Starts a node that ends streams quickly and tolerates slow clients.
 fn node(test: &str, change: impl FnOnce(&mut DriverSettings, &mut ArchiveSettings)) -> OurNode {
     OurNode::start_with(test, |driver, archive| {
         driver.timer_interval = Nanos(20_000_000);
@@ -41,7 +42,7 @@ fn newer_java_clients_find_the_behaviours_of_aerons_system_tests() {
     }
 }
 
-/// Runs a Java program on four nodes of ours. It must find exactly `count` behaviours to hold.
+/// Runs a Java program against four of our nodes. Exactly `count` behaviours must pass.
 #[expect(
     clippy::print_stdout,
     reason = "a failed test shows which behaviours hold"

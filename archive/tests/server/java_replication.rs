@@ -1,4 +1,4 @@
-//! Replication between our archive and Aeron's for Java, either way (07 §8).
+//! Tests of replication between our archive and Aeron's Java archive, in both directions (07 §8).
 
 use std::path::PathBuf;
 
@@ -54,7 +54,8 @@ impl JavaNode {
     }
 }
 
-/// First half of a recording, then the rest, as any archive tells of it.
+/// Replicates the first half of a recording and then the rest, and checks the signals, which are
+/// the same for both implementations.
 fn copy_in_two(
     archive: &mut Archive<'_>,
     (src_control_channel, src): (&str, i64),
@@ -235,7 +236,7 @@ fn response_channel() -> String {
     format!("aeron:udp?control-mode=response|control=127.0.0.1:{port}")
 }
 
-/// Gives the copy.
+/// Replicates a recording over a response channel, and returns the id of the copy.
 fn copy_as_response(
     archive: &mut Archive<'_>,
     src_control_channel: &str,

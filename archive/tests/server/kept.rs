@@ -1,4 +1,4 @@
-//! A directory that an earlier release has written: it is opened whole, with every recording (06 §3).
+//! Checks that an archive directory from an earlier release opens with all its recordings (06 §3).
 
 use std::{env, fs};
 
@@ -18,11 +18,11 @@ use crate::{
     killed::{client, context},
 };
 
-/// Of version 0.1.0 at its first measurements. Three recordings that had stopped, of which the second was purged, and one whose archive
-/// was killed while it recorded.
+/// An archive directory written by an early build of version 0.1.0. It has three stopped
+/// recordings, of which the second was purged, and one that was active when the archive was killed.
 const FIRST: &[u8] = include_bytes!("../kept/0.1.0-first.archive");
 
-/// Id, stream, messages, end.
+/// The recording id, stream id, message count and stop position of each recording.
 const RECORDINGS: [(i64, i32, usize, i64); 3] = [
     (0, 11, 90, 679_168),
     (2, 13, 40, 296_128),

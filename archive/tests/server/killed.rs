@@ -1,4 +1,4 @@
-//! An archive's process that is killed while it records under load (07 §9; deviation D-20).
+//! Tests that kill an archive process while it records under load (07 §9; deviation D-20).
 
 use std::{
     env,
@@ -29,18 +29,18 @@ use taranis_transport::{
 
 use crate::harness::{TIMEOUT, context_of, plain, run_archive, run_driver, segment_bytes, until};
 
-/// Name directories and write mode: to the child alone.
+/// Environment variables that pass the directories, write mode and sync level to the child process.
 const DRIVER: &str = "TARANIS_TEST_DRIVER_DIR";
 const ARCHIVE: &str = "TARANIS_TEST_ARCHIVE_DIR";
 const MODE: &str = "TARANIS_TEST_WRITE_MODE";
 const LEVEL: &str = "TARANIS_TEST_SYNC_LEVEL";
 
 const CONTROL: &str = "aeron:ipc?term-length=64k";
-/// Frames of up to four pages.
+/// A channel whose frames span up to four pages.
 const CHANNEL: &str = "aeron:ipc?term-length=256k|mtu=16k";
 const STREAM: i32 = 1001;
 const HEADER: usize = 32;
-/// Of the moments of the kills.
+/// The seed that decides when the archive is killed.
 const SEED: u64 = 28;
 
 #[test]
@@ -61,14 +61,14 @@ fn child_that_runs_a_node() {
         ..Storage::default()
     };
     let _driver = run_driver(&driver, DriverSettings::default());
-    // Some of its disks are small, and are to be filled.
+    // Some tests use a small disk and fill it on purpose.
     let settings = ArchiveSettings {
         low_storage_space_threshold: Bytes(0),
         ..ArchiveSettings::default()
     };
     let _archive = run_archive(&driver, (storage, settings), backend);
     println!("\nREADY");
-    // Ends with the test, if nobody kills it before.
+    // Standard input closes when the parent test ends, so the child never outlives it.
     io::stdin().read_to_end(&mut Vec::new()).unwrap();
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn ring_or_plain() -> BackendMaker {
     }
 }
 
-/// A process with a driver and an archive, over the archive's directory of the one before.
+/// Starts a process with a driver and an archive. The archive directory may already hold data.
 pub(crate) fn start(driver: &Path, archive: &Path, mode: &str) -> Peer {
     start_at_level(driver, archive, mode, 0)
 }
@@ -108,25 +108,27 @@ pub(crate) fn context() -> ArchiveContext {
     context_of(CONTROL, CONTROL)
 }
 
-/// Every fourth message has bytes in it, all others are zeros; most lie across pages.
+/// Returns a test message. Every fourth is non-zero, the others are all zeros, and most cross a
+/// page boundary.
 fn message(number: usize) -> Vec<u8> {
     let length = number * 1_237 % 16_000;
     let byte = if number % 4 == 3 { number as u8 | 1 } else { 0 };
     vec![byte; length]
 }
 
-/// What the test knows of a recording whose archive was killed.
+/// The state of a recording at the time its archive was killed.
 pub(crate) struct Killed {
     pub(crate) recording_id: i64,
-    /// What the counter said last.
+    /// The last value of the recording position counter.
     pub(crate) acknowledged: i64,
-    /// The same when `strike` was called.
+    /// The value of that counter when `strike` was called.
     pub(crate) acknowledged_before: i64,
-    /// How far was published.
+    /// The position of the publication.
     pub(crate) published: i64,
 }
 
-/// Records under load, until the archive is killed at some moment behind `least`. `strike` comes just before.
+/// Records under load and kills the archive at a random point after position `least`. Calls
+/// `strike` just before the kill.
 pub(crate) fn record_and_kill(
     node: Peer,
     driver: &Path,
@@ -166,20 +168,21 @@ pub(crate) fn record_and_kill(
     node.kill().unwrap();
     Killed {
         recording_id,
-        // The dead driver's counters are still mapped. An archive whose disk was struck may have ended the recording.
+        // The dead driver's counters are still mapped. The counter may be gone, however, if
+        // `strike` made the disk fail and the archive ended the recording.
         acknowledged: recorded().unwrap_or(before),
         acknowledged_before: before,
         published: publication.position(),
     }
 }
 
-/// Every frame up to the stop is what was sent, and nothing is behind it.
+/// Asserts that the frames before `stop` are the published ones, and that only zeros follow.
 fn check(directory: &Path, recording_id: i64, stop: i64) {
     let behind = check_frames(directory, recording_id, stop);
     assert!(behind.iter().all(|byte| *byte == 0), "bytes behind {stop}");
 }
 
-/// Every frame up to the stop is what was sent. What is behind.
+/// Asserts that the frames before `stop` are the published ones, and returns the bytes after it.
 pub(crate) fn check_frames(directory: &Path, recording_id: i64, stop: i64) -> Vec<u8> {
     let bytes = segment_bytes(directory, recording_id);
     let (kept, behind) = bytes.split_at(stop as usize);

@@ -1,4 +1,4 @@
-//! An archive that looks at who its clients are, and at what they may do (06 §5.3, §5.6).
+//! Tests of the archive's authentication and authorisation (06 §5.3, §5.6).
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use taranis_transport::{
 
 use crate::harness::{OurNode, TIMEOUT, until};
 
-/// Knows `ann:secret`, and asks `bob` to repeat a word behind his name.
+/// An authenticator that accepts `ann:secret`, and challenges `bob` to append a word to his name.
 #[derive(Default)]
 struct Doorman(BTreeMap<i64, Vec<u8>>);
 
@@ -51,7 +51,7 @@ impl Authenticator for Doorman {
     }
 }
 
-/// Only ann purges.
+/// An authorisation service that allows only `ann` to purge recordings.
 struct Rights;
 
 impl AuthorisationService for Rights {
@@ -131,7 +131,7 @@ fn our_client_gets_in_as_who_it_is() {
     assert!(nobody.to_string().contains("authentication rejected"));
 }
 
-/// Whoever is refused for its version was not asked who it is.
+/// A client rejected for its version has not been authenticated, so it must not get a session.
 #[test]
 fn a_client_of_another_version_gets_no_session_by_speaking_on() {
     let node = guarded("archive-version-logins");

@@ -1,4 +1,4 @@
-//! Our archive on our driver: against the archive client of Aeron for Java, and of our own (07 §3–§7).
+//! Tests of our archive on our driver, with Aeron's Java archive client and with ours (07 §3–§7).
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![expect(

@@ -1,4 +1,5 @@
-//! Two archives on one directory: whoever comes second finds the other's mark (06 §3.3, checks 14 and 15).
+//! Tests of two archives on one directory: the second must detect the first one's mark file
+//! (06 §3.3, checks 14 and 15).
 
 use taranis_archive::{checksum::Checksum, client::Archive, tool::ArchiveTool};
 use taranis_runtime::{
@@ -26,7 +27,7 @@ fn ask(java: &mut Peer, command: &str) -> String {
 fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     let aeron = FreshDir::in_shm("java-mark");
     let driver_dir = aeron.join("driver");
-    // Aeron's checksums reach into the JDK.
+    // Aeron's checksums use JDK internals.
     let program = Java::new("tests/peers/ArchiveMarks.java")
         .option("--add-opens=java.base/java.util.zip=ALL-UNNAMED")
         .argument(driver_dir.to_str().unwrap());
@@ -40,7 +41,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
 
     assert_eq!(ask(&mut java, &pid), std::process::id().to_string());
     let refused = ask(&mut java, &start);
-    // Aeron 1.47 writes "Mark".
+    // Aeron 1.47 capitalises "Mark" in this message.
     let is_in_use = refused.to_lowercase().contains("active mark file detected");
     assert!(is_in_use, "{refused}");
 
@@ -48,7 +49,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
     let [first, last] = [(); 2].map(|()| crate::own::record(&mut archive, &mut application).0);
 
-    // Each is free for the other as soon as its owner has ended.
+    // Either implementation can use the directory as soon as the other has stopped.
     node.stop_archive();
     let mut disk = OsDisk;
     let me = Owner {
@@ -57,7 +58,8 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     };
     let tool = ArchiveTool::open(&mut disk, &FileRegions, node.archive_dir()).unwrap();
     let mut tool = tool.take_over((me, Predecessors::default())).unwrap();
-    // The first stream is recorded once more if the driver has not heard of its end when the second recording starts.
+    // The first stream is recorded a second time if the driver has not yet seen it end when the
+    // second recording starts.
     for id in first..last {
         tool.mark_invalid(id).unwrap();
     }
@@ -76,7 +78,7 @@ fn our_archive_and_a_java_archive_never_use_one_directory_at_a_time() {
     assert_eq!(ask(&mut java, &pid), std::process::id().to_string());
 }
 
-/// 06 §3.3: an archive of Aeron's may keep its mark file in a directory of its own, and leaves a link.
+/// Aeron's archive may keep its mark file in another directory and leave a link file (06 §3.3).
 #[test]
 fn a_live_archive_is_found_by_its_link() {
     let mut node = OurNode::start("archive-link");

@@ -1,4 +1,4 @@
-//! Both ends ours: what these show is that they agree with each other.
+//! Tests of our client against our archive. They show only that the two agree with each other.
 
 use taranis_archive::{
     client::{Archive, Replay},
@@ -30,7 +30,7 @@ pub(crate) fn publish(
     publication.position()
 }
 
-/// Records all messages; returns recording id, position in the middle, where it ends.
+/// Records all test messages. Returns the recording id and the middle and end positions.
 pub(crate) fn record(archive: &mut Archive<'_>, application: &mut Client) -> (i64, i64, i64) {
     record_on(CHANNEL, archive, application)
 }
@@ -169,7 +169,7 @@ fn both_ours_an_extension_counts_against_the_recording_limit() {
     );
 }
 
-/// 06 §8: signals and answers come on one stream, in order.
+/// Signals and responses arrive in order on one stream (06 §8).
 #[test]
 fn both_ours_signals_that_come_before_a_listing_ends_are_kept() {
     let node = OurNode::start("archive-signals");
@@ -181,7 +181,7 @@ fn both_ours_signals_that_come_before_a_listing_ends_are_kept() {
     let mut publication = application
         .add_exclusive_publication(CHANNEL, STREAM)
         .unwrap();
-    // Its start is told before anything that is asked for once the counter has moved.
+    // Once the counter has advanced, the start signal precedes the response to any new request.
     let (archive_id, end) = (
         archive.session().archive_id(),
         publish(&mut publication, 0..1),

@@ -1,5 +1,7 @@
-//! Power cuts of real file systems under load: what was acknowledged at sync level 1 is there, and every archive starts without a hand
-//! (07 §9; what survives what: `docs/durability.md`).
+//! Simulates power cuts on real file systems under load (07 §9; see `docs/durability.md`).
+//!
+//! Data acknowledged at sync level 1 must survive, and the archive must restart without manual
+//! repair.
 
 use std::{env, fs, path::Path, process::Command};
 
@@ -14,16 +16,16 @@ use crate::{
     killed::{check_frames, client, context, record_and_kill, start_at_level},
 };
 
-/// To the child alone: the file system, and where it may be mounted.
+/// Environment variables that pass the file system type and the mount point to the child process.
 const FILE_SYSTEM: &str = "TARANIS_TEST_FILE_SYSTEM";
 const MOUNTED_AT: &str = "TARANIS_TEST_MOUNTED_AT";
-/// Cuts of each kind; `.ci/run full` has more.
+/// The environment variable with the number of power cuts of each kind. `.ci/run full` raises it.
 const CUTS: &str = "TARANIS_POWER_CUTS";
-/// XFS takes no less.
+/// The size of the disk image. XFS rejects much smaller ones.
 const DISK_BYTES: u64 = 320 << 20;
 const SEED: u64 = 1;
 
-/// Runs a command; what it complained of, if it fails.
+/// Runs a command, and returns its standard error if it fails.
 fn run(command: &str, arguments: &[&str]) -> Result<(), String> {
     let output = Command::new(command).args(arguments).output();
     let output = output.map_err(|error| format!("{command}: {error}"))?;
@@ -34,7 +36,7 @@ fn run(command: &str, arguments: &[&str]) -> Result<(), String> {
     Err(format!("{command}: {}", complaint.trim()))
 }
 
-/// In a name space of its own, which takes the mounts with it.
+/// Runs the child test in a new mount namespace, so that its mounts disappear when it exits.
 fn lose_power_of(file_system: &str) {
     let (disk, point) = (FreshDir::on_disk("power"), FreshDir::on_disk("power-mount"));
     let image = disk.join("image");
@@ -86,7 +88,8 @@ fn child_on_a_disk_that_loses_its_power() {
     let [image, point] = [FILE_SYSTEM, MOUNTED_AT].map(|name| env::var(name).unwrap());
     let cuts = env::var(CUTS).map_or(2, |cuts| cuts.parse().unwrap());
     let mount = || run("mount", &["-o", "loop", &image, &point]).unwrap();
-    // The kernel takes a killed process's ring down, and with it its files, a little after the process.
+    // The kernel closes a killed process's io_uring, and the files in it, shortly after the process
+    // exits.
     let unmount = || until("nobody uses the disk", || run("umount", &[&point]).ok());
     let mut rng = Rng::with_seed(SEED);
     mount();
@@ -107,7 +110,7 @@ fn child_on_a_disk_that_loses_its_power() {
             });
             unmount();
             mount();
-            // The machine has started anew as far as the archive can tell: nothing says how far it had written.
+            // Remove the progress file, which the archive would ignore after a real reboot.
             let _ = fs::remove_file(archive.join(progress::FILE_NAME));
 
             let shm = FreshDir::in_shm("power-driver-again");
@@ -117,7 +120,9 @@ fn child_on_a_disk_that_loses_its_power() {
             let id = killed.recording_id;
             let stop = archive_client.stop_position(id).unwrap().unwrap();
             check_frames(&archive, id, stop);
-            // A file system that was cut off says for a moment that it has what it loses: a machine without power says nothing.
+            // After the simulated cut, the file system briefly reports success for writes that it
+            // loses, which a machine without power cannot do. So only earlier acknowledgements
+            // count.
             let least = match level {
                 0 => 0,
                 _ => killed.acknowledged_before,

@@ -1,4 +1,5 @@
-//! Replication between two archives of ours: what these show is that they agree with each other (07 §8).
+//! Tests of replication between two of our archives. They show only that the two agree with each
+//! other (07 §8).
 
 use taranis_archive::{
     client::{Archive, Incoming, Replication, ReplicationOptions, Response, Signal},
@@ -12,7 +13,7 @@ use crate::{
     own::{CHANNEL, MESSAGES, STREAM, publish, record, replay},
 };
 
-/// What an archive says of a replication.
+/// The signals and responses that an archive has sent for one replication.
 pub(crate) struct Heard {
     pub(crate) id: i64,
     pub(crate) signals: Vec<Signal>,
@@ -20,7 +21,7 @@ pub(crate) struct Heard {
 }
 
 impl Heard {
-    /// Asks for a replication; its id is in the good answer.
+    /// Requests a replication, and takes its id from the OK response.
     pub(crate) fn of(archive: &mut Archive<'_>, replication: &Replication<'_>) -> Self {
         Self::with(archive, replication, &ReplicationOptions::default())
     }
@@ -63,7 +64,7 @@ impl Heard {
             .unwrap();
     }
 
-    /// Listens until that signal came; gives it.
+    /// Polls until the `wanted` signal has arrived, and returns it.
     pub(crate) fn until(&mut self, archive: &mut Archive<'_>, wanted: RecordingSignal) -> Signal {
         let what = format!("{wanted:?}");
         until(&what, || {
@@ -75,7 +76,7 @@ impl Heard {
         })
     }
 
-    /// Signals and positions, in order.
+    /// Returns the signals received so far with their positions, in order.
     pub(crate) fn story(&self) -> Vec<(RecordingSignal, i64)> {
         for signal in &self.signals {
             assert_eq!(signal.correlation_id, self.id, "{signal:?}");
@@ -99,7 +100,7 @@ impl Heard {
             .collect()
     }
 
-    /// The recording it went to.
+    /// Returns the id of the destination recording.
     pub(crate) fn recording_id(&self) -> i64 {
         self.signals[0].recording_id
     }
@@ -117,7 +118,7 @@ pub(crate) fn order(src_control_channel: &str, src_recording_id: i64) -> Replica
     }
 }
 
-/// Records without an end; gives the recording and the publication that feeds it.
+/// Starts a recording and leaves it active. Returns the recording id and its publication.
 pub(crate) fn record_on(
     archive: &mut Archive<'_>,
     application: &mut Client,
@@ -146,7 +147,7 @@ pub(crate) fn short_lived(test: &str) -> OurNode {
     })
 }
 
-/// 07 §8.2, order of signals
+/// Checks the order of the signals (07 §8.2).
 #[test]
 fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
     let (source, copier) = (
@@ -183,7 +184,7 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
     assert_eq!(copier.bytes_of(dst), source.bytes_of(src));
     replay(&mut archive, dst, end, MESSAGES);
 
-    // Once more into the same: there is nothing to be done.
+    // A second replication into the same recording has nothing to copy.
     let again = Replication {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
@@ -200,7 +201,8 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
     archive.close();
 }
 
-/// 07 §8.2: an empty destination has no segment file yet, and its first one begins before the recording does
+/// An empty destination has no segment file yet, and its first segment begins before the
+/// recording's start position (07 §8.2).
 #[test]
 fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
     let (source, copier) = (
@@ -225,7 +227,7 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
             .unwrap()
     });
 
-    // While it is empty, and once more when it is not.
+    // The replication starts while the source recording is empty, and follows it as it grows.
     let mut copies = copier.client();
     let mut copies = Archive::connect(&mut copies, copier.context()).unwrap();
     until("the recording begins", || {
@@ -277,7 +279,8 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
     archive.close();
 }
 
-/// 07 §8.2: with a stop position there is no SYNC; an existing destination goes on at its stop
+/// A replication with a stop position sends no `SYNC` signal, and an existing destination is
+/// extended from its stop position (07 §8.2).
 #[test]
 fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
     let (source, copier) = (
@@ -334,7 +337,7 @@ fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
     archive.close();
 }
 
-/// 07 §8.2: with tags the destination of the replay is set by hand; nothing else changes
+/// With tags, the replay's destination is added manually. Nothing else changes (07 §8.2).
 #[test]
 fn both_ours_a_tagged_replication_is_as_any_other() {
     let (source, copier) = (
@@ -371,7 +374,8 @@ fn both_ours_a_tagged_replication_is_as_any_other() {
     archive.close();
 }
 
-/// A recording of a stream that goes on, copied from one archive to the other until it merges; then the stream goes on.
+/// Replicates an active recording until it merges with the live stream, and then publishes more
+/// messages.
 pub(crate) fn merge(
     (src_archive, src_control_channel): (&mut Archive<'_>, &str),
     application: &mut Client,
@@ -381,7 +385,7 @@ pub(crate) fn merge(
         "control=127.0.0.1:{}",
         taranis_runtime::testing::free_ports(1)[0]
     );
-    // A stream that nobody receives but its recorder.
+    // The stream's only subscriber is its recorder.
     let channel = format!("aeron:udp?{control}|control-mode=dynamic|term-length=64k|ssc=true");
     src_archive
         .start_recording(&channel, STREAM, SourceLocation::Local)
@@ -416,9 +420,10 @@ pub(crate) fn merge(
         ]
     );
 
-    // There is no replay any more: what comes now is live.
+    // The replay has ended, so all further data comes from the live stream.
     let dst = heard.recording_id();
-    // A sender that has not read the copier's first status message yet passes over what its spy has read: no more than can be asked for again.
+    // Until the sender has processed the destination's first status message, it skips what its spy
+    // has read. Publish one message first, so that a retransmission can fill the gap.
     let first = publish(&mut publication, MESSAGES / 2..MESSAGES / 2 + 1);
     until_recorded(archive, dst, first);
     let end = publish(&mut publication, MESSAGES / 2 + 1..MESSAGES);
@@ -430,7 +435,7 @@ pub(crate) fn merge(
     (src, dst, end)
 }
 
-/// 07 §8.2, live merge: the recording goes on with the live stream when the replication has ended
+/// After a live merge ends the replication, the recording continues from the live stream (07 §8.2).
 #[test]
 fn both_ours_a_copy_merges_with_the_live_stream_and_goes_on() {
     let (source, copier) = (

@@ -1,4 +1,4 @@
-//! Replications between two archives of ours that are refused, fail, or end before their time (07 §8).
+//! Tests of replications between two of our archives that are rejected, fail or end early (07 §8).
 
 use taranis_archive::{
     client::{Archive, Replication, ReplicationOptions},
@@ -11,7 +11,7 @@ use crate::{
     replication::{Heard, order, record_on, short_lived},
 };
 
-/// 07 §8.2, StopReplication and close
+/// Covers `StopReplication` and the closing of a replication (07 §8.2).
 #[test]
 fn both_ours_a_replication_is_stopped_on_its_way() {
     let (source, copier) = (
@@ -28,7 +28,7 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
     let dst = heard
         .until(&mut archive, RecordingSignal::Extend)
         .recording_id;
-    // It follows a recording that goes on.
+    // The replication follows a recording that is still active.
     let end = publish(&mut publication, MESSAGES / 2..MESSAGES);
     until_recorded(&mut archive, dst, end);
     let stopping = archive.session().stop_replication(heard.id).unwrap();
@@ -57,7 +57,7 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
     src_archive.close();
 }
 
-/// 07 §8.2, close: the destination is a recording as any other when the archive comes back
+/// After the destination archive restarts, the copy is an ordinary recording (07 §8.2, close).
 #[test]
 fn both_ours_the_copying_archive_is_closed_on_the_way() {
     let (source, mut copier) = (
@@ -76,7 +76,7 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
             .until(&mut archive, RecordingSignal::Extend)
             .recording_id;
         until_recorded(&mut archive, dst, end);
-        // Active, so nothing else may be copied into it.
+        // The destination is active, so a second replication into it is rejected.
         let again = Replication {
             dst_recording_id: dst,
             ..order(&source.control_channel, src)
@@ -97,7 +97,7 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
     src_archive.close();
 }
 
-/// 07 §8.2: whatever ends the replay, what was copied stays, and can be gone on with
+/// However the replay ends, the copied data stays and can be extended (07 §8.2).
 #[test]
 fn both_ours_the_source_dies_on_the_way() {
     let (mut source, copier) = (
@@ -127,7 +127,7 @@ fn both_ours_the_source_dies_on_the_way() {
     );
     replay(&mut archive, dst, end, MESSAGES / 2);
 
-    // There is no source any more.
+    // The source archive is gone now.
     let again = Replication {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
@@ -186,7 +186,8 @@ fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
     archive.close();
 }
 
-/// 07 §8.2: what the source says, and what the channel is, decide after the good answer
+/// Errors that depend on the source's responses or on the channel are reported after the OK
+/// response (07 §8.2).
 #[test]
 fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
     let (source, copier) = (
@@ -248,7 +249,7 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
         );
     }
 
-    // A destination that is longer than its source: the source's refusal is handed on.
+    // If the destination is longer than the source, the source's error is forwarded to the client.
     let mut heard = Heard::of(&mut archive, &good);
     heard.until(&mut archive, RecordingSignal::Stop);
     let dst = heard.recording_id();
@@ -270,7 +271,7 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
     archive.close();
 }
 
-/// D-28
+/// Covers deviation D-28.
 #[test]
 fn both_ours_a_replication_on_what_is_no_channel_is_refused_with_the_reason() {
     let copier = OurNode::start("repl-no-channel");

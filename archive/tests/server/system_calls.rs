@@ -1,5 +1,5 @@
-//! What an archive's recordings ask of the system, as strace sees it (design.md, Archive writes): a new one, and the same one
-//! extended after a restart.
+//! Uses strace to check the system calls of a new recording, and of its extension after a restart
+//! (design.md, "Archive writes").
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -31,7 +31,7 @@ use crate::{
 const TERM: i64 = 64 << 10;
 const STREAM: i32 = 1001;
 
-/// Names the directory to record in, and how: to the child alone.
+/// Environment variables that pass the archive directory and the write mode to the child process.
 const DIRECTORY: &str = "TARANIS_TEST_RECORD_IN";
 const MODE: &str = "TARANIS_TEST_RECORD_MODE";
 
@@ -60,14 +60,15 @@ fn child_that_records() {
     let first = start();
     let stop = record(shm.path(), None);
     first.stop("test", "done");
-    // Whoever looks at the files leaves their pages in the cache.
+    // Reading the files leaves their pages in the page cache.
     assert!(segment_bytes(&directory, 0).len() as i64 > stop);
     let _second = start();
     let end = record(shm.path(), Some(stop));
     assert!(stop > 3 * TERM && stop % 4096 != 0 && end > stop + 3 * TERM);
 }
 
-/// Records a new stream, or what goes on at a position with the recording there is. Gives the end.
+/// Records a new stream, or extends the existing recording at position `from`. Returns the end
+/// position.
 fn record(driver: &Path, from: Option<i64>) -> i64 {
     let (mut application, mut conversation) = (client(driver), client(driver));
     let mut archive = Archive::connect(&mut conversation, context()).unwrap();
@@ -77,7 +78,7 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
     channel
         .set_initial_position(from.unwrap_or(0), 7, TERM as i32)
         .unwrap();
-    // The stream before may still be there.
+    // Use another session id, because the previous stream may still exist.
     channel
         .set_session_id(1 + i32::from(from.is_some()))
         .unwrap();
@@ -108,7 +109,7 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
     until("it has stopped", || archive.stop_position(0).unwrap())
 }
 
-/// What a recording did to its segments: system calls by name, and how many segments it opened.
+/// The system calls made on segment files, counted by name, and the number of opens.
 #[derive(Debug)]
 struct Traced {
     calls: BTreeMap<String, usize>,
@@ -116,7 +117,8 @@ struct Traced {
     opened_direct: usize,
 }
 
-/// Records in a child under strace. `None`, said on standard error, where that can't be done.
+/// Records in a child process under strace. If that is impossible here, prints the reason to
+/// standard error and returns `None`.
 fn record_under_strace(mode: &str) -> Option<Traced> {
     let ring = DormantRing::create(RingSizes::default());
     let possible = can_trace()
@@ -130,7 +132,7 @@ fn record_under_strace(mode: &str) -> Option<Traced> {
     let log = FreshDir::on_disk("strace");
     let log = log.join("calls");
     let child = Command::new("strace")
-        // With the path of each descriptor.
+        // `-y` prints the path of each file descriptor.
         .args(["-f", "-y", "-qq", "-o"])
         .arg(&log)
         .args(["-e", "trace=openat,open,write,pwrite64,writev,pwritev,pwritev2,sendfile,copy_file_range,mmap"])
@@ -167,10 +169,11 @@ fn read(log: &str) -> Traced {
         opened: 0,
         opened_direct: 0,
     };
-    // A call that another thread's came between has two lines, of which the first has its arguments.
+    // strace splits a call into two lines if another thread's call interrupts it. The first line
+    // has the arguments.
     let calls = log.lines().filter(|line| !line.contains(" resumed>"));
     for line in calls.filter(|line| names_a_segment(line)) {
-        // `<pid> <call>(…`
+        // A line has the form `<pid> <call>(…`.
         let call = line.split_once(' ').map_or(line, |(_, call)| call.trim());
         let name = call.split('(').next().unwrap_or(call);
         if name.starts_with("open") {
@@ -183,13 +186,14 @@ fn read(log: &str) -> Traced {
     traced
 }
 
-/// Whether a path in it ends in a segment's name.
+/// Returns whether the line contains the path of a segment file.
 fn names_a_segment(line: &str) -> bool {
     line.split(['<', '>', '"', '/'])
         .any(|part| matches!(SegmentName::parse(part), Ok(Some(_))))
 }
 
-/// 06 §3, design.md: a direct recording's bytes reach its segments through the ring, past the page cache, and in no other way.
+/// A direct recording writes its segments only through io_uring, bypassing the page cache (06 §3,
+/// design.md).
 #[test]
 fn a_direct_recording_makes_no_plain_write_to_a_segment() {
     for mode in ["direct", "snapshot"] {
@@ -201,7 +205,8 @@ fn a_direct_recording_makes_no_plain_write_to_a_segment() {
     }
 }
 
-/// The same look sees the plain writes of a buffered recording with plain calls, and that its segments are not direct.
+/// A control for the strace check: a buffered recording on the plain backend shows write calls and
+/// no `O_DIRECT`.
 #[test]
 fn plain_writes_to_a_segment_are_seen() {
     for mode in ["buffered", "buffered-snapshot"] {

@@ -1,4 +1,4 @@
-//! The catalog of a running archive does not keep the entries of purged recordings for ever.
+//! Checks that a running archive eventually removes purged recordings from its catalog.
 
 use taranis_archive::{catalog::Catalog, checksum::Checksum, codecs::RecordingSignal};
 use taranis_runtime::{config::Bytes, sim::Settings};

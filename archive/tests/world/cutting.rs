@@ -1,4 +1,5 @@
-//! Truncations and purges, and what a kill in their middle leaves (07 §5, 09 §19.4 "Durable writes").
+//! Tests of truncations and purges, including ones that a kill interrupts (07 §5, 09 §19.4 "Durable
+//! writes").
 
 use taranis_archive::{
     client::Replay,
@@ -9,12 +10,13 @@ use taranis_transport::uri::ChannelUri;
 
 use crate::world::{CHANNEL, MS, STREAM, TERM, World};
 
-/// A frame of 1,024 bytes, 64 of which are a term.
+/// The payload length of a 1,024-byte frame. 64 such frames fill a term.
 const MESSAGE: usize = 992;
-/// Where recordings are cut.
+/// The position at which recordings are truncated.
 const TO: i64 = 3 * TERM / 2;
 
-/// A recording of four segments that is about to be cut; gives it, its end, and its bytes.
+/// Records four segments and requests a truncation. Returns the recording's id, and its end
+/// position and bytes before the truncation.
 fn cut(world: &mut World) -> (i64, i64, Vec<u8>) {
     let (id, end) = world.record_all([MESSAGE; 200]);
     let (_, bytes) = world.files(id);
@@ -30,7 +32,8 @@ fn must_be_cut(world: &World, id: i64, before: &[u8]) {
     assert!(behind.iter().all(|byte| *byte == 0), "bytes are left");
 }
 
-/// Whatever step the kill comes after: every byte below the stop that the catalog names is there, and doing it again ends it.
+/// After a kill at any step, every byte below the catalog's stop position exists, and repeating the
+/// truncation completes it.
 #[test]
 fn a_truncation_that_is_killed_loses_no_byte_below_the_stop_and_can_be_done_again() {
     let mut stops = Vec::new();
@@ -57,8 +60,9 @@ fn a_truncation_that_is_killed_loses_no_byte_below_the_stop_and_can_be_done_agai
     assert!(done > 2 && stops.len() - done > 2, "{stops:?}");
 }
 
-/// The same where nobody does it again: old frames behind the stop would be the extension's to whoever reads on, and the old
-/// files in its way.
+/// If an interrupted truncation is not repeated, the extension must clean up. Otherwise readers
+/// would take the old frames after the stop position for new ones, and the old files would block
+/// it.
 #[test]
 fn an_extension_finds_nothing_of_a_truncation_that_was_killed() {
     let mut left_behind = 0;
@@ -83,7 +87,7 @@ fn an_extension_finds_nothing_of_a_truncation_that_was_killed() {
     assert!(left_behind > 1, "{left_behind}");
 }
 
-/// Whoever stops an archive finds the catalog and the files agreeing.
+/// After an orderly shutdown, the catalog and the segment files are consistent.
 #[test]
 fn an_archive_that_is_asked_to_end_ends_its_truncations_first() {
     let mut done = 0;
@@ -140,7 +144,8 @@ fn nothing_is_built_on_an_end_that_is_being_cut() {
     world.until_recorded(id, end);
 }
 
-/// D-40: however much has to go, whoever cuts a recording is told at once, and may go on with it at once.
+/// A truncation is answered at once however many files it deletes, and the client may request an
+/// extension immediately (D-40).
 #[test]
 fn a_truncation_is_answered_before_its_files_are_gone_and_extensions_wait_for_them() {
     let mut world = World::new(4);
@@ -158,7 +163,7 @@ fn a_truncation_is_answered_before_its_files_are_gone_and_extensions_wait_for_th
     assert_eq!(signals, [RecordingSignal::Delete, RecordingSignal::Extend]);
 }
 
-/// What is deleted below the start is not in the way of what goes on at the end.
+/// Deleting segments below the start position does not delay an extension at the end.
 #[test]
 fn an_extension_does_not_wait_for_purged_segments() {
     let mut world = World::new(6);
@@ -171,7 +176,7 @@ fn an_extension_does_not_wait_for_purged_segments() {
     world.signal(RecordingSignal::Delete);
 }
 
-/// An extension that was stopped while its stream waited for what was cut keeps nobody from the next.
+/// An extension that is stopped while it waits for a truncation does not block the next extension.
 #[test]
 fn a_stopped_extension_makes_way_for_the_next() {
     let mut settings = Settings::seeded(7);
@@ -191,7 +196,8 @@ fn a_stopped_extension_makes_way_for_the_next() {
     world.until_recorded(id, end);
 }
 
-/// Of a start that moved, whoever was told may have moved the files below it away.
+/// Once a detach is answered, the client may move the detached files away, so the new start
+/// position must survive a kill.
 #[test]
 fn segments_are_detached_for_good_once_that_is_answered() {
     for seed in 0..4 {
@@ -209,7 +215,7 @@ fn segments_are_detached_for_good_once_that_is_answered() {
     }
 }
 
-/// 07 §4.5: of two streams that go on where the recording stopped one does, and the other is refused.
+/// If two streams could extend a recording, one does and the other is rejected (07 §4.5).
 #[test]
 fn two_streams_do_not_extend_one_recording() {
     let mut world = World::new(5);
@@ -237,7 +243,7 @@ fn two_streams_do_not_extend_one_recording() {
     assert_eq!(world.signal(RecordingSignal::Stop), end);
 }
 
-/// A purge that is killed leaves files that nobody could ever name again: the next start removes them.
+/// A kill during a purge leaves files that belong to no recording. The next start removes them.
 #[test]
 fn a_purge_that_is_killed_is_ended_by_the_next_start() {
     let mut left_behind = 0;
@@ -259,7 +265,7 @@ fn a_purge_that_is_killed_is_ended_by_the_next_start() {
     assert!(left_behind > 1, "{left_behind}");
 }
 
-/// 07 §5.1, §5.3: detached segments go with their recording, and the signal comes when nothing is left.
+/// A purge also deletes detached segments, and signals only when no file is left (07 §5.1, §5.3).
 #[test]
 fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
     let mut world = World::new(2);
@@ -274,7 +280,7 @@ fn a_purge_leaves_no_file_and_says_so_when_it_is_true() {
     assert_eq!(world.answer(asked).unwrap(), 4);
 }
 
-/// Chores take place one behind the other, and a recorder needs one for each segment.
+/// Blocking operations run one at a time, and a recorder needs one for each new segment.
 #[test]
 fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
     let mut settings = Settings::seeded(8);
@@ -295,7 +301,7 @@ fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
     assert!(!world.files(purged[7]).0.is_empty(), "some are there yet");
 }
 
-/// D-42
+/// Covers deviation D-42.
 #[test]
 fn segments_that_are_being_deleted_are_not_attached() {
     let mut world = World::new(3);

@@ -1,4 +1,4 @@
-//! Recorder and replayer as agents of their own (07 §1).
+//! Tests with the recorder and the replayer running as separate agents (07 §1).
 
 use taranis_archive::{
     codecs::{RecordingSignal, SourceLocation},

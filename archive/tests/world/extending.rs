@@ -1,5 +1,5 @@
-//! Recordings that go on, of two streams on one channel, and what is said where a stream does not
-//! fit (07 §4.5).
+//! Tests that extend the recordings of two streams on one channel, and of the errors for a stream
+//! that does not match (07 §4.5).
 
 use taranis_archive::{
     client::{ArchiveError, Replay},
@@ -59,7 +59,8 @@ impl World {
         }
     }
 
-    /// Publishes messages from a number on, and ends the recording. Gives its id and its end.
+    /// Publishes messages numbered from `from` and stops the recording. Returns its id and stop
+    /// position.
     fn end(&mut self, mut live: Live, stream_id: i32, from: usize) -> (i64, i64) {
         for number in from..from + MESSAGES {
             let message = message(stream_id, number);
@@ -75,7 +76,8 @@ impl World {
         (live.recording_id, end)
     }
 
-    /// Replays all of a recording: each message of both its lives, once and in order.
+    /// Replays a whole recording, and asserts that the original and the extension's messages arrive
+    /// once and in order.
     fn must_replay(&mut self, stream_id: i32, (recording_id, end): (i64, i64)) {
         let handlers = ImageHandlers::default();
         let (channel, replay_stream) = REPLAYS;
@@ -102,7 +104,8 @@ impl World {
         });
     }
 
-    /// Asks for a recording to go on with a stream that does not fit, and gives the words.
+    /// Tries to extend a recording with a stream that does not match, and returns the error
+    /// message.
     fn misfit(&mut self, recording_id: i64, channel: &ChannelUri) -> String {
         let channel = channel.to_string();
         let stream = (channel.as_str(), STREAMS[0]);

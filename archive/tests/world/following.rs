@@ -1,4 +1,5 @@
-//! From a stream's past to its present: replay-merge and persistent subscriptions (06 §9, §10).
+//! Tests of switching from a replay to the live stream: replay merge and persistent subscriptions
+//! (06 §9, §10).
 
 use taranis_archive::client::{
     ArchiveContext, ArchiveError, Merge, PersistentContext, PersistentError,
@@ -11,10 +12,10 @@ use crate::world::{CONTROL, MS, STREAM, World};
 const CAST: &str = "aeron:udp?control=10.0.0.1:9000|control-mode=dynamic|term-length=64k|ssc=true";
 const LIVE: &str = "aeron:udp?endpoint=10.0.0.1:9001|control=10.0.0.1:9000";
 const ANY_PORT: &str = "aeron:udp?endpoint=10.0.0.1:0";
-/// Its driver drops a reader that does not keep up, and soon.
+/// A channel on which the driver quickly drops an untethered subscriber that falls behind.
 const IMPATIENT: &str = "aeron:ipc?term-length=64k|untethered-window-limit-timeout=50ms|untethered-resting-timeout=50ms";
 
-/// Numbered messages of up to three fragments, each of which must be read once and in order.
+/// A stream of numbered messages of up to three fragments. Each must be read once and in order.
 pub(crate) struct Stream {
     publication: ExclusivePublication,
     sent: usize,
@@ -57,7 +58,8 @@ impl Stream {
         self.read += 1;
     }
 
-    /// Goes on publishing, a message every millisecond, until `poll` says that it is live and has all; and for 20 messages more.
+    /// Publishes a message every millisecond until `poll` reports that the reader is live and the
+    /// reader has caught up, and then for 20 more messages.
     fn follow(&mut self, world: &mut World, mut poll: impl FnMut(&mut World, &mut Self) -> bool) {
         let (mut due_ns, mut end) = (0, None);
         world.until("the live stream is read", |world| {
@@ -173,7 +175,7 @@ fn a_persistent_reader_that_is_dropped_from_the_live_stream_misses_nothing() {
             PersistentSubscription::new(&world.aeron, context("aeron:ipc?tether=false", replay))
                 .unwrap();
         stream.follow_with(&mut world, &mut reader);
-        // It falls asleep in the middle of a message.
+        // The reader stops polling in the middle of a message.
         stream.send(&mut world, 8);
         world.until("a part of a message", |world| {
             let read = stream.read;

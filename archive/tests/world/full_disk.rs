@@ -1,4 +1,4 @@
-//! A full disk refuses what needs room on it, and nothing else (06 §4, code 11).
+//! Checks that a full disk fails only the requests that need disk space (06 §4, code 11).
 
 use std::path::Path;
 
@@ -13,10 +13,11 @@ use crate::world::{CHANNEL, STREAM, TERM, World};
 
 const CAPACITY: u64 = 1 << 20;
 const FILLER: &str = "filler";
-/// A frame of 1,024 bytes.
+/// The payload length of a 1,024-byte frame.
 const MESSAGE: usize = 992;
 
-/// A world whose disk can be filled, with a catalog that has room for one recording and a bit.
+/// Creates a simulation with a small disk, and a catalog with room for little more than one
+/// recording.
 fn small_world() -> World {
     let mut settings = Settings::seeded(1);
     settings.disk.capacity_bytes = CAPACITY;
@@ -31,7 +32,7 @@ fn must_be_full<T: std::fmt::Debug>(answer: Result<T, ArchiveError>) {
 }
 
 impl World {
-    /// Asks for a recording that can't begin. Its stream goes on (D-72).
+    /// Requests a recording that cannot start, and checks that its stream continues (D-72).
     fn record_in_vain(&mut self) {
         let source = SourceLocation::Local;
         let asked = self
@@ -63,7 +64,7 @@ fn a_full_disk_refuses_what_needs_room_in_the_catalog_and_the_archive_goes_on() 
             .ask(|session| session.update_channel(id, same_length))
             .unwrap();
         assert_eq!(world.ask(|session| session.stop_position(id)).unwrap(), end);
-        // The next start finds the disk as full.
+        // The disk is still full at the next start.
         world.kill_archive_after(0);
         world.start_archive();
     }
@@ -80,7 +81,8 @@ fn a_full_disk_refuses_what_needs_room_in_the_catalog_and_the_archive_goes_on() 
     }
 }
 
-/// 07 §4.2: a recording that meets the end of the disk ends with the last file that it got. Its stream goes on (D-72).
+/// A recording that fills the disk stops at the end of its last segment file, and its stream
+/// continues (07 §4.2, D-72).
 #[test]
 fn a_recording_ends_where_the_disk_does() {
     let mut world = small_world();

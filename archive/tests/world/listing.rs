@@ -1,4 +1,4 @@
-//! Answers to a client that takes its time (06 §5.3).
+//! Tests of responses to a client that reads slowly (06 §5.3).
 
 use std::path::Path;
 
@@ -32,7 +32,8 @@ fn catalog() -> Vec<u8> {
     catalog.image()
 }
 
-/// A session ends when its client takes nothing for the connect timeout, not when it takes longer than that for everything.
+/// A session times out only if its client reads nothing for the connect timeout. The whole listing
+/// may take longer than that.
 #[test]
 fn a_slow_client_gets_a_long_listing_to_its_end() {
     let mut world = World::new(1);

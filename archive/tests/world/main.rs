@@ -1,4 +1,5 @@
-//! Our archive on our driver in a simulated world: what is left when either is killed, and what only patience shows.
+//! Tests of our archive and driver in the deterministic simulator. They cover kills, power cuts and
+//! behaviour that takes a long time to show.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,4 @@
-//! An archive's mark file says that it lives for as long as it does (06 §3.3).
+//! Checks that the mark file shows the archive as active for as long as it runs (06 §3.3).
 
 use taranis_runtime::mem::mark_file::{Kind, MarkFileReader};
 

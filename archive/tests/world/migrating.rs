@@ -1,17 +1,17 @@
-//! Segments that move from one recording to another (07 §5.6).
+//! Tests of migrating segments from one recording to another (07 §5.6).
 
 use taranis_archive::codecs::RecordingSignal;
 
 use crate::world::{CHANNEL, MS, TERM, World, whole};
 
-/// With its header a 64th of a term, and of a segment.
+/// The payload length of a frame that fills 1/64 of a term. A segment holds one term.
 const MESSAGE: usize = 992;
 const SEAM: i64 = 3 * TERM;
 const END: i64 = SEAM + 100 * 1024;
 const FROM_SEAM: &str = "aeron:ipc?term-length=64k|init-term-id=7|term-id=10|term-offset=0";
 
 impl World {
-    /// Recording 0 up to the seam, and 1 from there.
+    /// Creates recording 0, which ends at `SEAM`, and recording 1, which starts there.
     fn with_halves(seed: u64) -> Self {
         let mut world = Self::new(seed);
         assert_eq!(world.record_all([MESSAGE; 192]), (0, SEAM));
@@ -27,7 +27,7 @@ impl World {
         )
     }
 
-    /// Replays all that a recording says it has.
+    /// Asserts that the recording can be replayed from its start to its stop position.
     fn must_be_whole(&mut self, id: i64) {
         let (start, stop) = self.span(id);
         if start == stop {
@@ -104,14 +104,15 @@ fn what_does_not_fit_is_refused_in_aerons_words_and_changes_nothing() {
     assert_eq!([0, 1].map(|id| world.files(id).0.len()), [3, 2]);
 }
 
-/// Nothing was synced before, so the last files of what is then the end may lack bytes; those before the seam may not.
+/// Nothing was fsynced before the migration, so the last files of the joined recording may lose
+/// bytes. The files before `SEAM` must not.
 #[test]
 fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
     for (src, dst) in [(0, 1), (1, 0)] {
         let (mut undone, mut finished_at_start) = (0, 0);
         for round in 0.. {
             let mut world = World::with_halves(round);
-            // The empty file behind it would be in the way.
+            // The empty segment file after `SEAM` would block the migration.
             world
                 .ask(|session| session.truncate_recording(0, SEAM))
                 .unwrap();
@@ -119,7 +120,7 @@ fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
             world.session.migrate_segments(src, dst).unwrap();
             let mut changes = 0;
             let mut names = world.names();
-            // One round for each change of the directory.
+            // Successive rounds cut the power after successive changes to the directory.
             let is_answered = world.until("that change", |world| {
                 let now = world.names();
                 changes += u64::from(std::mem::replace(&mut names, now) != names);

@@ -1,4 +1,4 @@
-//! What is left of an archive when its machine loses its power (07 §9; what survives what: `docs/durability.md`).
+//! Tests of what survives when an archive's machine loses power (07 §9; see `docs/durability.md`).
 
 use taranis_archive::{
     checksum::Checksum,
@@ -13,16 +13,16 @@ use taranis_transport::client::ExclusivePublication;
 
 use crate::world::{MS, TERM, World};
 
-/// Shorter than on any real machine, so that tests are.
+/// The page cache's writeback delay. It is shorter than on a real machine to keep the tests fast.
 const WRITEBACK_NS: u64 = 200 * MS;
 const HEADER: usize = 32;
 
-/// A recording, and what was published for it.
+/// A recording and the messages that were published to it.
 struct Recorded {
     id: i64,
     subscription_id: i64,
     publication: Option<ExclusivePublication>,
-    /// Of each message: where its frame ends, its length and its byte.
+    /// The end position, length and fill byte of each message.
     sent: Vec<(i64, usize, u8)>,
 }
 
@@ -37,12 +37,13 @@ impl Recorded {
 }
 
 impl World {
-    /// A machine whose disk tears by seed, at a sync level.
+    /// Creates a simulation at sync level `level`, with disk faults chosen by `seed`.
     fn on_disk(seed: u64, level: u32, change: impl FnOnce(&mut Storage)) -> Self {
         Self::on_disk_of(Settings::seeded(seed), level, change)
     }
 
-    /// Where a disk tears inside its blocks, only checksums tell.
+    /// Like `on_disk`, with the given settings. Checksums are enabled if the disk can tear writes
+    /// inside a block, because nothing else detects that.
     fn on_disk_of(settings: Settings, level: u32, change: impl FnOnce(&mut Storage)) -> Self {
         let faults = DiskFaults {
             writeback_ns: WRITEBACK_NS,
@@ -69,7 +70,7 @@ impl World {
         }
     }
 
-    /// Publishes messages that are told apart by their bytes.
+    /// Publishes messages that can be distinguished by their fill byte.
     fn send(&mut self, recorded: &mut Recorded, lengths: impl IntoIterator<Item = usize>) {
         let publication = recorded.publication.as_mut().unwrap();
         for length in lengths {
@@ -89,7 +90,8 @@ impl World {
         recorded.publication = None;
     }
 
-    /// Where a recording stops. Every frame before is what was sent.
+    /// Returns the recording's stop position, and asserts that the frames before it are the
+    /// published ones.
     fn check(&mut self, recorded: &Recorded) -> i64 {
         let id = recorded.id;
         let stop = self.ask(|session| session.stop_position(id)).unwrap();
@@ -112,7 +114,7 @@ impl World {
     }
 }
 
-/// Rename before sync: a name may survive what was written before it.
+/// A rename without a prior fsync could survive a power cut while the file's content is lost.
 #[test]
 fn a_longer_channel_costs_no_recording() {
     for seed in 0..8 {
@@ -120,7 +122,7 @@ fn a_longer_channel_costs_no_recording() {
         let mut recorded = world.begin_recording();
         world.send(&mut recorded, [900; 80]);
         world.end_recording(&mut recorded);
-        // All of it is on the disk by itself.
+        // Wait until background writeback has stored everything.
         world.run_for(WRITEBACK_NS);
         let (id, longer) = (recorded.id, format!("aeron:ipc?alias={}", "x".repeat(400)));
         world
@@ -152,7 +154,7 @@ fn full_segments_are_synced_before_the_next_if_so_set_and_else_when_the_recordin
     }
 }
 
-/// It is no hole to the file system, and lies in a file before the last.
+/// A half-written page is not a hole to the file system, and here it is not in the last segment.
 #[test]
 fn a_page_that_came_to_the_disk_half_full_is_found_at_the_start() {
     for is_stopped in [false, true] {
@@ -200,7 +202,7 @@ fn a_power_cut_takes_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_s
     }
 }
 
-/// The damage stands for anything that makes recovery doubt a copy of the files.
+/// The zeroed bytes stand for anything that makes recovery distrust a copy of the files.
 #[test]
 fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has_failed() {
     for (truncates, sync_fails) in [(false, false), (true, false), (false, true)] {
@@ -219,7 +221,7 @@ fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has
             });
             world.run_for(3_000 * MS);
             world.set_disk_faults(DiskFaults::default());
-            // This has the files synced again, and now the disk reports success.
+            // This request fsyncs the files again, and now the disk reports success.
             let truncated = world.ask(|session| session.truncate_recording(id, end));
             truncated.unwrap();
         }
@@ -233,7 +235,7 @@ fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has
     }
 }
 
-/// Unused blocks must not be freed under an extension, whenever that begins.
+/// Trimming must not free blocks that an extension uses, whenever the extension starts.
 #[test]
 fn an_extension_loses_nothing_to_the_trimming_of_its_segment() {
     for seed in 0..24 {
@@ -256,7 +258,8 @@ fn an_extension_loses_nothing_to_the_trimming_of_its_segment() {
     }
 }
 
-/// Any page may be missing, not only the last: a recording ends before it, at the next start and not at a replay.
+/// Any page may be missing, not only the last. The recording is cut before that page at the next
+/// start, so no replay runs into it.
 #[test]
 fn a_hole_before_the_end_is_found_at_the_start() {
     let mut shortened = 0;
@@ -266,7 +269,7 @@ fn a_hole_before_the_end_is_found_at_the_start() {
         let mut recorded = world.begin_recording();
         world.send(&mut recorded, [1_300; 150]);
         world.until_recorded(recorded.id, recorded.end());
-        // Full files wait for a pause of the stream.
+        // Full segments are fsynced only when the stream pauses.
         world.run_for(WRITEBACK_NS / 2);
         if seed % 3 == 0 {
             world.end_recording(&mut recorded);
@@ -274,13 +277,14 @@ fn a_hole_before_the_end_is_found_at_the_start() {
         world.lose_power();
         let stop = world.check(&recorded);
         shortened += usize::from(stop < recorded.end());
-        // Full files are synced, one after the other: at most two of them lack anything.
+        // Full segments are fsynced in order, so at most two segments lose data.
         assert!(stop >= recorded.end() / TERM * TERM - TERM, "{stop}");
     }
     assert!(shortened > 3, "{shortened} recordings lost something");
 }
 
-/// Unlink before sync: a file that was removed may be back, and is not the recording's end. At each sync level.
+/// A file that was unlinked without an fsync may reappear after a power cut. It must not become the
+/// end of the recording, at any sync level.
 #[test]
 fn what_was_cut_off_stays_away() {
     for seed in 0..10 {
@@ -311,7 +315,8 @@ fn what_was_cut_off_stays_away() {
     }
 }
 
-/// An id that was given out is never that of another recording, whose files would be in the way.
+/// A recording id is never reused, because the old recording's files would collide with the new
+/// one's.
 #[test]
 fn ids_do_not_come_back() {
     for seed in 0..12 {
@@ -328,7 +333,8 @@ fn ids_do_not_come_back() {
     }
 }
 
-/// At level 1 nothing acknowledged is lost, and what was on its way is cut by itself: in the middle of frames of zeros, too.
+/// At sync level 1 no acknowledged data is lost, and recovery cuts off in-flight data
+/// automatically, even among frames of zeros.
 #[test]
 fn at_level_1_a_torn_tail_is_cut_and_nothing_else() {
     let mut rng = Rng::with_seed(8);

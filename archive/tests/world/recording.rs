@@ -1,4 +1,4 @@
-//! What the counter of a recording says, and what a kill leaves of it (07 §4, §9, D-20).
+//! Tests of the recording position counter, and of recovery after a kill (07 §4, §9, D-20).
 
 use taranis_archive::{
     codecs::{RecordingSignal, SourceLocation},
@@ -9,12 +9,13 @@ use taranis_runtime::sim::{Delay, Settings};
 
 use crate::world::{CHANNEL, MS, STREAM, TERM, World};
 
-/// When the id of a counter that was freed may be given out again, at the latest.
+/// The time after which the id of a freed counter is certain to be reusable.
 const REUSE_NS: u64 = 2_000 * MS;
-/// A frame of 1,024 bytes.
+/// The payload length of a 1,024-byte frame.
 const MESSAGE: usize = 992;
 
-/// design.md, What the kernel holds: the counter moves on completion, never on submission.
+/// The counter advances when a write completes, never when it is submitted (design.md, "What the
+/// kernel holds").
 #[test]
 fn the_counter_keeps_still_while_completions_are_withheld() {
     for mode in [WriteMode::Buffered, WriteMode::Direct] {
@@ -24,7 +25,7 @@ fn the_counter_keeps_still_while_completions_are_withheld() {
         settings.disk.buffered_write = Delay::between(withheld, withheld);
         let mut world = World::with(settings, |storage| storage.write_mode = mode);
         let (mut publication, id, _) = world.record();
-        // The catalog's writes take their time, too.
+        // The catalog's writes are delayed too.
         world.signal(RecordingSignal::Start);
         world.run_for(10 * MS);
         let end = world.publish(&mut publication, [MESSAGE; 20]);
@@ -36,7 +37,8 @@ fn the_counter_keeps_still_while_completions_are_withheld() {
     }
 }
 
-/// 07 §4.1, §4.4: each request has its answer, also where the second comes before the driver has done the first.
+/// Both requests are answered even if the stop arrives before the driver has added the subscription
+/// (07 §4.1, §4.4).
 #[test]
 fn a_start_that_is_stopped_at_once_is_answered() {
     let mut world = World::new(4);
@@ -56,19 +58,20 @@ fn a_start_that_is_stopped_at_once_is_answered() {
     );
 }
 
-/// The start moves while the recording goes on, and what its recorder leaves behind holds all the same.
+/// The recorder's progress file stays valid when the start position of an active recording moves.
 #[test]
 fn a_killed_recorder_recovers_unattended_after_segments_were_purged() {
     let mut world = World::new(2);
     let (mut publication, id, _) = world.record();
-    // Frames that lie across pages, all of them zeros.
+    // These frames cross page boundaries and have all-zero payloads.
     let end = world.publish(&mut publication, [1_300; 120]);
     assert!(end > 2 * TERM);
     world.until_recorded(id, end);
     world
         .ask(|session| session.purge_segments(id, TERM))
         .unwrap();
-    // Half of the last frame lies in a page of zeros: by itself it would look torn.
+    // Part of the last frame is in a page of zeros, so it would look torn without the progress
+    // file.
     let mut end = 0;
     while end % 4096 == 0 || end % 4096 > 1024 {
         end = world.publish(&mut publication, [1_300]);
@@ -80,14 +83,15 @@ fn a_killed_recorder_recovers_unattended_after_segments_were_purged() {
     assert_eq!(stop.unwrap(), end);
 }
 
-/// Without a counter nobody could follow the recording: its client is told, and the recording can be gone on with.
+/// A recording without a counter cannot be followed. The client gets an error, and the recording
+/// has a stop position so that it can be extended.
 #[test]
 fn a_recording_without_a_counter_ends_with_an_error_and_a_stop_position() {
     let mut world = World::new(3);
     let pending = world.aeron.async_add_exclusive_publication(CHANNEL, STREAM);
     let publication = world.wait(pending.unwrap());
     let mut counters = world.take_all_counters();
-    // One for the image's position, and none for the recording's.
+    // Free one counter for the image's position, which leaves none for the recording position.
     counters.pop();
     world.run_for(REUSE_NS);
     let source = SourceLocation::Local;
@@ -105,8 +109,8 @@ fn a_recording_without_a_counter_ends_with_an_error_and_a_stop_position() {
     );
 }
 
-/// D-14: the driver keeps the counters of a client that was killed for a while, and an archive with an id of its own has the same one
-/// in its next life.
+/// The driver keeps a killed client's counters for a while, and an archive with a configured id has
+/// the same id after a restart (D-14).
 #[test]
 fn the_counter_of_a_dead_archive_is_not_taken_for_that_of_the_next() {
     let set = |settings: &mut ArchiveSettings| settings.archive_id = Some(7);
@@ -135,7 +139,7 @@ fn a_snapshot_has_one_piece_at_a_time_on_its_way_to_the_disk() {
         world.signal(RecordingSignal::Start);
         world.run_for(10 * MS);
         let ends = [(); 2].map(|()| {
-            // Two whole pages.
+            // These messages fill exactly two pages.
             let end = world.publish(&mut publication, [MESSAGE; 8]);
             world.run_for(100 * MS);
             end

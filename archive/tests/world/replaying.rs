@@ -1,4 +1,4 @@
-//! How replays end, and where (07 §7.3).
+//! Tests of how and at which position replays end (07 §7.3).
 
 use std::path::Path;
 
@@ -11,13 +11,13 @@ use taranis_transport::client::{Counter, ImageHandlers, Subscription};
 
 use crate::world::{MS, TERM, World};
 
-/// A frame of 1,024 bytes.
+/// The payload length of a 1,024-byte frame.
 const MESSAGE: usize = 992;
 const FRAME: i64 = 1024;
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
 const STREAM: i32 = 7;
 
-/// What a subscriber saw of a replay.
+/// How a replay ended, as seen by its subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct End {
     position: i64,
@@ -42,7 +42,7 @@ impl World {
         self.wait(pending.unwrap())
     }
 
-    /// Reads on until the image is at its end.
+    /// Polls until the image reaches the end of the stream.
     fn read_to_end(&mut self, subscription: &mut Subscription) -> End {
         self.until("the end of the replay", |_| {
             subscription.poll(64, |_| {});
@@ -55,7 +55,7 @@ impl World {
         })
     }
 
-    /// Reads until the replay is there.
+    /// Polls until the image reaches `position`.
     fn read_until(&mut self, subscription: &mut Subscription, position: i64) {
         self.until("the replay's progress", |_| {
             subscription.poll(64, |_| {});
@@ -124,12 +124,12 @@ fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
         world.read_until(&mut subscription, 5 * FRAME);
         bound.set(7 * FRAME);
         world.read_until(&mut subscription, 7 * FRAME);
-        // Inside a frame: it must not be sent.
+        // This bound is inside a frame, so that frame must not be sent.
         bound.set(8 * FRAME + 32);
         world.read_until(&mut subscription, 8 * FRAME);
         let counter_id = bound.id();
         drop(bound);
-        // The archive looks away while the id is given out again.
+        // The archive is stalled while the counter id is reused.
         world.stall_archive(if is_reused { 2_000 * MS } else { 0 });
         let mut others = Vec::new();
         while is_reused
@@ -156,7 +156,7 @@ fn a_bounded_replay_ends_at_its_bound_when_the_counter_goes() {
     }
 }
 
-/// 07 §7.3: only a replay that is complete ends as a stream does.
+/// Only a complete replay ends with a normal end of stream (07 §7.3).
 #[test]
 fn a_replay_that_is_stopped_is_revoked() {
     let mut world = World::new(4);
@@ -179,7 +179,8 @@ fn a_replay_that_is_stopped_is_revoked() {
     );
 }
 
-/// A follower waits at the end of a segment, whether or not there is a next one.
+/// A replay of an active recording waits at the end of a segment, whether or not the next file
+/// exists.
 #[test]
 fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there() {
     let mut world = World::new(5);
@@ -187,7 +188,7 @@ fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there()
     let end = world.publish(&mut publication, [MESSAGE; 64]);
     assert_eq!(end, TERM);
     world.until_recorded(id, end);
-    // A recorder fails whose file goes before its name is synced.
+    // Wait for the directory fsync, because the recorder fails if its file is removed before that.
     world.run_for(10 * MS);
     world.remove_segment(id, TERM);
     let mut subscription = world.listen();
@@ -211,7 +212,7 @@ fn a_follower_at_the_end_of_a_segment_opens_no_file_before_its_bytes_are_there()
     );
 }
 
-/// A file that somebody has cut, or copied in part.
+/// The segment file has been truncated or only partly copied.
 #[test]
 fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
     for rest in [0, 16, 512] {
@@ -230,7 +231,7 @@ fn a_replay_of_a_segment_that_is_too_short_ends_with_an_error() {
     }
 }
 
-/// 07 §7.2: the driver says that the endpoint is being closed, and to try again.
+/// The driver answers that the endpoint is closing, so the archive has to retry (07 §7.2).
 #[test]
 fn a_replay_goes_where_the_one_before_is_being_closed() {
     let mut settings = Settings::seeded(7);

@@ -1,4 +1,4 @@
-//! Response channels, and the tokens of replays over them (06 §5.7).
+//! Tests of response channels and of replay tokens (06 §5.7).
 
 use taranis_archive::{client::PersistentSubscription, codecs::control::ReplayRequest};
 use taranis_runtime::{sbe::Message as _, sim::Settings};

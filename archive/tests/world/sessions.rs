@@ -1,4 +1,5 @@
-//! Control sessions: how they begin, whose requests they take, and when they end (06 §5.3, §5.4, changes up to 1.54).
+//! Tests of how control sessions start, which requests they accept and when they end (06 §5.3,
+//! §5.4, with the changes up to Aeron 1.54).
 
 use taranis_archive::codecs::control::CloseSessionRequest;
 use taranis_runtime::{
@@ -26,14 +27,14 @@ fn a_session_takes_requests_from_its_own_image_alone() {
     assert_eq!(world.ask(|session| session.stop_position(id)).unwrap(), end);
 }
 
-/// 06 §5.3: pings fill the window of a client that does not read, and then end its session.
+/// Pings fill the window of a client that does not poll, and its session then ends (06 §5.3).
 #[test]
 fn a_client_that_has_stopped_reading_loses_its_session() {
     let mut settings = Settings::seeded(2);
     settings.longest_idle_ns = 100 * MS;
     let mut world = World::with(settings, |_| {});
     world.pause_ns = u64::MAX / 2;
-    // Long enough for its signs of life to fill a term.
+    // This is long enough for the archive's pings to fill a term.
     world.run_for(1_200_000 * MS);
     world.pause_ns = 0;
     world.until("the session's end", |world| {
@@ -41,7 +42,7 @@ fn a_client_that_has_stopped_reading_loses_its_session() {
     });
 }
 
-/// 06 §5.3: the driver says that the endpoint is being closed, and to try again.
+/// The driver answers that the endpoint is closing, so the archive has to retry (06 §5.3).
 #[test]
 fn a_client_connects_again_while_its_last_session_is_being_closed() {
     let mut settings = Settings::seeded(3);

@@ -1,4 +1,5 @@
-//! A recording that is stopped by its id: nothing goes on with it that was asked to before (07 §4.4). An archive that ends.
+//! Tests of archive shutdown, and of stopping a recording by its id, which also cancels pending
+//! extensions and replications (07 §4.4).
 
 use taranis_archive::{
     client::{Replication, ReplicationOptions},
@@ -7,7 +8,8 @@ use taranis_archive::{
 
 use crate::world::{CHANNEL, MS, STREAM, World};
 
-/// Whoever asked may be dead, and whoever asks now can't know by which id to stop it.
+/// The client that requested the replication may be dead, and a new client cannot know the
+/// replication id.
 #[test]
 fn a_copy_into_a_stopped_recording_ends_while_it_still_looks_for_its_source() {
     let mut world = World::new(4);
@@ -54,7 +56,7 @@ fn an_extension_that_still_waits_for_its_stream_is_over_with_the_recording() {
     );
 }
 
-/// Nobody waits for the driver to miss it.
+/// Clients do not have to wait until the driver times out the archive.
 #[test]
 fn the_clients_of_an_archive_that_ends_in_order_hear_of_it_at_once() {
     let mut world = World::new(6);

@@ -1,4 +1,5 @@
-//! The tool on what an archive has left, and the archive on what the tool has left (07 §10).
+//! Runs the archive tool on an archive's files, and the archive on the files that the tool changed
+//! (07 §10).
 
 use std::{io, ops::ControlFlow, path::Path};
 
@@ -15,7 +16,7 @@ use taranis_runtime::{
 
 use crate::world::{MS, TERM, World};
 
-/// A disk that takes so many changes.
+/// A disk that fails after the given number of modifications.
 struct Failing<'a>(&'a mut dyn Disk, usize);
 
 impl Failing<'_> {
@@ -62,7 +63,7 @@ impl Disk for Failing<'_> {
 }
 
 impl World {
-    /// Three recordings of two files each, all on the disk.
+    /// Creates three fsynced recordings of two segment files each.
     fn with_three(seed: u64) -> Self {
         let mut world = Self::with(Settings::seeded(seed), |storage| {
             (storage.file_sync_level, storage.catalog_file_sync_level) = (1, 1);
@@ -123,7 +124,7 @@ fn verifying_finds_damage_and_the_archive_starts_without_what_is_damaged() {
     assert!(matches!(refused, ToolError::Live(_)), "{refused}");
     world.stop_archive_after(0);
     assert_eq!(world.verified(true, None), ["Sound"; 3]);
-    // The first entry's start position, and a frame's term id.
+    // Corrupt the first entry's start position and a frame's term id.
     world.overwrite("archive.catalog", 32 + 32 + 40, &[1]);
     world.overwrite("1-0.rec", 2048 + 20, &[9]);
     world.remove_segment(2, 0);
@@ -169,7 +170,7 @@ fn checksums_that_were_added_later_find_a_changed_byte() {
 fn a_last_frame_that_may_be_torn_is_cut_off_only_when_asked() {
     let mut world = World::drowsy(1);
     let (mut publication, id, _) = world.record();
-    // The last has nothing but zeros in its second page.
+    // The last frame has only zeros in its second page.
     let end = world.publish(&mut publication, [992, 992, 992, 1300]);
     world.until_recorded(id, end);
     world.kill_archive_after(0);
@@ -269,7 +270,8 @@ fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
     }
     old.resize(8192, 0);
     world.overwrite("archive.catalog", 0, &old);
-    // In the simulator it is memory, which no tool writes by way of the disk.
+    // In the simulator the mark file is a memory region, which the tool cannot write through the
+    // disk.
     world.remove_file(Path::new("archive-mark.dat"));
     let me = Owner {
         pid: 99,

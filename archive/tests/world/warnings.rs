@@ -1,4 +1,4 @@
-//! The error log tells clients' mistakes from the archive's own failures, as Aeron's does.
+//! Checks that the error log distinguishes client mistakes from archive failures, as Aeron's does.
 
 use taranis_archive::client::{Replication, ReplicationOptions};
 use taranis_runtime::mem::{

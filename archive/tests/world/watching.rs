@@ -1,4 +1,5 @@
-//! What an archive shows of itself: subscriptions, events, counters, errors (06 §2.5, §3.4; 07 §6, §11).
+//! Tests of archive monitoring: subscription listings, events, counters and errors (06 §2.5, §3.4;
+//! 07 §6, §11).
 
 use std::path::Path;
 
@@ -45,7 +46,7 @@ fn subscriptions_are_listed_by_index_stream_and_channel_until_they_are_stopped()
             .session
             .list_recording_subscriptions(range, channel, stream_id)
             .unwrap();
-        // Answers come in order.
+        // Responses arrive in order, so the listing is complete once this request is answered.
         world.ask(|session| session.stop_all_replays(-1)).unwrap();
         let listed = world.session.take_recording_subscriptions();
         let listed: Vec<i64> = listed.iter().map(|one| one.subscription_id).collect();

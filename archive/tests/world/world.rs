@@ -1,4 +1,5 @@
-//! A machine with a driver and an archive, each a process that can be killed, and a client that the test gives turns.
+//! A simulated machine with a driver process and an archive process, which tests can kill, and a
+//! client whose duty cycles the test runs.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +29,7 @@ use taranis_transport::{
     uri::ChannelUri,
 };
 
-/// Longest virtual time that anything here takes.
+/// The timeout of every wait, in virtual time.
 const TIMEOUT_NS: u64 = 30_000_000_000;
 const AERON: &str = "/dev/shm/aeron";
 const ARCHIVE: &str = "/archive";
@@ -44,11 +45,11 @@ pub(crate) struct World {
     pub(crate) simulation: Simulation,
     pub(crate) aeron: Aeron,
     pub(crate) session: Session,
-    /// What the archive said and nobody asked for yet, in order.
+    /// The recording signals that the test has not consumed yet, in order.
     pub(crate) signals: Vec<(RecordingSignal, i64)>,
-    /// Descriptors that came, all together.
+    /// The total number of recording descriptors received.
     pub(crate) descriptors: usize,
-    /// Between two looks at what the archive says.
+    /// The minimum interval between two polls of the control session.
     pub(crate) pause_ns: u64,
     looked_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
@@ -57,7 +58,7 @@ pub(crate) struct World {
     archive: ProcessId,
     storage: Storage,
     settings: ArchiveSettings,
-    /// Archives that were here, the last one first.
+    /// The previous archive processes, most recent first.
     lives: Vec<Owner>,
 }
 
@@ -66,7 +67,8 @@ impl World {
         Self::with(Settings::seeded(seed), |_| {})
     }
 
-    /// For those who wait for seconds: time jumps further while nothing happens.
+    /// Creates a simulation for tests that wait for seconds. Virtual time advances in larger steps
+    /// while all agents are idle.
     pub(crate) fn drowsy(seed: u64) -> Self {
         let mut settings = Settings::seeded(seed);
         settings.longest_idle_ns = 25 * MS;
@@ -127,7 +129,8 @@ impl World {
         }
     }
 
-    /// Kills the archive's process after some steps of each of its threads, and waits for its end.
+    /// Kills the archive process after about `steps` steps of each of its threads, and waits until
+    /// it is gone.
     pub(crate) fn kill_archive_after(&mut self, steps: u64) {
         let is_shared = self.settings.threading_mode == ArchiveThreadingMode::Shared;
         let steps = if is_shared { steps } else { 3 * steps };
@@ -135,13 +138,13 @@ impl World {
         self.until_archive_is_gone();
     }
 
-    /// Asks the archive's process to end in a while, and waits until it has.
+    /// Requests an orderly shutdown of the archive after `ns`, and waits until it has exited.
     pub(crate) fn stop_archive_after(&mut self, ns: u64) {
         self.simulation.plan(ns, Act::Stop(self.archive));
         self.until_archive_is_gone();
     }
 
-    /// Gives the archive no turns for a while.
+    /// Suspends the archive's duty cycles for `ns`.
     pub(crate) fn stall_archive(&mut self, ns: u64) {
         self.simulation.act(Act::Stall(self.archive, ns));
     }
@@ -153,7 +156,7 @@ impl World {
         });
     }
 
-    /// The machine loses its power, and starts again with a driver and an archive on what is left.
+    /// Cuts the machine's power, and restarts the driver and the archive on the surviving files.
     pub(crate) fn lose_power(&mut self) {
         self.simulation.act(Act::CutPower(self.host));
         start_driver(&mut self.simulation, self.host);
@@ -161,12 +164,12 @@ impl World {
         self.start_archive();
     }
 
-    /// What the machine's disk does from now on.
+    /// Sets the faults that the machine's disk injects from now on.
     pub(crate) fn set_disk_faults(&mut self, faults: DiskFaults) {
         self.simulation.set_disk_faults(self.host, faults);
     }
 
-    /// Starts the archive on what the one before has left, and connects to it.
+    /// Starts the archive on the existing files, and connects to it.
     pub(crate) fn start_archive(&mut self) {
         let Self {
             simulation,
@@ -181,13 +184,13 @@ impl World {
         self.signals.clear();
     }
 
-    /// Another session, which the archive answers on that channel.
+    /// Opens another control session with the given response channel.
     pub(crate) fn connect(&mut self, response_channel: &str) -> Session {
         let client = (&self.aeron, &mut self.conductor);
         connect_archive(&mut self.simulation, self.host, client, response_channel)
     }
 
-    /// Runs the world and the client until the condition gives something.
+    /// Runs the simulation and the client until `condition` returns a value.
     pub(crate) fn until<T>(
         &mut self,
         what: &str,
@@ -204,7 +207,7 @@ impl World {
         }
     }
 
-    /// Runs the world and the client for some virtual time.
+    /// Runs the simulation and the client for `ns` of virtual time.
     pub(crate) fn run_for(&mut self, ns: u64) {
         let end = self.simulation.now_ns() + ns;
         while self.simulation.now_ns() < end {
@@ -212,7 +215,7 @@ impl World {
         }
     }
 
-    /// One round of the world, and a turn of the client.
+    /// Runs one round of the simulation and one duty cycle of the client.
     fn step(&mut self) {
         let mut is_over = false;
         let round = self
@@ -263,7 +266,7 @@ impl World {
         })
     }
 
-    /// Waits for a signal; what came before it is forgotten.
+    /// Waits for the `wanted` signal and returns its position. Earlier signals are discarded.
     pub(crate) fn signal(&mut self, wanted: RecordingSignal) -> i64 {
         self.until("a signal", |world| {
             let mut signals = world.signals.iter();
@@ -304,7 +307,7 @@ impl World {
         }
     }
 
-    /// Publishes messages of these lengths, all zero.
+    /// Publishes all-zero messages of these lengths, and returns the publication's position.
     pub(crate) fn publish(
         &mut self,
         publication: &mut ExclusivePublication,
@@ -317,7 +320,8 @@ impl World {
         publication.position()
     }
 
-    /// Begins to record a new stream. Gives the publication, the recording and its subscription.
+    /// Starts recording a new stream. Returns the publication, the recording id and the
+    /// subscription id.
     pub(crate) fn record(&mut self) -> (ExclusivePublication, i64, i64) {
         self.record_on(CHANNEL)
     }
@@ -337,7 +341,7 @@ impl World {
         (publication, recording_id, subscription_id)
     }
 
-    /// Asks for a recording to go on, and publishes a stream that goes on where it stopped.
+    /// Extends a recording. Returns a publication that starts at `stop`, and the subscription id.
     pub(crate) fn extend(&mut self, recording_id: i64, stop: i64) -> (ExclusivePublication, i64) {
         let mut channel = ChannelUri::parse(CHANNEL).unwrap();
         channel.set_initial_position(stop, 7, TERM as i32).unwrap();
@@ -349,7 +353,7 @@ impl World {
         (self.wait(pending.unwrap()), extended.unwrap())
     }
 
-    /// Records messages of these lengths, and stops. Gives the recording, and where it stops.
+    /// Records messages of these lengths and stops the recording. Returns its id and stop position.
     pub(crate) fn record_all(&mut self, lengths: impl IntoIterator<Item = usize>) -> (i64, i64) {
         self.record_all_on(CHANNEL, lengths)
     }
@@ -374,20 +378,20 @@ impl World {
         });
     }
 
-    /// What the counter of an active recording says.
+    /// Returns the value of an active recording's position counter.
     pub(crate) fn rec_pos(&self, recording_id: i64) -> Option<i64> {
         let archive_id = self.session.archive_id();
         let counter = RecPos::find(self.aeron.counters(), archive_id, recording_id)?;
         counter.recorded().map(|recorded| recorded.position())
     }
 
-    /// Of all files in the archive's directory.
+    /// Returns the names of all files in the archive directory.
     pub(crate) fn names(&self) -> Vec<String> {
         let listed = self.simulation.list(self.host, &self.storage.dir).unwrap();
         listed.into_iter().map(|entry| entry.name).collect()
     }
 
-    /// Names of a recording's files, and all their bytes one behind the other.
+    /// Returns the names of a recording's segment files and their concatenated bytes.
     pub(crate) fn files(&self, recording_id: i64) -> (Vec<String>, Vec<u8>) {
         let prefix = format!("{recording_id}-");
         let base = |name: &str| -> Option<i64> {
@@ -405,7 +409,8 @@ impl World {
         (names, bytes)
     }
 
-    /// The archive's host as one of its processes sees it: shared memory, and the time.
+    /// Returns the shared memory and the current time, as a process on the archive's host sees
+    /// them.
     pub(crate) fn host_view(&self) -> (RegionMapper, Now) {
         let simulation = &self.simulation;
         (simulation.names(self.host), simulation.now_of(self.host))
@@ -415,7 +420,7 @@ impl World {
         self.storage.dir.join(name)
     }
 
-    /// Runs a process that does nothing but that, with the machine's files.
+    /// Runs `work` as a separate simulated process with access to the machine's files.
     pub(crate) fn with_files<T>(
         &mut self,
         work: impl FnOnce(&mut dyn Disk, &dyn RegionSource) -> T,
@@ -429,7 +434,7 @@ impl World {
         done.unwrap()
     }
 
-    /// The words with which a request is refused.
+    /// Sends a request that must be rejected, and returns the error message.
     pub(crate) fn refusal(
         &mut self,
         request: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
@@ -447,7 +452,7 @@ impl World {
         self.wait(pending.unwrap())
     }
 
-    /// The values of the counters of a type.
+    /// Returns the values of all counters of a type.
     pub(crate) fn counted(&self, type_id: i32) -> Vec<i64> {
         let counters = self.aeron.counters().iter();
         counters
@@ -462,7 +467,7 @@ impl World {
         self.simulation.write_file(self.host, &path, bytes).unwrap();
     }
 
-    /// Puts a file into the archive's directory that leaves no room on a disk of `capacity` bytes.
+    /// Writes a file into the archive directory that fills a disk of `capacity` bytes.
     pub(crate) fn fill_disk(&mut self, name: &Path, capacity: u64) {
         let listed = self.simulation.list(self.host, &self.storage.dir).unwrap();
         let is_durable = |name: &str| name.ends_with(".rec") || name.ends_with(".catalog");
@@ -471,13 +476,13 @@ impl World {
         self.put_file(name, &vec![1; left as usize]);
     }
 
-    /// Takes a file away from the archive's directory.
+    /// Removes a file from the archive directory.
     pub(crate) fn remove_file(&mut self, name: &Path) {
         let path = self.storage.dir.join(name);
         self.simulation.remove_file(self.host, &path).unwrap();
     }
 
-    /// Takes a segment file away, as soon as it is there.
+    /// Removes a segment file as soon as it exists.
     pub(crate) fn remove_segment(&mut self, recording_id: i64, base: i64) {
         let path = self.storage.dir.join(format!("{recording_id}-{base}.rec"));
         self.until("the segment", |world| {
@@ -490,7 +495,7 @@ impl World {
     }
 }
 
-/// A replay of all of a recording.
+/// Returns the request for a replay of a whole recording.
 pub(crate) fn whole(recording_id: i64, channel: &str) -> Replay<'_> {
     Replay {
         recording_id,

@@ -1,5 +1,6 @@
-// Aeron's C client on a running `taranis archive`: publishes, subscribes, records, lists and replays.
-// The driver's directory comes from AERON_DIR. Ends with status 1 at the first thing that is not as it should be.
+// Runs Aeron's C client against a running `taranis archive`: it publishes, subscribes, records,
+// lists and replays. AERON_DIR names the driver directory. Exits with status 1 at the first failed
+// check.
 
 #include <sched.h>
 #include <stdio.h>
@@ -27,7 +28,7 @@ static aeron_archive_t *archive;
 static aeron_fragment_assembler_t *assembler;
 static int received;
 
-// Half of them take more than one frame.
+// Writes message `number` and returns its length. Half of the messages need more than one frame.
 static size_t fill(uint8_t *message, int number) {
     size_t length = 1 + number * 37 % LONGEST;
     for (size_t at = 0; at < length; at++) message[at] = (uint8_t)(number + at);
@@ -48,14 +49,14 @@ static void on_recording(aeron_archive_recording_descriptor_t *recording, void *
     *(aeron_archive_recording_descriptor_t *)last = *recording;
 }
 
-// Returns whether the newest recording is of that session.
+// Returns whether the newest recording has this session id.
 static bool is_listed(int32_t session_id, aeron_archive_recording_descriptor_t *last) {
     int32_t count;
     OK(aeron_archive_list_recordings(&count, archive, 0, 100, on_recording, last));
     return count > 0 && last->session_id == session_id;
 }
 
-// Leaves in `channel` where it listens.
+// Adds a subscription, and writes its channel with the resolved port to `channel`.
 static aeron_subscription_t *subscribe(const char *any_channel, int32_t stream, char *channel) {
     aeron_async_add_subscription_t *subscribing;
     aeron_subscription_t *subscription = NULL;

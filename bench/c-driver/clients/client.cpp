@@ -1,5 +1,6 @@
-// Aeron's C++ client on a running `taranis archive`: follows a recording while it is made, beside the live stream.
-// The driver's directory comes from AERON_DIR. Ends with an exception at the first thing that is not as it should be.
+// Runs Aeron's C++ client against a running `taranis archive`: it replays an active recording
+// alongside the live stream. AERON_DIR names the driver directory. Throws at the first failed
+// check.
 
 #include <chrono>
 #include <cstdlib>
@@ -77,7 +78,7 @@ static void follow(aeron::Aeron &aeron, client::AeronArchive &archive, const cha
 }
 
 int main() {
-    // Unlike the C client, this one does not look at the variable itself.
+    // Unlike the C client, the C++ client does not read AERON_DIR itself.
     const char *directory = std::getenv("AERON_DIR");
     must("AERON_DIR is set", directory != nullptr);
     aeron::Context driver;

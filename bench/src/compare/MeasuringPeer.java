@@ -1,10 +1,13 @@
-// Aeron for Java, for comparisons. Prints READY once it can be talked to, and ends when standard input does.
+// Runs Aeron for Java in benchmark comparisons. Prints READY once it has started, and exits when
+// standard input closes. The arguments are one of:
 //
 //   driver AERON_DIR
 //   archive AERON_DIR DIR CONTROL_CHANNEL
-//   node AERON_DIR DIR MEMBER MEMBERS SYNC_LEVEL    with a service that gives every message back
-//   client AERON_DIR    takes commands, a line each: what is to be measured, and how. Each is answered by STEADY after the warm-up, and
-//                       by DONE with what came of it
+//   node AERON_DIR DIR MEMBER MEMBERS SYNC_LEVEL
+//   client AERON_DIR
+//
+// A node runs an echo service. A client reads one command per line, which describes a measurement.
+// It prints STEADY after the warm-up, and DONE with the results.
 
 import io.aeron.Aeron;
 import io.aeron.ExclusivePublication;
@@ -74,7 +77,7 @@ public class MeasuringPeer
         say("READY");
         while (System.in.read() >= 0)
         {
-            // Nothing is asked of it but to be there.
+            // Ignore the input, and run until it closes.
         }
     }
 
@@ -88,7 +91,10 @@ public class MeasuringPeer
             .threadingMode(ArchiveThreadingMode.SHARED);
     }
 
-    /** With the same terms, segments and time-outs as the other makes' nodes. */
+    /**
+     * Runs a node with the same term lengths, segment lengths and timeouts as the other
+     * implementations.
+     */
     static void node(
         final String aeronDirectory, final String directory, final int member, final String members, final int syncLevel)
         throws Exception
@@ -153,7 +159,7 @@ public class MeasuringPeer
         System.out.flush();
     }
 
-    /** Gives every message back. */
+    /** A service that echoes every message. */
     static class Back implements ClusteredService
     {
         private Cluster cluster;
@@ -212,7 +218,7 @@ public class MeasuringPeer
         long warmupNs = 500_000_000L;
         long steadyNs = 2_000_000_000L;
         long rate;
-        /** There; that back is the next one. */
+        /** The outbound stream id. Replies use the next id. */
         int stream = 1001;
 
         Measurement(final Aeron aeron, final String line)
@@ -241,7 +247,10 @@ public class MeasuringPeer
             }
         }
 
-        /** Spread over the range, the same in every run and in every client. */
+        /**
+         * Returns the length of a message. Lengths are spread over the range, and are the same in
+         * every run and every client.
+         */
         int size(final long number)
         {
             if (least == most)
@@ -381,7 +390,7 @@ public class MeasuringPeer
             return "messages=" + trips.count + " elapsed_ns=" + elapsedNs + " total=" + sent + " trips=" + trips;
         }
 
-        /** A connected publication to a subscription, whatever port that got. */
+        /** Returns a publication that is connected to the subscription's resolved port. */
         ExclusivePublication publish(final Subscription subscription, final int stream) throws Exception
         {
             String resolved = subscription.tryResolveChannelEndpointPort();
@@ -457,7 +466,10 @@ public class MeasuringPeer
         }
     }
 
-    /** Times from when messages were due, to three digits. */
+    /**
+     * A histogram of round-trip times, measured from when each message was due, with three
+     * significant digits.
+     */
     static class Trips implements FragmentHandler
     {
         static final int STEPS = 2048;

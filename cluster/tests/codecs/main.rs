@@ -1,7 +1,7 @@
-//! The cluster's messages against Aeron's own codecs (08 §1, §2).
+//! Compares the cluster's message codecs with Aeron's (08 §1, §2).
 //!
-//! `aeron.txt` is what the archive's `peers/SbeCodecs.java` prints with Aeron 1.51.0.
-//! `TARANIS_REWRITE=1` writes it again, and must be used with that release.
+//! `aeron.txt` is the output of the archive's `peers/SbeCodecs.java` with Aeron 1.51.0.
+//! `TARANIS_REWRITE=1` regenerates the file, and must be used with that release.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod peer;
@@ -15,7 +15,8 @@ use taranis_cluster::codecs::{
 use taranis_runtime::sbe::{Decode as _, MessageHeader, Row};
 use taranis_runtime::testing::messages::{self, Vector};
 
-/// The one message of version 17, which Aeron 1.51.0 does not have: [`versions`] has its tests.
+/// The only message that changed in schema version 17, which is newer than Aeron 1.51.0. Its tests
+/// are in [`versions`].
 const NEWER: &str = "ServiceTerminationPosition";
 
 fn table() -> Vec<Row> {
@@ -40,7 +41,8 @@ fn vectors() -> Vec<Vector> {
     comparable(messages::vectors(include_str!("aeron.txt")))
 }
 
-/// Leaves out the message of version 17, and gives entries of `node-state.dat` the message header of the streams.
+/// Drops the message of version 17, and shortens the headers of `node-state.dat` entries to the
+/// standard message header.
 fn comparable(mut vectors: Vec<Vector>) -> Vec<Vector> {
     vectors.retain(|vector| vector.name != NEWER);
     for vector in vectors.iter_mut().filter(|it| is_node_state(it)) {
@@ -53,13 +55,13 @@ fn is_node_state(vector: &Vector) -> bool {
     MessageHeader::decode(&vector.bytes).is_ok_and(|(header, _)| header.schema_id == NODE_STATE.id)
 }
 
-/// 08 §1, §2: there is no message of Aeron's schemas that is not declared, and none declared that Aeron does not have.
+/// We declare exactly the messages of Aeron's schemas (08 §1, §2).
 #[test]
 fn every_message_of_the_schemas_is_declared() {
     messages::check_complete(&table(), &vectors());
 }
 
-/// 08 §1: offsets, block lengths, order of groups and variable data.
+/// Checks offsets, block lengths and the order of groups and variable-length fields (08 §1).
 #[test]
 fn every_message_reads_and_writes_as_aeron_writes_it() {
     messages::check_both_ways(&table(), &vectors());
@@ -70,7 +72,7 @@ fn every_message_that_is_cut_off_is_refused() {
     messages::check_cut_off(&table(), &vectors());
 }
 
-/// 08 §1.1: the header's block length counts; older and newer versions are accepted as such.
+/// Decoders use the block length from the header, and accept older and newer versions (08 §1.1).
 #[test]
 fn every_message_of_a_newer_sender_is_read() {
     messages::check_newer_sender(&table(), &vectors());
@@ -83,7 +85,7 @@ fn no_damage_panics_or_makes_a_message_that_cannot_be_written() {
     messages::check_noise(&table());
 }
 
-/// 08 §2.4: entries stand behind a header of 16 bytes.
+/// Each entry of `node-state.dat` has a 16-byte header (08 §2.4).
 #[test]
 fn aerons_node_state_entries_have_headers_as_ours() {
     for vector in messages::vectors(include_str!("aeron.txt")) {

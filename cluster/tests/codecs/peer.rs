@@ -1,4 +1,4 @@
-//! Real Aeron as the other side: its codecs encode for us, and decode what we encode.
+//! Tests against a running Aeron: we decode what its codecs encode, and vice versa.
 
 use std::fs;
 use std::time::Duration;
@@ -59,7 +59,8 @@ fn aeron_reads_what_we_write_as_we_mean_it() {
     messages::check_against(&mut aeron, &table(), &on_streams).unwrap();
 }
 
-/// 08, changes: a reader before version 17 takes the block length from the header and ignores the new field.
+/// A decoder older than version 17 takes the block length from the header and ignores the new field
+/// (08, changes).
 #[test]
 fn aeron_before_and_since_version_17_reads_our_termination_position() {
     let Some(mut aeron) = aeron() else { return };

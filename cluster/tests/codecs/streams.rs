@@ -1,4 +1,4 @@
-//! Which stream carries what (08 §1.3 to §1.9).
+//! Checks which messages each stream carries (08 §1.3 to §1.9).
 
 use taranis_cluster::codecs::ingress::SessionKeepAlive;
 use taranis_cluster::codecs::{
@@ -10,7 +10,7 @@ use taranis_runtime::testing::messages;
 
 use super::vectors;
 
-/// The names of the streams that know the message.
+/// Returns the names of the streams whose decoders recognise the message.
 fn streams(bytes: &[u8]) -> Vec<&'static str> {
     let mut streams = Vec::new();
     macro_rules! ask {
@@ -54,7 +54,8 @@ fn each_message_is_known_on_its_streams_alone() {
     assert!(carried > 50);
 }
 
-/// 08 §1.1, §1.9: an unknown template is ignored, another schema is the caller's affair.
+/// An unknown template is ignored, but a message of another schema is left to the caller (08 §1.1,
+/// §1.9).
 #[test]
 fn unknown_templates_are_told_from_other_schemas() {
     let mut bytes = messages::bytes("100005006f0010000100000000000000");
@@ -84,7 +85,7 @@ fn unknown_templates_are_told_from_other_schemas() {
     assert_eq!(IngressMessage::decode(&bytes), Err(other));
 }
 
-/// 08 §1.1 (last trap), §1.3: the payload begins 32 bytes after the start and runs to the end.
+/// The payload starts at offset 32 and extends to the end of the message (08 §1.1, §1.3).
 #[test]
 fn an_application_message_stands_right_behind_its_header() {
     let message = SessionMessage {

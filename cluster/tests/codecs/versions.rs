@@ -1,4 +1,4 @@
-//! Peers of older and newer versions, null values, and files (08 §1, §2, changes).
+//! Tests of older and newer schema versions, null values and file records (08 §1, §2, changes).
 
 use taranis_cluster::codecs::backup::{BackupQuery, BackupResponse, Snapshot};
 use taranis_cluster::codecs::consensus::{AppendPosition, NewLeadershipTerm};
@@ -18,7 +18,7 @@ fn encoded(message: &impl Message) -> Vec<u8> {
     bytes
 }
 
-/// Encodes as a sender of `version` would whose block has `block_length` bytes.
+/// Encodes `message` as a sender of `version` would, with a fixed block of `block_length` bytes.
 fn older(message: &impl Message, version: u16, block_length: u16) -> Vec<u8> {
     let bytes = encoded(message);
     let (header, body) = MessageHeader::decode(&bytes).unwrap();
@@ -31,7 +31,8 @@ fn older(message: &impl Message, version: u16, block_length: u16) -> Vec<u8> {
     [&older.to_bytes(), &block[..usize::from(block_length)], tail].concat()
 }
 
-/// 08 §1.3, check 3: 32 bytes before version 6, 36 before 13, then 44.
+/// The fixed block has 32 bytes before version 6, 36 before version 13, and 44 since (08 §1.3,
+/// check 3).
 #[test]
 fn a_session_events_detail_is_found_whatever_the_senders_version() {
     let now = SessionEvent {
@@ -62,10 +63,10 @@ fn a_session_events_detail_is_found_whatever_the_senders_version() {
     assert_eq!(SessionEvent::decode(&bytes), Ok(before_13));
 }
 
-/// 08 §1.8: absent flags read as none; 29 bytes.
+/// Absent flags decode as 0. The current message has 29 bytes (08 §1.8).
 #[test]
 fn an_append_position_before_version_8_has_no_flags() {
-    // Nobody but a member with proofs can make one.
+    // Build the bytes by hand, because only a member can construct the position type.
     let bytes = [
         &AppendPosition::HEADER.to_bytes()[..],
         &1_i64.to_le_bytes(),
@@ -84,7 +85,7 @@ fn an_append_position_before_version_8_has_no_flags() {
     assert_eq!(AppendPosition::decode(&null), Ok(before));
 }
 
-/// 08 §1.8: an unknown commit position is -1 for readers.
+/// An absent commit position decodes as -1 (08 §1.8).
 #[test]
 fn a_leadership_term_without_commit_position_has_none() {
     let now = NewLeadershipTerm {
@@ -113,7 +114,7 @@ fn a_leadership_term_without_commit_position_has_none() {
     assert_eq!(NewLeadershipTerm::decode(&null), Ok(unknown));
 }
 
-/// 08 §1.4: on the log, missing flags mean all nodes and a missing unit means milliseconds.
+/// In the log, absent flags mean all nodes and an absent time unit means milliseconds (08 §1.4).
 #[test]
 fn old_logs_are_read_with_the_meaning_they_had() {
     let action = ClusterActionRequest {
@@ -154,7 +155,8 @@ fn old_logs_are_read_with_the_meaning_they_had() {
     assert_eq!(NewLeadershipTermEvent::decode(&null), Ok(old));
 }
 
-/// 08, changes: written with version 17; absent, the service still acks.
+/// The message is written with version 17. If `ack_required` is absent, the service still
+/// acknowledges (08, changes).
 #[test]
 fn a_termination_position_without_the_new_field_wants_an_ack() {
     let closing = ServiceTerminationPosition {
@@ -175,7 +177,7 @@ fn a_termination_position_without_the_new_field_wants_an_ack() {
     );
 }
 
-/// 08 §1.8, §8.3: a backup tells an answer without member id from one with.
+/// A backup can distinguish a response without a member id from one with it (08 §1.8, §8.3).
 #[test]
 fn a_backup_response_keeps_its_snapshots_and_may_lack_the_member() {
     let snapshots = [1, 0, -1].map(|service_id| Snapshot {
@@ -211,7 +213,7 @@ fn a_backup_response_keeps_its_snapshots_and_may_lack_the_member() {
     assert_eq!(BackupResponse::decode(&older(&now, 9, 56)), Ok(before_10));
 }
 
-/// 08 §1.3, §1.8, §1.9: null is a value of its own where it means something.
+/// Null decodes as `None` in the fields where it has a meaning (08 §1.3, §1.8, §1.9).
 #[test]
 fn null_is_kept_where_it_means_something() {
     let session = ClusterSession {
@@ -253,7 +255,7 @@ fn null_is_kept_where_it_means_something() {
     assert_eq!(BackupQuery::decode(&older(&query, 15, 16)), Ok(not_given));
 }
 
-/// 08 §2.2: offsets in the mark file.
+/// Checks the field offsets in the mark file (08 §2.2).
 #[test]
 fn a_mark_file_header_has_its_fields_where_the_file_has_them() {
     let header = MarkFileHeader {
@@ -295,7 +297,7 @@ fn a_mark_file_header_has_its_fields_where_the_file_has_them() {
     assert_eq!(MarkFileHeader::decode(&zeroth), Ok(expected));
 }
 
-/// 08 §2.4: what a new `node-state.dat` holds from byte 8 on.
+/// Checks the content of a new `node-state.dat` from byte 8 on (08 §2.4).
 #[test]
 fn a_new_node_state_has_aerons_entries() {
     let none = CandidateTerm {

@@ -1,4 +1,4 @@
-//! `taranis backup` as a process.
+//! Runs `taranis backup` as a child process.
 
 use std::{
     fs,
@@ -18,10 +18,10 @@ use taranis_transport::{
     counters::type_id,
 };
 
-/// State of a backup that has all there is, and follows.
+/// The state of a backup that has caught up and follows the live log.
 const BACKING_UP: i64 = 5;
 
-/// `taranis backup`. Killed when dropped.
+/// A `taranis backup` process. Dropping it kills the process.
 pub(crate) struct BackupNode {
     child: Option<Child>,
     config: PathBuf,
@@ -31,7 +31,8 @@ pub(crate) struct BackupNode {
 }
 
 impl BackupNode {
-    /// Of the members that a line of `[cluster]` names, with quick time-outs; `more` goes into the sections that it names.
+    /// Starts a backup with short timeouts. `members` is the `members` line of the `[cluster]`
+    /// section, and `more` holds extra settings as (section, line) pairs.
     pub(crate) fn start(test: &str, members: &str, more: &[(&str, &str)]) -> Self {
         let of = |section: &str| {
             let lines = more.iter().filter(|(at, _)| *at == section);
@@ -93,7 +94,7 @@ impl BackupNode {
         }
     }
 
-    /// Ends it as an operator does.
+    /// Stops the backup with SIGTERM, and asserts that it exits successfully.
     pub(crate) fn terminate(&mut self) {
         let mut child = self.child.take().unwrap();
         terminate(&mut child).unwrap();
@@ -109,7 +110,7 @@ impl BackupNode {
         counter_of(&self.driver, self.child.as_ref()?.id(), wanted)
     }
 
-    /// Waits until it has the log up to there, and all that it has is named.
+    /// Waits until the backup has the log up to `log_position` and is in the state `BACKING_UP`.
     pub(crate) fn await_position(&self, log_position: i64) {
         self.until(&format!("the backup is at {log_position}"), || {
             let has_all = self.counter(type_id::BACKUP_LIVE_LOG_POSITION)? >= log_position;
@@ -118,7 +119,7 @@ impl BackupNode {
         });
     }
 
-    /// Waits until it has copied so many snapshots since its start.
+    /// Waits until the backup has copied `count` snapshots since it started.
     pub(crate) fn await_snapshots(&self, count: i64) {
         self.until(&format!("the backup has {count} snapshots"), || {
             let copied = self.counter(type_id::BACKUP_SNAPSHOT_RETRIEVE_COUNT)?;
@@ -157,19 +158,19 @@ impl BackupNode {
         &self.driver
     }
 
-    /// Puts a copy of what it has in the place of a node's directories.
+    /// Replaces a node's archive and cluster directories with copies of the backup's.
     pub(crate) fn restore(&self, node: (&Path, &Path)) {
         restore((&self.archive_dir(), &self.cluster_dir()), node);
     }
 }
 
-/// The first counter of a type, of the driver that a process has in a directory.
+/// Returns the value of the first counter of a type, if process `pid` runs the driver in `driver`.
 pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
     let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &driver.join(CNC_FILE))
     else {
         return None;
     };
-    // One that was killed has left its counters behind.
+    // The counters may be left over from a killed process.
     if cnc.pid() != i64::from(pid) {
         return None;
     }
@@ -180,12 +181,12 @@ pub(crate) fn counter_of(driver: &Path, pid: u32, wanted: i32) -> Option<i64> {
         .map(|counter| counter.value())
 }
 
-/// Puts a copy of an archive's directory and a cluster's in the place of others.
+/// Replaces an archive directory and a cluster directory with copies of the pair in `from`.
 pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
     for (from, to) in [(from.0, to.0), (from.1, to.1)] {
         let _ = fs::remove_dir_all(to);
         fs::create_dir_all(to).unwrap();
-        // A backup that was killed each time before it had started has none.
+        // The directory is missing if the backup was always killed before it had started.
         if !from.exists() {
             continue;
         }
@@ -196,7 +197,7 @@ pub(crate) fn restore(from: (&Path, &Path), to: (&Path, &Path)) {
     }
 }
 
-/// Aeron waits until the marks of a process that has ended are old.
+/// Deletes the mark files, because Aeron would wait until those of a dead process time out.
 pub(crate) fn delete_marks(directories: (&Path, &Path)) {
     for directory in [directories.0, directories.1] {
         for file in fs::read_dir(directory).unwrap() {

@@ -1,4 +1,4 @@
-//! Backups of a cluster of ours, and members that start from them (09 §18).
+//! Tests that back up a Taranis cluster and restore members from the backup (09 §18).
 
 use std::{fs, thread, time::Duration};
 
@@ -18,12 +18,12 @@ const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// A backup of these nodes.
+/// Starts a backup of these nodes.
 fn backup_of(test: &str, nodes: &Nodes, more: &[(&str, &str)]) -> BackupNode {
     BackupNode::start(test, &members(nodes), more)
 }
 
-/// The line of the configuration that names them.
+/// Returns the `members` line of the nodes' configuration.
 pub(crate) fn members(nodes: &Nodes) -> String {
     let node = fs::read_to_string(nodes.config(0)).unwrap();
     let mut lines = node.lines();
@@ -31,7 +31,7 @@ pub(crate) fn members(nodes: &Nodes) -> String {
     members.unwrap().to_owned()
 }
 
-/// How far the cluster is, once its clients have stopped.
+/// Returns the leader's commit position. Call it after the clients have stopped.
 pub(crate) fn committed(nodes: &Nodes) -> i64 {
     let leader = nodes.await_leader();
     nodes.counter(leader, type_id::COMMIT_POSITION).unwrap()
@@ -71,7 +71,7 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
     }
 }
 
-/// Whoever kills a backup, whenever it is, has what was whole before, and it goes on from there.
+/// A backup that is killed at any point keeps the data it had completed, and resumes from there.
 #[test]
 fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     let mut nodes = Nodes::start("backup-killed", 3, &CALM);
@@ -81,11 +81,11 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     for round in 1..=12 {
         bidder.await_more(&nodes, SOME / 4);
         if round % 3 == 0 {
-            // Who was started again counts from 0.
+            // The snapshot count of a restarted member begins at 0.
             let leader = nodes.await_leader();
             take_snapshot(&nodes, &[leader], taken(&nodes, leader));
         }
-        // Some while they start, some in the middle of a copy, some behind it.
+        // Vary the delay, so that kills hit the startup, a copy in progress and the time after it.
         thread::sleep(Duration::from_millis(round * 97 % 700));
         backup.kill();
         if round % 4 == 0 {
@@ -103,7 +103,8 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
     backup.await_position(committed(&nodes));
 }
 
-/// What the members have purged while it was away, it does not miss: it begins anew with their next snapshot. It keeps as little itself.
+/// If the members purge log that a stopped backup still needs, the backup starts over from their
+/// next snapshot. The backup also purges its own log.
 #[test]
 fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
     let mut nodes = Nodes::start("backup-purged", 3, purged_logs::SETTINGS);
@@ -133,7 +134,7 @@ fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
     let first = purged_logs::log_start_in(&backup.archive_dir());
     assert!(first > 0, "it has the log from {first} on");
 
-    // A leader that dies takes its stream with it.
+    // Killing the leader also ends the replay that the backup follows.
     let leader = nodes.await_leader();
     nodes.kill(leader);
     bidder.await_more(&nodes, SOME);
@@ -199,7 +200,7 @@ fn members_that_have_users_are_copied_by_these_alone() {
     assert!(log.contains("starts from a snapshot"), "{log}");
 }
 
-/// What was backed up last is not always what a cluster is started from.
+/// A cluster may be restored from an older backup than the latest one.
 #[test]
 fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
     let mut nodes = Nodes::start("backup-older", 3, &CALM);
@@ -233,10 +234,12 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
         nodes.start_node(id);
     }
     nodes.await_first_leader();
-    // Before any bid, so that it lies before the backup's newest: a later one would be taken without a complaint.
+    // Take the snapshot before any bid, so that its position is below the backup's newest snapshot.
+    // The backup would accept a later one without an error.
     take_snapshot(&nodes, &ALL, taken(&nodes, 0));
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
-    // It sends the same bids, and knows the auction once it has come to all that are in it, however many there was time for.
+    // The new bidder resends the same bids. It knows the auction's state only after it has repeated
+    // all restored bids, whose number depends on timing.
     bidder.await_more(&nodes, backed_up);
     backup.start_again();
     backup.await_snapshots(1);

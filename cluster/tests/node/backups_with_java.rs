@@ -1,4 +1,5 @@
-//! Aeron's backup of a cluster of ours, ours of Aeron's, and members of both that start from them (09 §18; check 25).
+//! Tests in which Aeron backs up a Taranis cluster and vice versa, and members of both
+//! implementations are restored from the backups (09 §18; check 25).
 
 use std::{fs, path::Path};
 
@@ -19,7 +20,7 @@ const SOME: usize = 1_000;
 const SIZES: (usize, usize) = (400, 1_200);
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Second endpoint of each member.
+/// Returns the consensus endpoints of all members, separated by commas.
 fn consensus_endpoints(members: &str) -> String {
     let members = members.split(['"', '|']);
     let endpoints = members.filter_map(|member| member.split(',').nth(2));
@@ -70,7 +71,7 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// A client of Aeron's that bids, on a cluster of Aeron's.
+/// Runs Aeron's Java client to send bids, and returns the rest of its `DONE` line.
 fn bid(endpoints: &str, driver: &Path) -> String {
     let arguments = [endpoints, &BIDS.to_string(), driver.to_str().unwrap()];
     let mut bidder = Peer::java("tests/peers/BidderPeer.java", &arguments).unwrap();

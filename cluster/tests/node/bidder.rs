@@ -1,4 +1,5 @@
-//! A client of ours that bids as fast as it is answered, follows the leader, and knows in the end what every node must have.
+//! A test client of the example auction. It bids as fast as it is answered, follows leader changes,
+//! and computes the state that every node must reach.
 
 use std::{
     collections::VecDeque,
@@ -23,20 +24,21 @@ use crate::{
     harness::{Auction, Nodes, TIMEOUT, until},
 };
 
-/// Bids sent and not answered.
+/// The maximum number of unanswered bids.
 const WINDOW: usize = 64;
-/// Without an answer for so long, what is not answered is sent again: an offer that was taken may be lost with its leader.
+/// Unanswered bids are resent after this time without any answer, because a successful offer can be
+/// lost with its leader.
 const SEND_AGAIN_NS: i64 = 3_000_000_000;
 const KEEP_ALIVE_NS: i64 = 500_000_000;
 
-/// `taranis driver` for clients. Ends when dropped.
+/// A `taranis driver` process for clients. Dropping it kills the process.
 pub(crate) struct ClientDriver {
     child: Child,
     dir: FreshDir,
 }
 
 impl ClientDriver {
-    /// On this machine.
+    /// Starts the driver on the local machine.
     pub(crate) fn start(test: &str) -> Self {
         Self::run(test, Command::new(env!("CARGO_BIN_EXE_taranis")))
     }
@@ -68,26 +70,27 @@ impl ClientDriver {
 
 impl Drop for ClientDriver {
     fn drop(&mut self) {
-        // It may have ended by a fault, which the test has noticed by now.
+        // The driver may already have failed, which the test has noticed by now.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// How a client of ours gets into the cluster.
+/// Returns the context with which test clients connect to the cluster.
 pub(crate) fn context(ingress_endpoints: &str) -> ClusterContext {
     ClusterContext {
         ingress_channel: "aeron:udp?term-length=1m".to_owned(),
         ingress_endpoints: ingress_endpoints.to_owned(),
         egress_channel: "aeron:udp?endpoint=127.0.0.1:0|term-length=1m".to_owned(),
         message_timeout: Nanos(20_000_000_000),
-        // On a busy machine an election takes longer than two of these nodes' heartbeat time-outs.
+        // On a busy machine, an election can take longer than two heartbeat timeouts of these
+        // nodes.
         new_leader_timeout: Some(Nanos(4_000_000_000)),
         ..ClusterContext::default()
     }
 }
 
-/// What the bidding thread and the test tell each other.
+/// The state shared between the bidding thread and the test.
 #[derive(Default)]
 struct Shared {
     is_held: AtomicBool,
@@ -95,11 +98,12 @@ struct Shared {
     answered: AtomicUsize,
     outstanding: AtomicUsize,
     sessions: AtomicUsize,
-    /// By bid id, the number it has in the auction; 0 while it is not answered.
+    /// The sequence number that the auction gave each bid, indexed by bid id. It is 0 for an
+    /// unanswered bid.
     numbers: Mutex<Vec<i64>>,
 }
 
-/// Bids on a thread of its own until it is dropped.
+/// A client that bids on its own thread until it is dropped.
 pub(crate) struct Bidder {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -108,7 +112,7 @@ pub(crate) struct Bidder {
 }
 
 impl Bidder {
-    /// Bids of `least` to `most` bytes.
+    /// Starts sending bids of `least` to `most` bytes.
     pub(crate) fn start(test: &str, nodes: &Nodes, (least, most): (usize, usize)) -> Self {
         let driver = ClientDriver::run(test, nodes.client_command());
         let client = driver.client();
@@ -142,12 +146,12 @@ impl Bidder {
         self.shared.answered.load(Ordering::Acquire)
     }
 
-    /// How often it had to open a session.
+    /// Returns the number of sessions that the bidder has opened.
     pub(crate) fn sessions(&self) -> usize {
         self.shared.sessions.load(Ordering::Acquire)
     }
 
-    /// Waits until so many more bids are answered.
+    /// Waits until `more` further bids are answered.
     pub(crate) fn await_more(&self, nodes: &Nodes, more: usize) {
         let wanted = self.answered() + more;
         nodes.until(&format!("{wanted} bids are answered"), || {
@@ -159,7 +163,7 @@ impl Bidder {
         });
     }
 
-    /// Bids no more until [`Self::go_on`]; waits until all that was sent is answered.
+    /// Pauses bidding until [`Self::go_on`] is called, and waits until all sent bids are answered.
     pub(crate) fn hold(&self, nodes: &Nodes) {
         self.shared.is_held.store(true, Ordering::Release);
         nodes.until("all that was sent is answered", || {
@@ -171,7 +175,8 @@ impl Bidder {
         self.shared.is_held.store(false, Ordering::Release);
     }
 
-    /// Holds, and sees that every node has just what was answered: each bid once, in one order, at one position.
+    /// Pauses bidding, and asserts that every node has applied exactly the answered bids: each
+    /// once, in the same order and up to the same log position.
     pub(crate) fn hold_and_compare(&self, nodes: &Nodes) {
         self.hold(nodes);
         let mine = self.auction();
@@ -191,7 +196,7 @@ impl Bidder {
         }
     }
 
-    /// The auction as the answers tell it.
+    /// Computes the auction's state from the answers.
     fn auction(&self) -> Auction {
         let numbers = self.shared.numbers.lock().unwrap();
         let mut by_number: Vec<(i64, usize)> = numbers
@@ -224,12 +229,12 @@ impl Drop for Bidder {
     }
 }
 
-/// Everybody's: it may be sent again over another session.
+/// Returns a bid id that is not tied to a session, so the bid can be resent on another session.
 fn bid_id(id: usize) -> i64 {
     SESSIONS_OWN + id as i64
 }
 
-/// The bid with that id; every eighth has nothing but zeros behind its head.
+/// Returns the encoded bid with this id. Every eighth bid has only zeros after its header.
 fn bid(id: usize, (least, most): (usize, usize)) -> Vec<u8> {
     let mut rng = Rng::with_seed(id as u64 + 1);
     let head = Bid {
@@ -249,7 +254,7 @@ struct Bidding {
     context: ClusterContext,
     shared: Arc<Shared>,
     sizes: (usize, usize),
-    /// Ids to be sent, or sent again, before new ones.
+    /// The ids of the bids to send or resend before any new bid.
     to_send: VecDeque<usize>,
     sent: usize,
     heard_ns: i64,
@@ -275,7 +280,8 @@ impl Bidding {
         self.shared.is_over.load(Ordering::Acquire)
     }
 
-    /// A session; none if it is over, or the cluster did not listen in time.
+    /// Opens a session. Returns `None` if the bidder is stopping, or if the attempt times out or is
+    /// rejected.
     fn connect(&self) -> Option<ClusterSession> {
         let mut connect = Connect::new(self.context.clone(), Now::read()).unwrap();
         while !self.is_over() {
@@ -289,7 +295,7 @@ impl Bidding {
         None
     }
 
-    /// Until it is over, or the session is.
+    /// Bids until the bidder is stopped or the session closes.
     fn bid(&mut self, session: &mut ClusterSession) -> Result<(), ClusterError> {
         let mut spoke_ns = 0;
         while !self.is_over() {
@@ -345,7 +351,7 @@ impl Bidding {
         Ok(polled)
     }
 
-    /// All that is not answered is to be sent again.
+    /// Queues all unanswered bids for resending.
     fn send_again(&mut self) {
         self.heard_ns = Now::read().mono_ns;
         let numbers = self.shared.numbers.lock().unwrap();
@@ -367,10 +373,10 @@ impl Bidding {
         }
     }
 
-    /// Takes up a new bid, if there is room for one.
+    /// Queues a new bid if the window has room, and returns whether it did.
     fn begin_one(&mut self) -> bool {
         let is_full = self.shared.outstanding.load(Ordering::Acquire) >= WINDOW;
-        // Counted before it is looked whether to hold: whoever holds waits for it.
+        // Count the bid before checking `is_held`, so that a concurrent `hold` waits for it.
         self.shared.outstanding.fetch_add(1, Ordering::AcqRel);
         if is_full || self.shared.is_held.load(Ordering::Acquire) {
             self.shared.outstanding.fetch_sub(1, Ordering::AcqRel);
@@ -383,9 +389,9 @@ impl Bidding {
     }
 }
 
-/// Waits until nothing has been answered for a while that a leader would not need: there is no quorum.
+/// Waits until no bid has been answered for `how_long`, which indicates that there is no quorum.
 pub(crate) fn sees_no_progress(bidder: &Bidder, nodes: &Nodes, how_long: Duration) {
-    // What the leader had committed before may still be answered.
+    // Bids that the leader committed earlier may still be answered.
     let deadline = std::time::Instant::now() + TIMEOUT;
     let mut before = bidder.answered();
     let mut since = std::time::Instant::now();

@@ -1,4 +1,4 @@
-//! What a bid asks of the system: counted, so that it holds on any machine.
+//! Limits the datagrams and system calls per bid. Unlike timings, these counts hold on any machine.
 
 use std::{path::Path, thread};
 
@@ -21,7 +21,7 @@ use crate::{
     harness::{CALM, Nodes},
 };
 
-/// Whom a bid goes through.
+/// The roles of the agents that a bid passes through.
 const ROLES: [&str; 6] = [
     "conductor",
     "sender",
@@ -39,7 +39,8 @@ fn invoked(nodes: &Nodes, id: usize) -> Invoked {
     parts.invoke(&settings.process, &ROLES).unwrap()
 }
 
-/// A client whose driver has its turns with the members: a bid waits for no other thread.
+/// Starts a client whose driver runs on the members' thread, so that a bid waits for no other
+/// thread.
 fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
     let mut settings = NodeSettings::default();
     settings.driver.dir = Some(dir.to_owned());
@@ -53,7 +54,7 @@ fn client_beside(members: &mut Vec<Invoked>, dir: &Path) -> Client {
     })
 }
 
-/// Turns of all members until something is there.
+/// Runs the duty cycles of all members until they are idle and `there` returns a value.
 fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) -> T {
     loop {
         let cycles = members.iter_mut().map(|member| member.cycle().unwrap());
@@ -66,7 +67,7 @@ fn turn_until<T>(members: &mut [Invoked], mut there: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Datagrams, system calls and ring entries of all members so far.
+/// Returns the total datagrams, system calls and io_uring entries of all members so far.
 fn spent(members: &[Invoked]) -> [u64; 3] {
     let sum = |of: fn(IoWork) -> u64| members.iter().map(|it| of(it.io_work().unwrap().1)).sum();
     [
@@ -76,7 +77,8 @@ fn spent(members: &[Invoked]) -> [u64; 3] {
     ]
 }
 
-/// One at a time, which is the dearest way: the log to two followers, their positions, the commit position to both, and the answer.
+/// Bids are sent one at a time, which is the most expensive case. The seven datagrams are the log
+/// entry to two followers, their two append positions, the commit position to both, and the answer.
 #[test]
 fn a_bid_costs_three_members_seven_datagrams() {
     let shared = [("process", "threading_mode = \"SHARED\"")];
@@ -105,7 +107,7 @@ fn a_bid_costs_three_members_seven_datagrams() {
             costs[at].push(after - before[at]);
         }
     }
-    // Heartbeats go by the clock, and add to some bids.
+    // Periodic heartbeats add to the cost of some bids, so take the 10th percentile.
     let [datagrams, calls, entries] = costs.map(|mut costs| {
         costs.sort_unstable();
         costs[costs.len() / 10]
@@ -114,7 +116,8 @@ fn a_bid_costs_three_members_seven_datagrams() {
         "a bid: {datagrams} datagrams, {calls} system calls, {entries} ring entries"
     ));
     assert!((3..=7).contains(&datagrams), "{datagrams}");
-    // Without a ring each turn is a call, and turns are as many as there is time for.
+    // Without io_uring every duty cycle makes a system call, and the number of cycles depends on
+    // timing.
     if members[0].io_work().unwrap().0 == "io_uring" {
         assert!(calls <= 24 && entries <= 26, "{calls}, {entries}");
     }

@@ -1,4 +1,4 @@
-//! The cluster client against Aeron's own cluster (08 §4).
+//! Tests of our cluster client against Aeron's Java cluster (08 §4).
 
 use std::time::{Duration, Instant};
 
@@ -100,7 +100,7 @@ fn a_java_cluster_answers_every_message_in_order() {
     );
     assert_eq!(cluster.request(&message(7)).unwrap(), message(7));
 
-    // Aeron's default allows nobody a snapshot.
+    // By default, Aeron authorises no client to request a snapshot.
     while cluster
         .session()
         .send_admin_request_to_take_a_snapshot(7, Now::read())
@@ -120,7 +120,8 @@ fn a_java_cluster_answers_every_message_in_order() {
     cluster.close();
 }
 
-/// Shows the first, and answers a challenge with the second and the word it was given.
+/// Test credentials. The first string is sent on connect. A challenge is answered with the second
+/// string followed by the challenge.
 struct Shown(&'static str, &'static str);
 
 impl CredentialsSupplier for Shown {
@@ -183,7 +184,7 @@ fn a_cluster_that_dies_is_noticed_and_ends_the_session() {
     let deadline = Instant::now() + TIMEOUT;
     let error = loop {
         assert!(Instant::now() < deadline, "the session still lives");
-        // Whatever the offer says, the poll tells when it is over.
+        // Ignore the offer's result: `poll` reports the end of the session.
         let _ = cluster.session().offer(b"anybody there?", Now::read());
         if let Err(error) = cluster.poll(|_| {}) {
             break error;

@@ -1,4 +1,4 @@
-//! The auction's customers: each numbers its own bids.
+//! Tests with several auction customers, each of which numbers its own bids.
 
 use taranis_cluster::client::{AeronCluster, ClusterContext};
 use taranis_runtime::testing::peer::Peer;
@@ -10,7 +10,7 @@ use crate::{
     with_a_java_client::await_line,
 };
 
-/// `taranis auction bid` over a node's driver.
+/// Starts `taranis auction bid` on the driver of node 0.
 fn bid(nodes: &Nodes, flags: &str) -> Peer {
     let mut command = nodes.client_command();
     command
@@ -50,7 +50,8 @@ fn a_second_customers_first_bid_counts_from_the_command_and_from_the_tutorials_c
     let Some(mut tutorial) = Peer::java("tests/peers/TutorialPeer.java", &arguments) else {
         return;
     };
-    // Session, number of the bid, winner, price, accepted.
+    // The fields are the session, the bid's number, the winner, the price and whether the bid was
+    // accepted.
     for expected in ["3, 0,7, 700, true)", "4, 0,8, 800, true)"] {
         assert_eq!(await_line(&mut tutorial, "SessionMessage("), expected);
     }

@@ -1,4 +1,5 @@
-//! The example of a node whose consensus module its program invokes, as a process of its own.
+//! Runs the dictionary example, whose program invokes the consensus module itself, as a child
+//! process.
 
 use std::{env, path::Path, thread};
 
@@ -23,7 +24,7 @@ fn child_that_is_a_node() {
     node(&settings).unwrap();
 }
 
-/// Directories and ports of a cluster of one.
+/// The directories and ports of a single-member cluster.
 struct Place {
     shm: FreshDir,
     disk: FreshDir,
@@ -47,7 +48,7 @@ impl Place {
         format!("0=127.0.0.1:{}", self.ports[0])
     }
 
-    /// One a line.
+    /// Returns the node's settings, one per line.
     fn settings(&self) -> String {
         let (driver_dir, disk) = (self.driver_dir(), self.disk.path().display());
         let endpoints = self.ports.iter().map(|port| format!("127.0.0.1:{port}"));
@@ -61,7 +62,7 @@ impl Place {
 
     fn ask(&self, words: &[&str]) -> Vec<String> {
         let (driver_dir, ingress) = (self.driver_dir(), self.ingress());
-        // Until the node is there, there is nobody to ask.
+        // Requests fail until the node has started.
         until("the node answers", || {
             ask(&driver_dir, &ingress, words).ok()
         })
@@ -74,7 +75,8 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
     for words in [["colour=red", "colour"], ["colour", "colour"]] {
         let mut node = start_child("dictionary::child_that_is_a_node", &place.settings());
         assert_eq!(place.ask(&words), ["colour=red", "colour=red"]);
-        // Its service takes none: it applies its log from the beginning, and that loses nothing.
+        // The service does not support snapshots. It replays the log from the start, so nothing is
+        // lost.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
         let refused = member.order(Order::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
@@ -87,7 +89,8 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
     }
 }
 
-/// Nothing of it has a thread: driver, archive, consensus module and service live by the turns of one loop.
+/// The driver, archive, consensus module and service have no threads: one loop runs all their duty
+/// cycles.
 #[test]
 fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
     let place = Place::new("dictionary-loop");

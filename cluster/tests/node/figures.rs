@@ -1,4 +1,5 @@
-//! What clients see of a snapshot and of a change of leader. These print figures, and are run by hand: see `docs/measuring.md`.
+//! Measures the client latency during a snapshot and during a leader change. These tests print
+//! figures and are run manually; see `docs/measuring.md`.
 
 use std::{
     env,
@@ -26,9 +27,9 @@ use crate::{
 };
 
 const PIECE: usize = 4096;
-/// By which a sleep ends late.
+/// The time by which a sleep typically overruns.
 const SLACK_NS: i64 = 60_000;
-/// Of a run in which nothing happens.
+/// The duration of a baseline run, without a snapshot or leader change.
 const QUIET: Duration = Duration::from_secs(20);
 const WARM_UP: Duration = Duration::from_secs(1);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -37,15 +38,15 @@ fn number(variable: &str, default: usize) -> usize {
     env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// Between two bids.
+/// Returns the interval between two bids.
 fn pace_ns() -> i64 {
     1_000_000_000 / number("RATE", 1_000) as i64
 }
 
-/// Gives each message back. It shares its state with a snapshot, as a service does that copies on write.
+/// An echo service. It shares its state with a snapshot, as a copy-on-write service does.
 struct Echo {
     state: Arc<Vec<u8>>,
-    /// Scheduled with the first message, for a time that does not come.
+    /// The number of timers to schedule on the first message. Their deadlines are never reached.
     timers: i64,
 }
 
@@ -95,7 +96,7 @@ fn child_that_is_a_node() -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// Three nodes with so much state, and a session that is warm.
+/// Starts three nodes with `state_mib` MiB of state, and calls `with` on a warmed-up session.
 fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterSession)) {
     let own = [
         ("archive", "segment_file_length = \"128m\""),
@@ -127,7 +128,8 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
     with(&nodes, cluster.session());
 }
 
-/// Bids at a steady pace until one is answered that was due after `happening` had ended. Of each answer: when its bid was due, and when it came.
+/// Bids at a fixed rate until a bid that was due after `happening` returned is answered. Returns
+/// the due time and the answer time of each bid.
 fn bid_while(session: &mut ClusterSession, happening: impl FnOnce() + Send) -> Vec<(i64, i64)> {
     thread::scope(|scope| {
         let happening = scope.spawn(happening);
@@ -150,7 +152,7 @@ fn bid_while(session: &mut ClusterSession, happening: impl FnOnce() + Send) -> V
                 }
             });
             if polled.unwrap() == 0 {
-                // The nodes need the cores.
+                // Sleep rather than spin, because the nodes need the cores.
                 let has_all = answers.last().is_some_and(|(of, _)| of + pace_ns == due_ns);
                 let left_ns = if has_all {
                     due_ns - now.mono_ns - SLACK_NS
@@ -165,7 +167,7 @@ fn bid_while(session: &mut ClusterSession, happening: impl FnOnce() + Send) -> V
     })
 }
 
-/// Prints their spread; gives the 99th percentile.
+/// Prints the distribution of the times, and returns the 99th percentile in milliseconds.
 fn show(what: &str, times_ns: impl IntoIterator<Item = i64>) -> f64 {
     let mut all = Histogram::<u64>::new(3).unwrap();
     for time_ns in times_ns {
@@ -220,7 +222,8 @@ fn of_a_snapshot() {
     });
 }
 
-/// What so many MiB a second cost the machine, whoever writes them.
+/// Writes a plain file at `rate` MiB per second, as a baseline for the cost of the disk writes
+/// alone.
 fn write_plainly(rate: f64) {
     let directory = FreshDir::on_disk("figures-plain");
     let mut file = File::create(directory.join("file")).unwrap();
@@ -256,7 +259,7 @@ fn of_a_transfer() {
     });
 }
 
-/// For how long neither has led.
+/// Transfers the leadership, and returns how long neither member was the leader.
 fn hand_over(nodes: &Nodes, from: usize, to: usize) -> Duration {
     let (old, new) = (member(nodes, from), member(nodes, to));
     thread::scope(|scope| {

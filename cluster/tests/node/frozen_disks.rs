@@ -1,4 +1,5 @@
-//! A file system that stands still, as under a backup of its virtual machine: whoever writes to it waits (D-58).
+//! Tests with a frozen file system, as during a backup of a virtual machine. Every write to it
+//! blocks (D-58).
 
 use std::{
     env,
@@ -17,11 +18,11 @@ use crate::{
 };
 
 const IMAGE_BYTES: u64 = 1 << 30;
-/// Several time-outs of a leader.
+/// The duration of a freeze, which is several leader heartbeat timeouts.
 const LONG: Duration = Duration::from_secs(4);
 const SOME: usize = 400;
 
-/// Nobody writes until this is dropped.
+/// A guard that keeps a file system frozen until it is dropped.
 struct Frozen<'a>(&'a Path);
 
 impl<'a> Frozen<'a> {
@@ -44,13 +45,13 @@ fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
     output.status.success().then_some(()).ok_or_else(refused)
 }
 
-/// A file system that only this process and its children see.
+/// Creates and mounts a file system that only this process and its children can see.
 fn mount(image: &Path, at: &Path) -> Result<(), String> {
     run("mkfs.ext4", &["-q".as_ref(), image])?;
     run("mount", &["-o".as_ref(), "loop".as_ref(), image, at])
 }
 
-/// What a node that is down has on disk goes to another one.
+/// Moves a stopped node's directories to `disk`, and leaves symbolic links in their place.
 fn give_disk(nodes: &Nodes, id: usize, disk: &Path) {
     for (name, dir) in [
         ("archive", nodes.archive_dir(id)),
@@ -70,7 +71,7 @@ fn child_whose_disk_stands_still() {
     if let Err(refused) = mount(&image, disk.path()) {
         return left_out(&format!("no disk can be mounted: {refused}"));
     }
-    // Whoever else would lead has no part in it.
+    // Appoint member 0, because only its disk is frozen.
     let first = [("cluster", "appointed_leader_id = 0")];
     let mut nodes = Nodes::start("node-frozen", 3, &first);
     nodes.await_first_leader();
@@ -87,7 +88,7 @@ fn child_whose_disk_stands_still() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// The others miss no leader whose disk stands still.
+/// Freezes the leader's disk for a while, and asserts that the followers start no election.
 fn outlives_a_pause(nodes: &Nodes, disk: &Path) {
     let elections = || (1..3).map(|id| nodes.log(id).matches("CLOSED -> INIT").count());
     let before: Vec<usize> = elections().collect();
@@ -104,7 +105,7 @@ fn a_leader_outlives_a_file_system_that_stands_still() {
     let image = fresh.join("disk");
     let file = std::fs::File::create(&image).unwrap();
     file.set_len(IMAGE_BYTES).unwrap();
-    // The mounts of a process go with it.
+    // A new mount namespace makes the child's mounts disappear when it exits.
     let mut command = Command::new("unshare");
     command
         .args(["--mount", "--propagation", "private", "--"])

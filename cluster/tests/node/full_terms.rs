@@ -1,4 +1,4 @@
-//! Logs whose last term buffer is all but full when their node is killed (09 §13.7, §19.4 R).
+//! Tests that kill a node when the last term buffer of its log is almost full (09 §13.7, §19.4 R).
 
 use taranis_cluster::client::AeronCluster;
 use taranis_runtime::clock::Now;
@@ -10,14 +10,16 @@ use crate::{
 };
 
 const TERM_LENGTH: i64 = 64 << 10;
-/// Too little for the first event of a term, which has 96 bytes.
+/// The space left in the term buffer. The first event of a leadership term needs 96 bytes and does
+/// not fit.
 const LEFT: i64 = 64;
-/// What a bid has before it in the log.
+/// The length of the headers that precede a bid in the log.
 const HEADERS: i64 = 64;
-/// Of one frame.
+/// The maximum length of a frame.
 const BID_MAX: i64 = 1_408;
 
-/// Bids until the log ends there, and kills the node. Later its client would close its session, which is an event of the log.
+/// Bids until the log ends at `end`, and kills the node before the client can close its session,
+/// which would append another event.
 fn kill_at(nodes: &mut Nodes, end: i64) {
     let driver = ClientDriver::start("node-full-term");
     let mut client = driver.client();
@@ -44,7 +46,8 @@ fn kill_at(nodes: &mut Nodes, end: i64) {
     }
 }
 
-/// The event goes behind the padding, and says that its term begins before it.
+/// The new leadership term's event is written after the padding, but its term base position is
+/// before the padding.
 #[test]
 fn a_term_whose_first_event_did_not_fit_where_it_begins_is_found_by_the_next_start() {
     let short = [("cluster", "log_channel = \"aeron:udp?term-length=64k\"")];
@@ -59,6 +62,6 @@ fn a_term_whose_first_event_did_not_fit_where_it_begins_is_found_by_the_next_sta
             let committed = nodes.counter(0, taranis_transport::counters::type_id::COMMIT_POSITION);
             committed.filter(|position| *position > TERM_LENGTH)
         });
-    } // One that had stopped by itself would not end well.
+    } // This fails if the node has already stopped with an error.
     nodes.terminate(0);
 }

@@ -1,4 +1,4 @@
-//! Nodes as processes of their own, and what their counters say.
+//! Runs cluster nodes as child processes and reads their counters.
 
 use std::{
     fs,
@@ -22,16 +22,16 @@ pub(crate) use taranis_runtime::testing::{TIMEOUT, free_ports, until};
 
 use crate::hosts::Hosts;
 
-/// Ports of one member.
+/// The number of ports that each member uses.
 const PORTS: usize = 6;
 
-/// Aeron's time-out, for tests in which nobody is to be missed.
+/// Aeron's default heartbeat timeout, for tests in which no member should time out.
 pub(crate) const CALM: [(&str, &str); 2] = [
     ("cluster", "leader_heartbeat_timeout = \"10s\""),
     ("cluster", "startup_canvass_timeout = \"20s\""),
 ];
 
-/// What the auction of one node says (its counters 1201 to 1203).
+/// The state of one node's auction, read from its counters of types 1201 to 1203.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Auction {
     pub(crate) count: i64,
@@ -42,7 +42,8 @@ pub(crate) struct Auction {
 /// A cluster of `taranis node` processes. All are killed when it is dropped.
 pub(crate) struct Nodes {
     nodes: Vec<Node>,
-    /// One for each, and one for clients; none where all are on this machine.
+    /// One network namespace per node and one for clients, or `None` if everything runs on the
+    /// local machine.
     hosts: Option<Hosts>,
     pub(crate) ingress_endpoints: String,
     _shm: FreshDir,
@@ -56,23 +57,27 @@ struct Node {
 }
 
 impl Node {
-    /// Whether it was started and is no more.
+    /// Returns whether the process was started and has exited.
     fn has_ended(&self) -> bool {
         let pid = self.child.as_ref().map(Child::id);
         let stat = pid.map(|pid| fs::read_to_string(format!("/proc/{pid}/stat")));
-        // The state follows the name: a zombie is what nobody has waited for yet.
+        // The process state follows the name. `Z` means that it has exited and has not been waited
+        // for.
         stat.is_some_and(|stat| stat.is_ok_and(|stat| stat.contains(") Z ")))
     }
 }
 
 impl Nodes {
-    /// Starts them with quick time-outs; `more` goes into the configuration of each. Under `absent` it names the host of one member more, which is not there;
-    /// with `responses` each has a response endpoint for its archive.
+    /// Starts `count` nodes with short timeouts. `more` holds extra settings as (section, line)
+    /// pairs.
+    ///
+    /// Two section names are special. `absent` names the host of an additional member that never
+    /// starts, and `responses` gives each member an archive response endpoint.
     pub(crate) fn start(test: &str, count: usize, more: &[(&str, &str)]) -> Self {
         Self::start_at(test, None, count, more)
     }
 
-    /// The same on a machine of its own for each but the last of these, which is for clients.
+    /// Starts one node on each host except the last, which is for clients.
     pub(crate) fn start_on(hosts: Hosts, test: &str, more: &[(&str, &str)]) -> Self {
         let count = hosts.count() - 1;
         Self::start_at(test, Some(hosts), count, more)
@@ -86,7 +91,7 @@ impl Nodes {
         cluster
     }
 
-    /// The same, and none of them started.
+    /// Writes the nodes' configuration files as `start` does, but starts no node.
     pub(crate) fn lay_out(
         test: &str,
         hosts: Option<Hosts>,
@@ -142,7 +147,7 @@ impl Nodes {
         self.spawn(id, command);
     }
 
-    /// Starts a program as a node; what it complains of goes into the node's log.
+    /// Starts `command` as node `id`. Its standard error is appended to the node's log.
     pub(crate) fn spawn(&mut self, id: usize, mut command: Command) {
         let node = &mut self.nodes[id];
         end_with_this_thread(&mut command);
@@ -161,7 +166,7 @@ impl Nodes {
         node.child = Some(child);
     }
 
-    /// `taranis` where clients are.
+    /// Returns a command that runs `taranis` on the clients' host.
     pub(crate) fn client_command(&self) -> Command {
         self.command(self.nodes.len())
     }
@@ -175,18 +180,18 @@ impl Nodes {
         )
     }
 
-    /// Where clients are reached.
+    /// Returns the address of the clients' host.
     pub(crate) fn client_address(&self) -> String {
         address(self.hosts.as_ref(), self.nodes.len())
     }
 
-    /// Gives the machine of a node that is down another address.
+    /// Changes the IP address of a stopped node's host.
     pub(crate) fn readdress(&mut self, id: usize) {
         assert!(self.nodes[id].child.is_none());
         self.hosts.as_mut().unwrap().readdress(id);
     }
 
-    /// Ends a node as a crash does.
+    /// Kills a node, as a crash would.
     pub(crate) fn kill(&mut self, id: usize) {
         if let Some(mut child) = self.nodes[id].child.take() {
             child.kill().unwrap();
@@ -194,7 +199,7 @@ impl Nodes {
         }
     }
 
-    /// Ends a node as an operator does; fails if it does not end well.
+    /// Stops a node with SIGTERM, and asserts that it exits successfully.
     pub(crate) fn terminate(&mut self, id: usize) {
         let mut child = self.nodes[id].child.take().unwrap();
         taranis_runtime::signals::terminate(&mut child).unwrap();
@@ -206,7 +211,7 @@ impl Nodes {
         );
     }
 
-    /// Waits until a node has ended by itself, which is no success; what it has told of its life.
+    /// Waits until a node exits by itself with a failure status, and returns its log.
     pub(crate) fn await_end(&mut self, id: usize) -> String {
         let mut child = self.nodes[id].child.take().unwrap();
         let status = until("a node ends by itself", || child.try_wait().unwrap());
@@ -214,7 +219,7 @@ impl Nodes {
         self.log(id)
     }
 
-    /// Waits until a node has ended by itself, as its cluster was to.
+    /// Waits until a node exits successfully after a cluster shutdown or abort.
     pub(crate) fn await_good_end(&mut self, id: usize) {
         let deadline = Instant::now() + TIMEOUT;
         while !self.nodes[id].has_ended() {
@@ -233,22 +238,22 @@ impl Nodes {
         self.nodes[id].child.as_ref().unwrap().id()
     }
 
-    /// Where a node's driver is.
+    /// Returns a node's driver directory.
     pub(crate) fn driver_dir(&self, id: usize) -> PathBuf {
         self.nodes[id].driver_dir.clone()
     }
 
-    /// Where a node's consensus module and services have their files.
+    /// Returns the directory of a node's consensus module and services.
     pub(crate) fn cluster_dir(&self, id: usize) -> PathBuf {
         self.nodes[id].config.with_file_name(format!("cluster{id}"))
     }
 
-    /// What a node has told of its life.
+    /// Returns everything that a node has logged.
     pub(crate) fn log(&self, id: usize) -> String {
         fs::read_to_string(self.nodes[id].config.with_extension("log")).unwrap_or_default()
     }
 
-    /// Which node leads, once one does.
+    /// Waits until there is a leader, and returns its id.
     pub(crate) fn await_leader(&self) -> usize {
         let alive = |id: &usize| self.nodes[*id].child.is_some();
         self.until("a node leads", || {
@@ -259,15 +264,16 @@ impl Nodes {
         })
     }
 
-    /// Which node leads, once all are in the cluster: a first start needs all members once (09 §19.4 D), and who is killed before
-    /// is missed by the others.
+    /// Waits until all nodes have completed their election, and returns the leader's id. A new
+    /// cluster needs every member once (09 §19.4 D), so killing a member earlier would block the
+    /// others.
     pub(crate) fn await_first_leader(&self) -> usize {
         let all_in = || (0..self.nodes.len()).all(|id| self.has_settled(id));
         self.until("all nodes are in the cluster", || all_in().then_some(()));
         self.await_leader()
     }
 
-    /// The auctions of all nodes, once they have come to that many bids.
+    /// Waits until every node has applied at least `count` bids, and returns their auction states.
     pub(crate) fn await_bids(&self, count: i64) -> Vec<Auction> {
         (0..self.nodes.len())
             .map(|id| {
@@ -286,7 +292,7 @@ impl Nodes {
         })
     }
 
-    /// The first counter of a type, of a node that is there.
+    /// Returns the value of a running node's first counter of a type.
     pub(crate) fn counter(&self, id: usize, wanted: i32) -> Option<i64> {
         let counters = self.counters(id)?;
         let mut all = counters.iter();
@@ -294,14 +300,14 @@ impl Nodes {
             .map(|counter| counter.value())
     }
 
-    /// All counters of a node that is there.
+    /// Returns the counters of a running node.
     pub(crate) fn counters(&self, id: usize) -> Option<CountersReader> {
         let node = &self.nodes[id];
         let cnc_file = node.driver_dir.join(CNC_FILE);
         let Ok(CncProbe::Found(cnc)) = probe_cnc(&RegionMapper::of_files(), &cnc_file) else {
             return None;
         };
-        // One that was killed has left its counters behind.
+        // The counters may be left over from a killed process.
         if cnc.pid() != i64::from(node.child.as_ref()?.id()) {
             return None;
         }
@@ -309,7 +315,7 @@ impl Nodes {
         CountersReader::open(values.clone(), metadata.clone()).ok()
     }
 
-    /// All counters of a node, a line each.
+    /// Formats all counters of a node, one per line.
     fn counter_lines(&self, id: usize) -> String {
         let counters = self.counters(id);
         let all = counters.iter().flat_map(CountersReader::iter);
@@ -317,7 +323,7 @@ impl Nodes {
             .collect()
     }
 
-    /// Deletes what a node that is down has on disk.
+    /// Deletes the cluster and archive directories of a stopped node.
     pub(crate) fn wipe(&self, id: usize) {
         assert!(self.nodes[id].child.is_none());
         for dir in [self.cluster_dir(id), self.archive_dir(id)] {
@@ -325,17 +331,17 @@ impl Nodes {
         }
     }
 
-    /// Where a node's archive is.
+    /// Returns a node's archive directory.
     pub(crate) fn archive_dir(&self, id: usize) -> PathBuf {
         self.nodes[id].config.with_file_name(format!("archive{id}"))
     }
 
-    /// Whether a node that is there is out of its election.
+    /// Returns whether a running node has completed its election.
     pub(crate) fn has_settled(&self, id: usize) -> bool {
         self.counter(id, type_id::ELECTION_STATE) == Some(17)
     }
 
-    /// How many segment files a node's archive has.
+    /// Returns the number of segment files in a node's archive.
     pub(crate) fn log_segments(&self, id: usize) -> usize {
         let files = fs::read_dir(self.archive_dir(id)).unwrap();
         let names = files.map(|file| file.unwrap().file_name());
@@ -348,7 +354,7 @@ impl Nodes {
         &self.nodes[id].config
     }
 
-    /// What all nodes have told, and their counters, for whoever failed.
+    /// Returns the logs and counters of all nodes, for failure messages.
     pub(crate) fn logs(&self) -> String {
         let ids = 0..self.nodes.len();
         let logs: Vec<String> = ids
@@ -357,7 +363,7 @@ impl Nodes {
         logs.join("\n")
     }
 
-    /// Waits for a condition; fails with what the nodes have told.
+    /// Waits for a condition. Panics with the nodes' logs on a timeout or if a node exits.
     pub(crate) fn until<T>(&self, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -428,10 +434,11 @@ fn config_text(
     )
 }
 
-/// Where a child finds its settings, one a line.
+/// The environment variable that passes settings to a child process, one per line.
 pub(crate) const SETTINGS: &str = "TARANIS_TEST_SETTINGS";
 
-/// Runs an ignored test of this file as a process of its own, which ends with this thread at the latest.
+/// Runs an ignored test of this binary as a child process, which does not outlive the calling
+/// thread.
 pub(crate) fn start_child(test: &str, settings: &str) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command

@@ -1,4 +1,4 @@
-//! Machines of their own for nodes and clients: network namespaces that a bridge joins.
+//! Separate hosts for nodes and clients, built from network namespaces joined by a bridge.
 
 use std::{
     fs,
@@ -8,20 +8,21 @@ use std::{
 
 use taranis_runtime::testing::skip::left_out;
 
-/// Where `ip netns exec` finds the files that a namespace has in place of those in `/etc`.
+/// The directory in which `ip netns exec` finds a namespace's replacements for files in `/etc`.
 const FILES: &str = "/etc/netns";
 
-/// Hosts that reach each other and nobody else. They are gone when this is dropped.
+/// Hosts that can reach only each other. Dropping this value deletes them.
 pub(crate) struct Hosts {
     names: Vec<String>,
     bridge: String,
     addresses: Vec<String>,
-    /// Whether they know each other by name.
+    /// Whether the hosts address each other by hostname.
     are_named: bool,
 }
 
 impl Hosts {
-    /// So many; none, having said why, where this process may not make any.
+    /// Creates `count` hosts. If this process may not create namespaces, prints the reason and
+    /// returns `None`.
     pub(crate) fn make(test: &str, count: usize) -> Option<Self> {
         let prefix = format!("{test}-{}", id());
         let hosts = Self {
@@ -52,7 +53,7 @@ impl Hosts {
         Some(hosts)
     }
 
-    /// The same hosts, which call each other by name from now on.
+    /// Makes the hosts address each other by hostname.
     pub(crate) fn named(mut self) -> Self {
         self.are_named = true;
         for name in &self.names {
@@ -62,7 +63,7 @@ impl Hosts {
         self
     }
 
-    /// Gives a host another address. The others know no more of it than that its name leads there.
+    /// Changes a host's IP address. The other hosts learn of it only through name resolution.
     pub(crate) fn readdress(&mut self, host: usize) {
         must(&["-n", &self.names[host], "addr", "flush", "dev", "eth0"]);
         self.addresses[host] = format!("10.83.0.{}", host + 101);
@@ -76,17 +77,17 @@ impl Hosts {
             .map(|(name, address)| format!("{address} {name}\n"))
             .collect();
         for name in &self.names {
-            // Processes have the file itself before them: it is written over, not replaced.
+            // Overwrite the file in place, because running processes have it bind-mounted.
             fs::write(files_of(name).join("hosts"), &lines).unwrap();
         }
     }
 
-    /// How many they are.
+    /// Returns the number of hosts.
     pub(crate) fn count(&self) -> usize {
         self.names.len()
     }
 
-    /// Where a host is reached: its name, if they have any.
+    /// Returns a host's name if hostnames are in use, and otherwise its IP address.
     pub(crate) fn address(&self, host: usize) -> String {
         let known_by = if self.are_named {
             &self.names
@@ -96,7 +97,7 @@ impl Hosts {
         known_by[host].clone()
     }
 
-    /// A program on a host. It has the process id of what is started.
+    /// Returns a command that runs `program` on a host. The program keeps the child's process id.
     pub(crate) fn command(&self, host: usize, program: &str) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.names[host], program]);
@@ -120,11 +121,11 @@ impl Hosts {
 impl Drop for Hosts {
     fn drop(&mut self) {
         for name in self.names.iter().chain([&self.bridge]) {
-            // What was not made can't be removed.
+            // This fails if the namespace was never created.
             let _ = ip(&["netns", "del", name]);
             let _ = fs::remove_dir_all(files_of(name));
         }
-        // Somebody else's may be in it.
+        // This fails if the directory holds the files of other namespaces.
         let _ = fs::remove_dir(FILES);
     }
 }

@@ -1,4 +1,4 @@
-//! Directories and settings that do not belong together (09 §19.4 I).
+//! Tests of the cluster identity, which detects mismatched directories and settings (09 §19.4 I).
 
 use std::{fs, path::Path};
 

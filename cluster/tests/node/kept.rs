@@ -1,4 +1,4 @@
-//! Directories that members of an earlier release have written: a cluster goes on with all of its bids.
+//! Checks that a cluster recovers all its bids from directories that an earlier release wrote.
 
 use std::{fs, path::Path};
 
@@ -13,7 +13,8 @@ use crate::{
     timer_service::{TimerCounts, TimerProcess},
 };
 
-/// Of version 0.1.0 at its first measurements: three members that had lost a leader, and ended in order.
+/// The directories of three members, written by an early build of version 0.1.0. The cluster had
+/// lost a leader once, and was shut down in order.
 const FIRST: &[u8] = include_bytes!("../kept/0.1.0-first.cluster");
 const BIDS: Auction = Auction {
     count: 393,
@@ -39,7 +40,7 @@ fn a_cluster_of_the_first_release_goes_on_with_all_of_its_bids() {
             ("archive", nodes.archive_dir(id)),
             ("cluster", nodes.cluster_dir(id)),
         ] {
-            // The node may have been killed before it made it.
+            // The node may have been killed before it created the directory.
             let _ = fs::remove_dir_all(&dir);
             fs::rename(kept.join(name), dir).unwrap();
         }

@@ -1,4 +1,5 @@
-//! Nodes that are killed while clients bid (09 §11, §13): whatever dies, no answered bid is lost, and all nodes have one order.
+//! Tests that kill nodes while a client bids (09 §11, §13). No answered bid may be lost, and all
+//! nodes must apply the bids in the same order.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use crate::{
     harness::Nodes,
 };
 
-/// Bids that are answered before a node is killed, and after.
+/// The number of bids that are answered before and after each kill.
 const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
 
@@ -15,7 +16,7 @@ fn follower_of(leader: usize) -> usize {
     (leader + 1) % 3
 }
 
-/// One node is killed; the others go on, and it catches up.
+/// Kills one node, checks that the others continue, and restarts the node so that it catches up.
 pub(crate) fn kill_one(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     bidder.go_on();
     bidder.await_more(nodes, SOME);
@@ -26,13 +27,13 @@ pub(crate) fn kill_one(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     bidder.hold_and_compare(nodes);
 }
 
-/// Two nodes are killed: nothing is answered until one of them is back.
+/// Kills two nodes, and checks that no bid is answered until one of them is restarted.
 fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize)) {
     bidder.go_on();
     bidder.await_more(nodes, SOME);
     nodes.kill(first);
     nodes.kill(second);
-    // Longer than a survivor needs that wrongly elects itself.
+    // This is longer than the survivor would need to elect itself wrongly.
     sees_no_progress(bidder, nodes, Duration::from_secs(5));
     nodes.start_node(second);
     bidder.await_more(nodes, SOME);
@@ -55,7 +56,8 @@ fn a_member_whose_name_does_not_resolve_holds_up_nobody() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// It hands over first: nobody waits for a heartbeat that is overdue.
+/// The leader transfers its leadership first, so the followers need not wait for a heartbeat
+/// timeout.
 #[test]
 fn a_leader_that_ends_in_order_is_followed_by_another_at_once() {
     let long = [
@@ -97,7 +99,7 @@ fn five_rounds_of_kills_under_load_lose_nothing_that_was_answered() {
         &bidder,
         (follower_of(leader), follower_of(leader + 1)),
     );
-    // And all at once.
+    // Finally, kill all nodes at once.
     for id in 0..3 {
         nodes.kill(id);
     }

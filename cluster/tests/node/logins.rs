@@ -1,4 +1,4 @@
-//! Nodes that ask clients who they are (08 §7.4, 09 §6.3).
+//! Tests of client authentication on cluster nodes (08 §7.4, 09 §6.3).
 
 use std::{collections::BTreeMap, fs};
 
@@ -11,10 +11,11 @@ use taranis_transport::{
 
 use crate::harness::{Nodes, TIMEOUT};
 
-/// Written by `htpasswd -B -C 4` for the passwords `secret` and `members`, and saved by an editor of Windows'.
+/// A users file with Windows line endings, from `htpasswd -B -C 4` with the passwords `secret` and
+/// `members`.
 pub(crate) const USERS: &str = "# who may\r\nann:$2y$04$aIEZqjCT4k.SKjGG5o4EIepZ/3XZPdkygEcbsFsoXxIfRzPig0GYG\r\nnode:$2y$04$U7wz6tlhF2I8L1Uax7bxuuWkJDdEpz//keNS1CY.0qLHKUJvghPdW\r\n";
 
-/// Aeron's own client, which connects as often as it is told to.
+/// Aeron's Java client, which connects once for each command.
 struct Login(Peer);
 
 impl Login {
@@ -58,7 +59,7 @@ fn a_cluster_with_users_takes_them_alone_and_its_members_copy_from_each_other() 
     );
     java.hears("ann:guess -", REJECTED);
     java.hears("eve:secret -", REJECTED);
-    // One that has nothing copies the earlier term from the new leader's archive.
+    // The wiped member replicates the earlier term from the new leader's archive.
     nodes.kill(leader);
     nodes.wipe(leader);
     nodes.await_leader();
@@ -97,7 +98,7 @@ fn users_that_can_not_be_read_are_refused_by_their_setting() {
     );
 }
 
-/// Lets who has a session have a snapshot.
+/// An authorisation service that allows only `bob` to make requests, such as for a snapshot.
 struct Rights;
 
 impl AuthorisationService for Rights {
@@ -106,7 +107,7 @@ impl AuthorisationService for Rights {
     }
 }
 
-/// Asks `bob` to repeat a word behind his name.
+/// An authenticator that challenges `bob` to append a word to his name.
 #[derive(Default)]
 struct Doorman(BTreeMap<i64, Vec<u8>>);
 

@@ -1,4 +1,4 @@
-//! Nodes of ours as a cluster, with clients of ours and of Aeron's (09 §11, §13; 08 §4).
+//! Tests of clusters of Taranis nodes, with our clients and with Aeron's (09 §11, §13; 08 §4).
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![expect(clippy::print_stdout, reason = "peer rows are printed")]

@@ -1,4 +1,4 @@
-//! Clients that name no member, and send to a group (08 §4.5, 09 §6.1).
+//! Tests of clients that send to a multicast group instead of member endpoints (08 §4.5, 09 §6.1).
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use crate::{
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 20, 30, 39);
 
-/// Some containers have no route for it.
+/// Checks that multicast works on the loopback interface. Some containers have no route for it.
 fn loopback_carries_group(port: u16) -> io::Result<usize> {
     let member = UdpSocket::bind((GROUP, port))?;
     member.join_multicast_v4(&GROUP, &Ipv4Addr::LOCALHOST)?;

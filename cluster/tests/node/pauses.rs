@@ -1,5 +1,5 @@
-//! Nodes that stand still for a moment, as under a hypervisor that gives their cores to others (09 §11): leaders are missed, come back as
-//! such, and are deposed, again and again.
+//! Tests that pause nodes briefly, as an overloaded hypervisor does (09 §11). Leaders repeatedly
+//! time out, resume as stale leaders and are deposed.
 
 use std::{
     process::Command,
@@ -23,7 +23,7 @@ fn pass(nodes: &Nodes, ms: u64) {
     nodes.until("time passes", || (Instant::now() > until).then_some(()));
 }
 
-/// One node or two, for up to twice the time-out of a leader.
+/// Pauses one or two random nodes, for up to two seconds each.
 fn pause(nodes: &Nodes, rng: &mut Rng) {
     let first = rng.usize(..3);
     let second = (first + rng.usize(1..3)) % 3;

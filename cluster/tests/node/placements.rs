@@ -1,4 +1,5 @@
-//! The same cluster with its agents placed otherwise, and its log written otherwise (01 §13.4; 04 §3.1; 07 §3).
+//! Runs the same cluster scenario with different threading modes and write modes (01 §13.4;
+//! 04 §3.1; 07 §3).
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -36,7 +37,8 @@ fn nodes_that_write_their_log_directly_survive_a_killed_leader() {
     a_killed_leader_loses_nothing("node-direct", &[("archive", mode)]);
 }
 
-/// The consensus module of a node, with its turns wherever it is wanted. Its directory is its own: the other is its service's.
+/// Creates a node's consensus module, whose duty cycles the caller runs. The module gets a separate
+/// directory, because the service uses the node's cluster directory.
 fn module_of(nodes: &Nodes, id: usize) -> Invoked {
     nodes.until("the node's driver is there", || nodes.counter(id, 0));
     let directory = nodes.cluster_dir(id).with_extension("module");
@@ -59,7 +61,7 @@ fn turn(module: &mut Invoked) -> usize {
     }
 }
 
-/// Turns of all modules on this thread, until another one has seen what it waits for.
+/// Runs the duty cycles of all modules on this thread until `watch` returns on another thread.
 fn invoke_while<T: Send>(modules: &mut [Option<Invoked>], watch: impl FnOnce() -> T + Send) -> T {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -79,7 +81,7 @@ fn invoke_while<T: Send>(modules: &mut [Option<Invoked>], watch: impl FnOnce() -
     })
 }
 
-/// Says that it is over, also when the watch fails.
+/// A guard that sets the flag when it is dropped, even if `watch` panics.
 struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {
@@ -88,7 +90,8 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Driver, archive and service of each node are processes; the three consensus modules are invoked by this one thread.
+/// Each node's driver, archive and service run in a child process. This thread runs all three
+/// consensus modules.
 #[test]
 fn consensus_modules_that_a_test_invokes_on_its_own_thread_survive_a_killed_leader() {
     let told = tracing_subscriber::fmt().with_test_writer().finish();

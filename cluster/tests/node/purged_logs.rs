@@ -1,4 +1,4 @@
-//! Logs that are purged behind snapshots, and members that lack what was (09 §19.4 S).
+//! Tests of log purging after snapshots, and of members that lack the purged part (09 §19.4 S).
 
 use std::{fs, path::Path};
 
@@ -8,7 +8,7 @@ use crate::{
     snapshots::{take_snapshot, taken},
 };
 
-/// Of these bids some are a segment of the log.
+/// The range of bid lengths. Several dozen such bids fill a log segment.
 const SIZES: (usize, usize) = (400, 1_200);
 const SOME: usize = 300;
 /// The slowest follower sets the pace. Otherwise a follower that is descheduled for a moment is
@@ -26,12 +26,12 @@ pub(crate) const fn purging(log_channel: &str) -> [(&str, &str); 4] {
     ]
 }
 
-/// Where the oldest segment of a node's longest recording begins.
+/// Returns the base position of the oldest segment of a node's log, which is its longest recording.
 fn log_start(nodes: &Nodes, id: usize) -> u64 {
     log_start_in(&nodes.archive_dir(id))
 }
 
-/// The same in an archive's directory.
+/// Like `log_start`, for the given archive directory.
 pub(crate) fn log_start_in(archive: &Path) -> u64 {
     let files = fs::read_dir(archive).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
@@ -48,7 +48,8 @@ pub(crate) fn log_start_in(archive: &Path) -> u64 {
     of_log.map(|(_, base)| *base).min().unwrap()
 }
 
-/// Bids and snapshots until these nodes have purged their logs; all have taken as many snapshots before.
+/// Bids and takes snapshots until these nodes have purged their logs. They must start with equal
+/// snapshot counts.
 pub(crate) fn purge(nodes: &Nodes, bidder: &Bidder, ids: &[usize]) {
     let before: Vec<u64> = ids.iter().map(|id| log_start(nodes, *id)).collect();
     for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Clients' sessions on nodes that are processes (08 §1.3, §1.4, §4; 09 §6).
+//! Tests of client sessions against node processes (08 §1.3, §1.4, §4; 09 §6).
 
 use std::{
     thread,
@@ -21,7 +21,7 @@ use crate::{
     harness::{Nodes, TIMEOUT, until},
 };
 
-/// The first leader stays, however slow the machine is for a while.
+/// Long timeouts that keep the first leader in place even on a slow machine.
 const STEADY: [(&str, &str); 2] = [
     ("cluster", "leader_heartbeat_timeout = \"20s\""),
     ("cluster", "startup_canvass_timeout = \"40s\""),
@@ -37,12 +37,12 @@ fn connect(client: &Client, context: ClusterContext) -> Result<ClusterSession, C
     }
 }
 
-/// What it takes to say that a session lives, for so long.
+/// Polls the session and sends keep-alives for `how_long`.
 fn keep_alive(session: &mut ClusterSession, how_long: Duration) {
     let began = Instant::now();
     while began.elapsed() < how_long {
         session.poll(Now::read(), |_| {}).unwrap();
-        // One that is not taken is tried again.
+        // A keep-alive that cannot be sent is retried in the next iteration.
         let _ = session.keep_alive(Now::read());
         thread::sleep(Duration::from_millis(50));
     }
@@ -87,7 +87,7 @@ fn a_silent_client_is_closed_one_that_keeps_alive_is_kept_and_one_too_many_is_re
     let (code, _) = told.expect("an event before the end");
     assert_eq!(code, EventCode::Closed);
 
-    // The lively one was kept, and there is room again.
+    // The active session is still open, and there is room for a new one.
     assert_eq!(lively.state(), State::Connected);
     let third = connect(&client, context()).unwrap();
     third.close(Now::read());
@@ -112,7 +112,7 @@ fn a_client_that_knows_only_a_follower_is_sent_to_the_leader() {
     }
 }
 
-/// Its client hears of the leader that it had, in a new term.
+/// The client gets a new-leader event that names the same member in a new term.
 #[test]
 fn a_session_outlives_a_leader_that_is_killed_and_leads_again() {
     let mut nodes = Nodes::start("node-again", 1, &[]);
@@ -136,13 +136,13 @@ fn a_session_outlives_a_leader_that_is_killed_and_leads_again() {
 
     assert_eq!(first_bid(&nodes, &mut session).number, 1);
     session.close(Now::read());
-    // Customers number their bids as they like, as that of Aeron's tutorial does.
+    // Different sessions may use the same bid ids, as the client of Aeron's tutorial does.
     let mut other = connect(&client, context(&nodes.ingress_endpoints)).unwrap();
     assert_eq!(first_bid(&nodes, &mut other).number, 2);
     other.close(Now::read());
 }
 
-/// The answer to a session's bid number 1.
+/// Sends the bid with id 1, and returns the answer.
 fn first_bid(nodes: &Nodes, session: &mut ClusterSession) -> Answer {
     let bid = Bid {
         id: 1,

@@ -1,4 +1,4 @@
-//! Clients that look away while their cluster changes (08 §4.5).
+//! Tests of clients that do not poll during a leader change (08 §4.5).
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,10 @@ use crate::{
     harness::Nodes,
 };
 
-/// Several time-outs of a leader, and less than the one of a session.
+/// A pause of several leader heartbeat timeouts, but shorter than the session timeout.
 const LONG: Duration = Duration::from_secs(5);
 
-/// A client that asks late still finds the new leader.
+/// A client that polls late still finds the new leader.
 #[test]
 fn a_client_that_polls_nothing_over_a_change_of_leader_goes_on_with_the_new_one() {
     let mut nodes = Nodes::start("node-looks-away", 3, &[]);
@@ -21,7 +21,7 @@ fn a_client_that_polls_nothing_over_a_change_of_leader_goes_on_with_the_new_one(
     let driver = ClientDriver::start("node-looks-away");
     let mut client = driver.client();
     let context = ClusterContext {
-        // Whoever looks away does not see how long an election takes on a busy machine.
+        // An election can take long on a busy machine.
         new_leader_timeout: Some(Nanos(60_000_000_000)),
         ..context(&nodes.ingress_endpoints)
     };

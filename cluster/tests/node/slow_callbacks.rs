@@ -1,4 +1,5 @@
-//! Services that take longer than anybody waits for a sign of life (05 §1.5; 09 §14): their node lives on, and can be ended.
+//! Tests of service callbacks that outlast every liveness timeout (05 §1.5; 09 §14). The node must
+//! stay alive and must still be able to shut down.
 
 use std::{
     sync::mpsc::{Receiver, Sender, channel},
@@ -17,10 +18,10 @@ use taranis_runtime::{
 };
 use taranis_transport::client::{Client, Context, Handlers, Millis};
 
-/// After which a client without a sign of life is given up, and a driver by its clients.
+/// The liveness timeout, which the driver applies to its clients and the clients to the driver.
 const LIVENESS_MS: u64 = 4_000;
 
-/// A service whose first term lasts until it is let go.
+/// A service that blocks in its first leadership term callback until the test releases it.
 struct Slow {
     says: Sender<&'static str>,
     let_go: Receiver<()>,
@@ -43,14 +44,14 @@ impl ClusteredService for Slow {
         _event: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
         self.says.send("called")?;
-        // Whoever is gone has let it go, too.
+        // Dropping the sender also releases the callback.
         let _ = self.let_go.recv();
         self.says.send("returns")?;
         Ok(())
     }
 }
 
-/// A node of one member, in this process, whose service is in its callback.
+/// A single-member node in this process, whose service is blocked in a callback.
 struct Held {
     running: Running,
     halt: Halt,
@@ -92,7 +93,7 @@ fn hold(test: &str, threading_mode: &str) -> Held {
         driver_timeout: Millis(LIVENESS_MS as i64),
         ..Context::new(shm.join("driver"))
     };
-    // It asks before anybody has a turn: a driver that is held up answers nobody.
+    // Send the request before any agent runs, because a stalled driver would not answer it.
     let mut stranger = Client::invoked(context, Handlers::default()).unwrap();
     let counter = stranger.aeron().async_add_counter(1_001, &[], "stranger");
     stranger.invoke();
@@ -144,7 +145,8 @@ fn a_node_on_one_thread_outlives_a_callback_that_is_longer_than_all_time_outs() 
     outlives_its_callback("slow-one-core", "ONE_CORE");
 }
 
-/// A process is killed sooner or later when it does not end: here it does, and says who kept it from ending well.
+/// A process that does not exit is eventually killed. This node exits, and reports the thread that
+/// prevented a clean shutdown.
 #[test]
 fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
     for (threading_mode, thread) in [("DEDICATED", "thread service"), ("ONE_CORE", "thread node")] {

@@ -1,4 +1,5 @@
-//! Snapshots that take longer than members may be silent: nobody elects, and no session ends.
+//! Checks that a snapshot which outlasts the heartbeat timeout causes no election and closes no
+//! session.
 
 use std::{
     env,
@@ -25,12 +26,12 @@ use crate::{
 
 const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
-/// Three times as long as these nodes' heartbeat time-out.
+/// The duration of a snapshot, which is three times these nodes' heartbeat timeout.
 const LONG: Duration = Duration::from_secs(3);
-/// What each piece takes to be made.
+/// The time it takes to produce one piece of the snapshot.
 const PIECE: Duration = Duration::from_micros(100);
 
-/// The auction, with much beside it to be written.
+/// The auction service with a large additional snapshot.
 struct Large {
     auction: Auction,
     is_at_once: bool,
@@ -104,7 +105,7 @@ fn child_that_is_a_service() {
     parts.run(&settings.process).unwrap().wait().unwrap();
 }
 
-/// Ends with its test.
+/// A service process. Dropping it kills the process.
 struct Service(Child);
 
 impl Drop for Service {
@@ -114,7 +115,7 @@ impl Drop for Service {
     }
 }
 
-/// How many bids are answered while a snapshot is taken.
+/// Returns the number of bids that are answered while a snapshot is being taken.
 fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
     let nodes = Nodes::start(test, 3, &[("cluster", "service = \"none\"")]);
     let _services = [0, 1, 2].map(|id| {
@@ -133,7 +134,7 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
     let driver = nodes.driver_dir(leader);
     let answered = thread::scope(|scope| {
         let order = scope.spawn(|| order_to(&nodes, "snapshot", &driver).unwrap());
-        // Bids that were on their way are answered before it begins.
+        // Let the in-flight bids be answered before counting starts.
         thread::sleep(LONG / 3);
         let begun = bidder.answered();
         thread::sleep(LONG / 3);

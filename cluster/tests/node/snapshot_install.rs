@@ -1,15 +1,16 @@
-//! Members that lost their disk, and members that were away for long (09 §12, §13, §19.4 D).
+//! Tests of members that lost their disk or were down for a long time (09 §12, §13, §19.4 D).
 
 use crate::{bidder::Bidder, harness::Nodes};
 
 const SOME: usize = 300;
-/// Log segments of one term of 1 MiB: what these tests write is many of them. Shorter terms show less: a follower that a busy
-/// machine holds up for a heartbeat time-out no longer holds up the stream, and loses it for good once it is a term behind.
+/// Log segments of one 1 MiB term, so that these tests write many segments. Shorter terms would
+/// make the tests unreliable: a follower that stalls for a heartbeat timeout no longer limits flow
+/// control, and loses the stream once it is a term behind.
 const SMALL_SEGMENTS: &[(&str, &str)] = &[("archive", "segment_file_length = \"1m\"")];
-/// Of such bids some hundreds are a log segment.
+/// The range of bid lengths. A few hundred such bids fill a log segment.
 const LONG_BIDS: (usize, usize) = (2_000, 6_000);
 
-/// Kills a node under load, deletes its disk, and starts it.
+/// Kills a node under load, deletes its data and restarts it.
 fn wipe(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
     bidder.go_on();
     bidder.await_more(nodes, SOME);
@@ -30,7 +31,8 @@ fn a_member_whose_disk_was_wiped_heals_by_itself() {
     wipe(&mut nodes, &bidder, follower);
     let leader = nodes.await_leader();
     wipe(&mut nodes, &bidder, leader);
-    // Who healed counts again: with the one that was never wiped away, the two that were go on.
+    // Recovered members count towards the quorum: the two that were wiped continue without the
+    // third.
     let steady = (0..3).find(|id| *id != follower && *id != leader);
     let steady = steady.unwrap_or_else(|| (leader + 1) % 3);
     bidder.go_on();

@@ -1,4 +1,4 @@
-//! Snapshots of a cluster (08 §5.4, §7.2; 09 §10.2, §17).
+//! Tests of cluster snapshots (08 §5.4, §7.2; 09 §10.2, §17).
 
 use std::{fs, path::Path};
 
@@ -12,17 +12,18 @@ use crate::{
 
 const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
-/// Stream of consensus modules' snapshots.
+/// The stream id of consensus module snapshots.
 const MODULE_STREAM: i32 = 107;
-/// Bytes before a message of the log's.
+/// The length of the frame header and the session header that precede a message in the log.
 const HEADERS: usize = 32 + 32;
 
-/// How many snapshots a node has taken since it was started.
+/// Returns the number of snapshots that a node has taken since it started.
 pub(crate) fn taken(nodes: &Nodes, id: usize) -> i64 {
     nodes.counter(id, type_id::SNAPSHOT_COUNT).unwrap_or(0)
 }
 
-/// What `taranis cluster` says of an order that is followed, or complains of.
+/// Runs the admin command `taranis cluster ORDER`. Returns its standard output on success, and its
+/// standard error on failure.
 pub(crate) fn order_to(nodes: &Nodes, order: &str, driver: &Path) -> Result<String, String> {
     let mut command = nodes.client_command();
     command.args(["cluster", order, "--dir"]);
@@ -40,7 +41,7 @@ fn order(nodes: &Nodes, order: &str, leader: usize) -> String {
     said.unwrap_or_else(|complaint| panic!("{complaint}\n{}", nodes.logs()))
 }
 
-/// Has the leader take one with all that are there, which have taken `before`.
+/// Requests a snapshot, and waits until each node in `ids` has taken `before + 1` snapshots.
 pub(crate) fn take_snapshot(nodes: &Nodes, ids: &[usize], before: i64) {
     let said = order(nodes, "snapshot", nodes.await_leader());
     assert!(
@@ -53,7 +54,7 @@ pub(crate) fn take_snapshot(nodes: &Nodes, ids: &[usize], before: i64) {
     });
 }
 
-/// Frames of a recording's first segment: where each begins, its stream and its length.
+/// Returns the offset, stream id and length of each frame in a recording's first segment.
 fn frames(segment: &[u8]) -> impl Iterator<Item = (usize, i32, usize)> + '_ {
     let word = |at: usize| {
         let bytes = segment.get(at..at + 4)?;
@@ -68,13 +69,14 @@ fn frames(segment: &[u8]) -> impl Iterator<Item = (usize, i32, usize)> + '_ {
     })
 }
 
-/// Makes nonsense of what clients have sent, up to a position of a node's log. Nobody who applies it comes to the same state.
+/// Overwrites the client messages in a node's log up to position `to`, so that replaying them gives
+/// a different state.
 fn spoil_log(nodes: &Nodes, id: usize, to: i64) {
     let path = nodes.archive_dir(id).join("0-0.rec");
     let mut segment = fs::read(&path).unwrap();
     let messages: Vec<_> = frames(&segment)
         .filter(|(at, _, length)| *at < usize::try_from(to).unwrap() && *length > HEADERS)
-        // SBE's template of a session message is 1.
+        // The SBE template id of a session message is 1.
         .filter(|(at, ..)| segment[at + 34] == 1)
         .collect();
     assert!(messages.len() > SOME / 2);
@@ -84,7 +86,7 @@ fn spoil_log(nodes: &Nodes, id: usize, to: i64) {
     fs::write(&path, segment).unwrap();
 }
 
-/// What consensus modules have written of their state, the newest snapshot last.
+/// Returns the consensus module snapshots in an archive directory, oldest first.
 pub(crate) fn module_snapshots(archive: &Path) -> Vec<Vec<u8>> {
     let files = fs::read_dir(archive)
         .unwrap()
@@ -99,7 +101,7 @@ pub(crate) fn module_snapshots(archive: &Path) -> Vec<Vec<u8>> {
             (!snapshot.is_empty()).then_some(snapshot)
         })
         .collect();
-    // Each begins with its mark, which has its place in the log behind the header and the type.
+    // Each snapshot starts with a marker, whose log position follows the header and the type id.
     snapshots.sort_by_key(|snapshot| i64::from_le_bytes(snapshot[16..24].try_into().unwrap()));
     snapshots
 }
@@ -173,7 +175,8 @@ fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
     }
 }
 
-/// A power cut at sync level 0 can leave the entry and take the end of what it names.
+/// At sync level 0, a power cut can preserve the recording log entry but lose the end of the
+/// snapshot.
 #[test]
 fn a_torn_snapshot_is_passed_over_for_the_one_before() {
     let mut nodes = Nodes::start("node-snapshot-torn", 1, &[]);
@@ -186,7 +189,7 @@ fn a_torn_snapshot_is_passed_over_for_the_one_before() {
     bidder.hold_and_compare(&nodes);
     let before = nodes.await_bids(0);
     nodes.kill(0);
-    // Recordings: the log, and of each snapshot the service's and the module's.
+    // Recording 0 is the log. Each snapshot adds the service's recording and then the module's.
     let service = nodes.archive_dir(0).join("3-0.rec");
     let segment = fs::read(&service).unwrap();
     let last = frames(&segment).last().unwrap();
@@ -197,7 +200,7 @@ fn a_torn_snapshot_is_passed_over_for_the_one_before() {
     let log = nodes.log(0);
     assert!(log.contains("is passed over: recording 3"), "{log}");
     assert!(log.contains("starts from a snapshot"), "{log}");
-    // The replay has come by the place, and taken it again.
+    // The log replay passes the snapshot's position and takes the snapshot again.
     nodes.until("it is taken again", || {
         (taken(&nodes, 0) == 1).then_some(())
     });
@@ -228,7 +231,8 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// A leader that nobody follows writes it into its log, and is deposed. Whether it counts is for the next one's log to say (09 §12.2).
+/// An isolated leader appends the suspension to its log and is deposed. The next leader's log
+/// decides whether the suspension takes effect (09 §12.2).
 #[test]
 fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     let nodes = Nodes::start("node-suspend-alone", 3, &[]);
@@ -254,7 +258,8 @@ fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// The cluster does not wait for it forever, and on its return it has the others' state.
+/// A shutdown does not wait forever for an absent member, and that member catches up after the
+/// restart.
 #[test]
 fn a_member_that_is_away_does_not_hold_up_the_end_of_its_cluster() {
     let mut nodes = Nodes::start("node-shutdown-away", 3, &[]);

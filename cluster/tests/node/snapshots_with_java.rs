@@ -1,4 +1,5 @@
-//! Snapshots of ours read by Aeron's consensus module, and Aeron's by ours (08 §1.9, §5.4; 09 §17; check 29).
+//! Checks that Aeron's consensus module loads our snapshots, and vice versa (08 §1.9, §5.4; 09 §17;
+//! check 29).
 
 use std::{fs, path::Path};
 
@@ -12,7 +13,8 @@ use crate::{
     with_a_java_service::{await_own, service_on},
 };
 
-/// Moves a node's files, but for the marks: Aeron waits until those of a dead process are old.
+/// Moves a node's directories and deletes the mark files, because Aeron would wait until those of a
+/// dead process time out.
 fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) {
     for (from, to) in [(archive, to.0), (cluster, to.1)] {
         fs::create_dir_all(to.parent().unwrap()).unwrap();
@@ -27,7 +29,8 @@ fn hand_over((archive, cluster): (&Path, &Path), to: (&Path, &Path)) {
     }
 }
 
-/// Sessions, timers and messages of the service are in the module's part, and a timer that fires twice or never is found by the service.
+/// The module's snapshot holds the sessions, timers and service messages. The service detects a
+/// timer that fires twice or never.
 #[test]
 fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot() {
     let own = [("cluster", "service = \"none\"")];
@@ -74,7 +77,8 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 3 * BIDS);
 
-    // Of the timers for the year 2100 a third came through our snapshot and Aeron's, and a third through Aeron's alone.
+    // A third of the timers for the year 2100 have passed through our snapshot and Aeron's, and
+    // another third through Aeron's only.
     take_snapshot(&nodes, &[0], 0);
     let last = module_snapshots(&archive).pop().unwrap();
     for applied in (1_000..=3 * BIDS as i64).step_by(1_000) {

@@ -1,4 +1,5 @@
-//! A service that knows what each service of a node must have seen: all that clients have sent, and once each what services have.
+//! A test service which checks that every service of a node sees all client messages, and sees each
+//! timer and service message exactly once.
 
 use std::{iter, thread, time::Duration};
 
@@ -8,7 +9,7 @@ use taranis_cluster::service::{
 use taranis_runtime::mem::counters::CountersReader;
 use taranis_transport::client::Counter;
 
-/// Its counters; the last is stored last.
+/// The type ids of the service's counters. The count is stored last.
 const LEFT_TYPE: i32 = 1_221;
 const DIGEST_TYPE: i32 = 1_222;
 const COUNT_TYPE: i32 = 1_223;
@@ -17,24 +18,24 @@ const COUNTERS: [(i32, &str); 3] = [
     (DIGEST_TYPE, "tally: digest"),
     (COUNT_TYPE, "tally: count"),
 ];
-/// Timers are of the service whose id is in their lowest bits.
+/// The modulus of timer ids. The lowest bits of a timer id hold the id of the service that owns it.
 const IDS: i64 = 16;
-/// What its messages to the cluster begin with.
+/// The prefix of the messages that this service sends to the cluster.
 const MARK: &[u8] = b"tally ";
 
-/// What a service of a node has come to.
+/// The values of one service's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
-    /// Messages of clients.
+    /// The number of client messages applied.
     pub(crate) count: i64,
-    /// Of all events in their order: the same for all services of all nodes.
+    /// A digest of all events in order. It must be the same for all services on all nodes.
     pub(crate) digest: i64,
-    /// Its timers that have not fired, and its messages that have not come.
+    /// The number of this service's timers and messages that are still pending.
     pub(crate) left: i64,
 }
 
 impl Shown {
-    /// What a service shows among a node's counters, once it does.
+    /// Reads a service's counters, or returns `None` if they do not exist yet.
     pub(crate) fn of(counters: &CountersReader, service_id: i32) -> Option<Self> {
         let of = |type_id| {
             let its = |key: &[u8]| key.get(4..8) == Some(&service_id.to_le_bytes());
@@ -50,11 +51,12 @@ impl Shown {
     }
 }
 
-/// For each message of a client it has a timer fire, and then sends a message to its cluster.
+/// A service that schedules a timer for each client message, and sends a message to the cluster
+/// when the timer fires.
 pub(crate) struct Tally {
-    /// Serves clients.
+    /// An optional inner service that answers clients.
     service: Option<Box<dyn ClusteredService>>,
-    /// How long it takes for each event.
+    /// The time that the service sleeps for each event.
     pace: Duration,
     state: State,
     counters: Vec<Counter>,
@@ -64,9 +66,9 @@ pub(crate) struct Tally {
 struct State {
     count: i64,
     digest: i64,
-    /// Numbers of its timers.
+    /// The numbers of the pending timers.
     timers: Vec<i64>,
-    /// Those whose messages are on their way.
+    /// The numbers of the fired timers whose messages have not arrived yet.
     sent: Vec<i64>,
 }
 
@@ -115,7 +117,7 @@ fn send(
     }
 }
 
-/// Takes what is expected to be there.
+/// Removes `number` from the list, and fails if it is not there.
 fn take(from: &mut Vec<i64>, number: i64, what: &str) -> Result<(), ServiceError> {
     let at = from.iter().position(|one| *one == number);
     let at = at.ok_or_else(|| format!("{what} {number} came twice, or was never asked for"))?;

@@ -1,5 +1,4 @@
-//! Timers, and messages of services to their own cluster, on real nodes that are killed (09 §8,
-//! §9).
+//! Tests of timers and service messages on node processes that are killed (09 §8, §9).
 
 use std::{env, process::Child};
 
@@ -22,7 +21,7 @@ fn child_that_is_a_service() {
     be_a_service(|timer_workload| timer_workload);
 }
 
-/// Runs the auction with errands until its node ends.
+/// Runs the auction inside a `TimerWorkload` until its node stops.
 pub(crate) fn be_a_service(set: impl Fn(TimerWorkload) -> TimerWorkload) {
     let settings = env::var(SETTINGS).unwrap();
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
@@ -33,7 +32,7 @@ pub(crate) fn be_a_service(set: impl Fn(TimerWorkload) -> TimerWorkload) {
     parts.run(&settings.process).unwrap().wait().unwrap();
 }
 
-/// Nodes with their services beside them.
+/// Nodes whose services run in separate processes.
 struct Cluster {
     nodes: Nodes,
     services: Vec<Option<Child>>,
@@ -73,7 +72,8 @@ impl Cluster {
     }
 }
 
-/// Starts a test that is a service as that of a node. A driver that was killed has left its files: the service would take them for one that has died under it.
+/// Starts the child test `test` as a node's service. It first waits for the node's driver, because
+/// the service would take a killed driver's leftover files for a driver that has just died.
 pub(crate) fn start_service(nodes: &Nodes, id: usize, test: &str) -> Child {
     nodes.until("there is a driver", || nodes.counter(id, 0));
     let (driver, cluster) = (nodes.driver_dir(id), nodes.cluster_dir(id));
@@ -85,7 +85,7 @@ pub(crate) fn start_service(nodes: &Nodes, id: usize, test: &str) -> Child {
     start_child(test, &settings)
 }
 
-/// What the errands of all members have come to, once none is left.
+/// Waits until no member has pending timer work, and returns each member's workload state.
 pub(crate) fn timer_workload_done(nodes: &Nodes) -> [TimerWorkloadState; 3] {
     [0, 1, 2].map(|id| {
         nodes.until("all errands of a node are done", || {
@@ -119,7 +119,7 @@ fn every_timer_fires_once_and_every_message_comes_once_whoever_is_killed() {
         assert!(done.iter().all(|one| *one == done[0]), "{done:?}");
     }
 
-    // Timers that are due while nobody is there fire when all are back.
+    // Timers that expire while the whole cluster is down fire after the restart.
     bidder.go_on();
     bidder.await_more(&cluster.nodes, SOME);
     (0..3).for_each(|id| cluster.kill(id));

@@ -1,4 +1,5 @@
-//! `taranis cluster` on a node's files and on its own toggle, beside Aeron's ClusterTool (08 §7.1, §7.2; 09 §4.3, §17.4–§17.6).
+//! Tests of `taranis cluster` on a node's files and control toggle, compared with Aeron's
+//! `ClusterTool` (08 §7.1, §7.2; 09 §4.3, §17.4–§17.6).
 
 use std::{fs, path::Path, process::Command};
 
@@ -20,7 +21,7 @@ const SIZES: (usize, usize) = (32, 288);
 const STORED_COMMIT_AT: usize = 96;
 const STANDBY_SNAPSHOTS_RECEIVED: i32 = 232;
 
-/// What `taranis cluster` says; it has to end with that status.
+/// Runs `taranis cluster`, asserts that it exits with `status`, and returns its output.
 #[track_caller]
 fn ours(arguments: &str, dir: &Path, status: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_taranis"));
@@ -60,14 +61,14 @@ impl Java {
     }
 }
 
-/// Consensus modules' entries of valid snapshots.
+/// Returns the recording log's entries for valid consensus module snapshots.
 fn snapshots(dir: &Path) -> Vec<Entry> {
     let mut entries = layout::entries(&fs::read(dir.join(FILE_NAME)).unwrap()).unwrap();
     entries.retain(|entry| entry.is_valid_snapshot() && entry.service_id == -1);
     entries
 }
 
-/// Both tools do the same to a file that is out of order.
+/// Asserts that both tools make the same changes to an unsorted recording log.
 fn compare_changes(java: &mut Java, dir: &Path) {
     let file = fs::read(dir.join(FILE_NAME)).unwrap();
     let reversed = file
@@ -82,7 +83,7 @@ fn compare_changes(java: &mut Java, dir: &Path) {
             fs::write(copy.join(FILE_NAME), &reversed).unwrap();
             copy
         });
-        // As a power cut in an earlier try leaves it.
+        // A power cut during an earlier attempt would leave this file.
         fs::write(own.join("recording.log.tmp"), [7; 1000]).unwrap();
         has(
             &ours(&format!("{command} --json"), &own, 0),
@@ -119,7 +120,7 @@ fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
     for command in ["sort", "invalidate", "seed", &repair] {
         has(&ours(command, &dir, 1), &in_use);
     }
-    // As Aeron's nodes are seen: no lock, and a fresh mark to which a link file leads.
+    // Imitate a running Aeron node, which has no lock file but a link file to a fresh mark file.
     let linked = dir.with_file_name("linked");
     fs::create_dir(&linked).unwrap();
     fs::write(linked.join(FILE_NAME), []).unwrap();
@@ -163,7 +164,7 @@ fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
         "service 0:\n0 distinct errors",
     );
 
-    // Without the snapshot that a new log begins with, a node would begin with no state at all.
+    // Without the snapshot that a seeded log starts from, the node would start with no state.
     nodes.terminate(0);
     ours("seed", &dir, 0);
     ours("invalidate", &dir, 0);
@@ -196,7 +197,8 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     }
     (0..3).for_each(|id| nodes.start_node(id));
     let follower = (nodes.await_first_leader() + 1) % 3;
-    // With the old log's commit position it would take itself for damaged, and refuse to cut the new one (09 §19.4 X).
+    // With the old log's commit position, the member would consider itself damaged and refuse to
+    // truncate the new log (09 §19.4 X).
     let state = fs::read(nodes.cluster_dir(follower).join("node-state.dat")).unwrap();
     let commit = i64::from_le_bytes(*state[STORED_COMMIT_AT..].first_chunk().unwrap());
     assert!(commit < old_log, "{commit} of {old_log}");
@@ -205,7 +207,7 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     bidder.await_more(&nodes, SOME);
     nodes.start_node(follower);
     bidder.hold_and_compare(&nodes);
-    // The new log alone would lead it to another state.
+    // Replaying only the new log would give the wiped member a different state.
     nodes.kill(follower);
     nodes.wipe(follower);
     nodes.start_node(follower);
@@ -300,7 +302,7 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
     has(&nodes.log(id), "starts from a snapshot");
 }
 
-/// The followers never hear of the order, and go on when they are started again.
+/// The followers never receive the abort, and continue when they are restarted.
 #[test]
 fn an_abort_that_no_majority_confirms_fails() {
     let soon = [("cluster", "termination_timeout = \"200ms\"")];

@@ -1,4 +1,5 @@
-//! Leaders that hand over while clients bid (09 §19.4): no answered bid is lost, and whoever was named leads.
+//! Tests of leadership transfer while a client bids (09 §19.4). No answered bid may be lost, and
+//! the named member must become the leader.
 
 use std::{collections::BTreeSet, sync::mpsc, thread, time::Duration};
 
@@ -11,11 +12,11 @@ use crate::{
     harness::{CALM, Nodes, TIMEOUT},
 };
 
-/// Bids that are answered between two transfers.
+/// The number of bids that are answered between two transfers.
 const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
 
-/// `taranis cluster transfer` at a node; whether it succeeded, and what it said.
+/// Runs `taranis cluster transfer` on node `at`. Returns whether it succeeded, and its output.
 pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
     let mut command = nodes.client_command();
     command.args(["cluster", "transfer", "--to", to, "--dir"]);
@@ -31,7 +32,7 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
     let bidder = Bidder::start("node-transfers", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
     for _ in 0..6 {
-        // Who hands over has to be back before it can lead again.
+        // The previous leader must rejoin before it can lead again.
         let leader = nodes.await_first_leader();
         let next = (leader + 1) % 3;
         let (is_done, said) = transfer(&nodes, leader, &next.to_string());
@@ -60,7 +61,7 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// Nobody can have its whole log: it goes on, and says whom it waited for.
+/// The absent target cannot catch up, so the leader stays and reports which member it waited for.
 #[test]
 fn a_leader_leads_on_where_the_named_member_is_away() {
     let mut nodes = Nodes::start("node-no-transfer", 3, &[]);
@@ -81,7 +82,7 @@ fn a_leader_leads_on_where_the_named_member_is_away() {
     bidder.hold_and_compare(&nodes);
 }
 
-/// Keeps bids under way and sends none again, until a new leader has answered some. It calls
+/// Keeps bids in flight, without resending any, until a new leader has answered some. Calls
 /// `on_busy` once, and returns the numbers that the auction gave the answered bids.
 fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -> BTreeSet<i64> {
     const WINDOW: usize = 200;
@@ -118,7 +119,7 @@ fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -
     numbers
 }
 
-/// A client would send a bid again that was applied and not answered.
+/// Otherwise a client would resend a bid that was applied but not answered.
 #[test]
 fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
     for members in [3, 1] {

@@ -1,4 +1,4 @@
-//! Aeron's own client on nodes of ours.
+//! Tests of Aeron's Java cluster client against our nodes.
 
 use taranis_runtime::testing::peer::Peer;
 
@@ -10,7 +10,8 @@ use crate::{
 pub(crate) const BIDS: usize = 10_000;
 
 pub(crate) fn bidder(nodes: &Nodes) -> Option<Peer> {
-    // Beside the nodes' own, so that it goes with them, whatever becomes of the peer.
+    // Put the directory next to the nodes' directories, so that it is deleted with them even if the
+    // peer crashes.
     let driver_dir = nodes.driver_dir(0).with_file_name("java-client");
     let driver_dir = driver_dir.to_str().unwrap();
     let bids = BIDS.to_string();
@@ -22,7 +23,7 @@ pub(crate) fn bidder(nodes: &Nodes) -> Option<Peer> {
     Some(bidder)
 }
 
-/// Reads the peer's lines up to the one that begins so; gives the rest of it.
+/// Reads the peer's output until a line starts with `beginning`, and returns the rest of that line.
 pub(crate) fn await_line(bidder: &mut Peer, beginning: &str) -> String {
     loop {
         let line = bidder.line(TIMEOUT).unwrap();
@@ -53,7 +54,7 @@ fn one_node_answers_every_bid_of_a_java_client_in_order() {
     );
     let before = nodes.await_bids(BIDS as i64);
     assert_eq!(before[0].count, BIDS as i64);
-    // What was in its log is in its service again, in the same order.
+    // After a restart, the service replays the log in the same order.
     nodes.terminate(0);
     nodes.start_node(0);
     assert_eq!(nodes.await_bids(BIDS as i64), before);
@@ -74,7 +75,7 @@ fn a_java_client_on_the_leaders_driver_needs_no_network_09_6_1() {
     assert_eq!(nodes.await_bids(BIDS as i64)[0].count, BIDS as i64);
 }
 
-/// 08 §2.2, §7.1: tools find the process by its mark file, and read what it has written.
+/// Aeron's tools find the process through its mark file and read its files (08 §2.2, §7.1).
 #[test]
 fn aerons_tool_finds_a_node_of_ours() {
     let nodes = Nodes::start("node-java-tool", 1, &[]);
@@ -104,7 +105,7 @@ fn aerons_tool_finds_a_node_of_ours() {
     }
 }
 
-/// Leaders of ours tell it things that it does not know.
+/// During a transfer, our leaders send messages that the Java client does not know.
 #[test]
 fn a_java_client_follows_a_leadership_that_is_handed_over() {
     let nodes = Nodes::start("node-java-transfers", 3, &[]);
@@ -131,7 +132,8 @@ fn a_java_client_survives_a_leader_that_is_killed_and_every_node_has_every_bid_o
     nodes.kill(leader);
     await_line(&mut bidder, "AT 7000");
     for follower in (0..3).filter(|id| *id != leader) {
-        // What still reads the old log holds its endpoint: the addresses must have been given up nevertheless.
+        // A reader of the old log keeps its endpoint open, but the addresses must have been
+        // released anyway.
         let log = nodes.log(follower);
         assert!(!log.contains("Address already in use"), "{log}");
     }

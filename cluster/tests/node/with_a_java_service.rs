@@ -1,4 +1,4 @@
-//! Aeron's service container on a consensus module of ours, and Aeron's client before it (08 §1.5–§1.7, 09 §14).
+//! Tests of Aeron's service container and client with our consensus module (08 §1.5–§1.7, 09 §14).
 
 use std::path::Path;
 
@@ -24,7 +24,8 @@ fn service_as(id: i32, driver: &Path, cluster: &Path) -> Option<Peer> {
     Peer::java("tests/peers/ServicePeer.java", &arguments)
 }
 
-/// Waits until timers and messages of the service's own have come for that many messages of clients: each once, in order, and not too early.
+/// Waits until the service has received its timers and its own messages for `messages` client
+/// messages. Each must arrive once, in order and not early.
 pub(crate) fn await_own(java: &mut Peer, messages: usize) {
     let last = format!("TIMERS {messages}");
     loop {
@@ -48,7 +49,8 @@ fn a_java_service_is_fed_by_a_module_of_ours_and_again_from_its_log_after_a_rest
     let done = await_line(&mut bidder(&nodes).unwrap(), "DONE");
     row("java-to-a-java-service-on-ours-and-back", &done);
     await_own(&mut java, BIDS);
-    // A container that is killed leaves a mark file that no other of Aeron's takes over for a while.
+    // Stop the container cleanly, because the mark file of a killed one blocks Aeron's next
+    // container for a while.
     java.finish(TIMEOUT).unwrap();
     let gone = "Aeron client in service closed unexpectedly: serviceId=0";
     let before = nodes.await_end(0).matches(gone).count();
@@ -59,16 +61,18 @@ fn a_java_service_is_fed_by_a_module_of_ours_and_again_from_its_log_after_a_rest
         service(&nodes)
     });
     java.ready(TIMEOUT).unwrap();
-    // What is in the log is applied again, and none of its timers fires once more.
+    // The log is replayed, and none of its timers fires a second time.
     await_own(&mut java, BIDS);
     await_line(&mut bidder(&nodes).unwrap(), "DONE");
     await_own(&mut java, 2 * BIDS);
-    // A module without its service must not go on as a member that applies nothing.
+    // A consensus module that has lost its service must stop, because the member would apply
+    // nothing.
     java.kill().unwrap();
     assert!(nodes.await_end(0).matches(gone).count() > before);
 }
 
-/// 08 §5.5: each has all that clients send, and its own timers and messages; both start from their own part of the snapshot.
+/// Each service receives all client messages and its own timers and messages, and recovers from its
+/// own part of the snapshot (08 §5.5).
 #[test]
 fn two_java_services_are_served_by_one_module_of_ours_and_start_again_from_its_snapshot() {
     let more = ["service = \"none\"", "service_count = 2"].map(|line| ("cluster", line));

@@ -1,4 +1,4 @@
-//! The example of a service in a process of its own, beside a node that has none.
+//! Runs the example service in a separate process, next to a node without a built-in service.
 
 use std::{env, process::Child};
 
@@ -28,7 +28,7 @@ fn start(nodes: &Nodes) -> Child {
     start_child(test, &directories.join("\n"))
 }
 
-/// Whether it ended well, and what it said.
+/// Waits for the service process. Returns whether it exited successfully, and its output.
 fn ended(service: Child) -> (bool, String) {
     let output = service.wait_with_output().unwrap();
     let told = String::from_utf8(output.stdout).unwrap();

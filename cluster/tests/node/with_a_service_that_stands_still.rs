@@ -1,5 +1,5 @@
-//! Two services in one process with their node, of which one has its turns in a loop of the
-//! program's, and none for a while (08 §5.5).
+//! Tests a node with two in-process services. The program runs the duty cycles of one service, and
+//! stops doing so for a while (08 §5.5).
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -52,7 +52,8 @@ fn give_turn(node: &mut Invoked) {
     }
 }
 
-/// Bids, and counts the answers. The first says that the client is in.
+/// Sends bids and counts the answers in `answered`. One extra increment first signals that the
+/// client has connected.
 fn bid(driver: &FreshDir, ports: &[u16], answered: &AtomicUsize) {
     let mut client = Client::launch(Context::new(driver.join("driver")), Handlers::default());
     let context = context(&format!("0=127.0.0.1:{}", ports[0]));
@@ -116,7 +117,7 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
     let answered = AtomicUsize::new(0);
     thread::scope(|scope| {
         let client = scope.spawn(|| bid(&shm, &ports, &answered));
-        // Nobody leads before all services have joined the log.
+        // No leader is established until all services have joined the log.
         while answered.load(Ordering::Relaxed) == 0 && !client.is_finished() {
             give_turn(&mut node);
         }

@@ -1,4 +1,4 @@
-//! Members that lost either the archive's directory or their own files (09 §19.4 D).
+//! Tests of members that lost either their archive directory or their cluster files (09 §19.4 D).
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use crate::{bidder::Bidder, harness::Nodes};
 
 const SOME: usize = 300;
 
-/// Kills a node under load, has something of its disk deleted, and starts it; what it then tells.
+/// Kills a node under load, calls `delete` and restarts the node. Returns the node's log.
 fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> String {
     bidder.go_on();
     bidder.await_more(nodes, SOME);
@@ -18,7 +18,7 @@ fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> Str
     nodes.log(id)
 }
 
-/// Mixed loss is named, with both directories, and heals like the loss of everything.
+/// The member logs a partial loss with both paths, and recovers as it does from a total loss.
 #[test]
 fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals() {
     let mut nodes = Nodes::start("node-half", 3, &[]);
@@ -42,11 +42,12 @@ fn a_member_that_lost_only_its_archive_or_only_its_own_files_says_so_and_heals()
     let line = line.unwrap_or_else(|| panic!("{told}"));
     assert!(both.iter().all(|path| line.contains(path)), "{line}");
 
-    // What it copied is its own: it comes back with it, and says nothing more.
+    // The member restarts from the data that it replicated, and reports no further loss.
     let told = lose(&mut nodes, &bidder, id, || {});
     assert_eq!(told.matches("has lost its").count(), 2, "{told}");
 
-    // Its recording is not the archive's first one; that of a new archive is, and both may not stand in one file.
+    // The log's recording id is not 0 now, but it will be in a new archive. The recording log must
+    // not contain both ids.
     lose(&mut nodes, &bidder, id, || {
         fs::remove_dir_all(&archive).unwrap();
     });

@@ -1,4 +1,5 @@
-//! Members of ours and of Aeron's for Java in one cluster (09 §19.4, Mixed), each with a service of its own that is the same auction.
+//! Tests of clusters that mix Taranis members and Aeron's Java members (09 §19.4, Mixed). Every
+//! member runs an implementation of the same auction.
 
 use std::{fs, process::Child};
 
@@ -12,18 +13,18 @@ use crate::{
     timer_workload::{be_a_service, start_service, timer_workload_done},
 };
 
-/// Bids that are answered between two events.
+/// The number of bids that are answered between two test steps.
 const SOME: usize = 400;
 const SIZES: (usize, usize) = (32, 288);
 const MEMBERS: usize = 3;
-/// Time enough for a virtual machine on a busy one.
+/// Mixed-cluster settings, with timeouts that are long enough for a JVM on a busy machine.
 const SETTINGS: [(&str, &str); 3] = [
     ("cluster", "rules = \"mixed\""),
     ("cluster", "leader_heartbeat_timeout = \"2s\""),
     ("cluster", "startup_canvass_timeout = \"4s\""),
 ];
 
-/// Returns Aeron's member.
+/// Returns the Java program that runs an Aeron member.
 fn program() -> Java {
     Java::new("tests/peers/MemberPeer.java")
 }
@@ -35,12 +36,12 @@ enum Kind {
     Java,
 }
 
-/// Where the service of a member is.
+/// Where a member's service runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Service {
-    /// In its process, in its language.
+    /// The service runs in the member's process, and is written in the member's language.
     Within,
-    /// Ours beside each, with timers and messages to its cluster.
+    /// Our service runs in a separate process, and also uses timers and service messages.
     Beside,
 }
 
@@ -58,13 +59,15 @@ fn child_that_is_a_service() {
 }
 
 impl Mixed {
-    /// Members of which those of one kind are the first to stand for election. None where there is no Java.
+    /// Starts a cluster in which members of kind `first` have the shorter election timeout. Returns
+    /// `None` if Java is not available.
     fn start(test: &str, kinds: [Kind; MEMBERS], first: Kind, service: Service) -> Option<Self> {
         program().command()?;
         let beside = (service == Service::Beside).then_some(("cluster", "service = \"none\""));
-        // Those of the other tests copy over response channels.
+        // Members with an in-process service replicate over response channels.
         let more = beside.unwrap_or(("responses", ""));
-        // A cluster of Java's alone has Aeron's other clock: members of ours read its log and snapshots, and it theirs.
+        // A cluster that starts with only Java members uses Aeron's nanosecond clock. Each
+        // implementation later reads the other's log and snapshots.
         let unit = (kinds == [Kind::Java; MEMBERS]).then_some(("cluster", "time_unit = \"ns\""));
         let settings: Vec<_> = SETTINGS.into_iter().chain([more]).chain(unit).collect();
         let mut cluster = Self {
@@ -84,7 +87,7 @@ impl Mixed {
         Some(cluster)
     }
 
-    /// Starts a member as what it is.
+    /// Starts a member with the implementation in `kinds`.
     fn start_member(&mut self, id: usize) {
         match self.kinds[id] {
             Kind::Ours => self.nodes.start_node(id),
@@ -100,7 +103,7 @@ impl Mixed {
         }
     }
 
-    /// A service beside a member that is gone has nothing to do.
+    /// Kills the separate service process of a stopped member, if it has one.
     fn end_service(&mut self, id: usize) {
         if let Some(mut service) = self.services[id].take() {
             service.kill().unwrap();
@@ -108,7 +111,7 @@ impl Mixed {
         }
     }
 
-    /// Ends a member in order, and starts an implementation on its files and addresses.
+    /// Stops a member with SIGTERM, and starts implementation `kind` on its files and addresses.
     fn end_and_start(&mut self, id: usize, kind: Kind) {
         self.nodes.terminate(id);
         self.end_service(id);
@@ -116,7 +119,7 @@ impl Mixed {
         self.start_member(id);
     }
 
-    /// Waits until a member is in the cluster.
+    /// Waits until a member has completed its election.
     fn await_member(&self, id: usize) {
         let nodes = &self.nodes;
         nodes.until("a member is in the cluster", || {
@@ -124,7 +127,8 @@ impl Mixed {
         });
     }
 
-    /// Which member of a kind leads: mostly one does, or else the leader is replaced until one does.
+    /// Restarts leaders until a member of this kind leads, and returns its id. Usually one already
+    /// does.
     fn await_leader_of(&mut self, kind: Kind, bidder: &Bidder) -> usize {
         loop {
             let leader = self.nodes.await_leader();
@@ -132,7 +136,8 @@ impl Mixed {
                 return leader;
             }
             if self.kinds[leader] == Kind::Ours {
-                // One that ends in order hands over to another of ours.
+                // Kill the leader, because on SIGTERM it would transfer the leadership to another
+                // Taranis member.
                 self.nodes.kill(leader);
                 self.end_service(leader);
                 self.start_member(leader);
@@ -144,7 +149,8 @@ impl Mixed {
         }
     }
 
-    /// Kills a leader under load, and brings it back. If others have led before, it copies a whole term from the leader's archive.
+    /// Kills a leader of this kind under load and restarts it after `others` leaders have followed
+    /// it. With more than one, it must replicate a whole term from the leader's archive.
     fn kill_leader(&mut self, kind: Kind, bidder: &Bidder, others: usize) {
         bidder.go_on();
         bidder.await_more(&self.nodes, SOME);
@@ -170,14 +176,15 @@ impl Mixed {
         }
     }
 
-    /// All members take a snapshot, and end with their leader.
+    /// Shuts the cluster down with a snapshot, and waits until all members have exited.
     fn shut_down(&mut self, leader: usize) {
         let said = order_to(&self.nodes, "shutdown", &self.nodes.driver_dir(leader));
         said.unwrap_or_else(|complaint| panic!("{complaint}\n{}", self.nodes.logs()));
         (0..MEMBERS).for_each(|id| self.nodes.await_good_end(id));
     }
 
-    /// Aeron's processes wait until the marks of one that was killed are old.
+    /// Deletes a member's mark files, because Aeron would wait until those of a killed process time
+    /// out.
     fn forget_marks(&self, id: usize) {
         for dir in [self.nodes.cluster_dir(id), self.nodes.archive_dir(id)] {
             for file in fs::read_dir(dir).unwrap() {
@@ -196,7 +203,8 @@ impl Drop for Mixed {
     }
 }
 
-/// Each kind leads and is killed under load. Bids are answered once, and all services come to the same.
+/// Kills a leader of each kind under load. Each bid must be applied once, and all services must
+/// reach the same state.
 fn lose_nothing(test: &str, kinds: [Kind; MEMBERS], order: [Kind; 2], service: Service) {
     let Some(mut cluster) = Mixed::start(test, kinds, order[0], service) else {
         return;
@@ -237,7 +245,8 @@ fn two_java_members_and_one_of_ours_lose_nothing_whoever_leads_and_is_killed() {
     lose_nothing("two-and-one-of-ours", kinds, order, Service::Within);
 }
 
-/// One member after the other, the second half from a snapshot that all have taken at one place.
+/// Members are replaced one at a time. In each direction, the later ones start from a snapshot that
+/// all members took at the same position.
 #[test]
 fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
     let test = "moved-to-ours-and-back";
@@ -253,7 +262,7 @@ fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
             bidder.await_more(&cluster.nodes, SOME);
             cluster.await_member(id);
             if id == 0 {
-                // None has taken one since it was started.
+                // No member has taken a snapshot since it was started.
                 take_snapshot(&cluster.nodes, &[0, 1, 2], 0);
             }
         }

@@ -1,4 +1,5 @@
-//! Members that reach each other over a network alone, by their addresses (09 §12, §13) or names (03 §8.5).
+//! Tests of members on separate hosts, which reach each other by IP address (09 §12, §13) or by
+//! hostname (03 §8.5).
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +7,8 @@ use crate::{bidder::Bidder, harness::Nodes, hosts::Hosts};
 
 const SOME: usize = 300;
 
-/// What one archive asks of another must lead back to it: from another machine, its `localhost` does not.
+/// The response address that one archive gives another must be reachable from that host, which
+/// `localhost` is not.
 #[test]
 fn members_on_machines_of_their_own_come_back_from_a_kill_a_missed_term_and_a_lost_disk() {
     let Some(hosts) = Hosts::make("hosts", 4) else {
@@ -34,7 +36,7 @@ fn members_on_machines_of_their_own_come_back_from_a_kill_a_missed_term_and_a_lo
     bidder.hold_and_compare(&nodes);
 }
 
-/// A container that is made anew keeps its name and nothing else of what the others know.
+/// A recreated container keeps its hostname but gets a new IP address.
 #[test]
 fn a_member_that_comes_back_with_another_address_is_back_soon() {
     let Some(hosts) = Hosts::make("moved", 4) else {
@@ -57,7 +59,7 @@ fn a_member_that_comes_back_with_another_address_is_back_soon() {
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 
-    // Without the leader it is needed.
+    // With the leader down, the quorum needs the moved member.
     bidder.go_on();
     nodes.kill(leader);
     bidder.await_more(&nodes, SOME);

@@ -1,4 +1,4 @@
-//! Nodes with three services, each at its own pace (08 §5.5; 09 §9, §10).
+//! Tests of nodes with three services that run at different speeds (08 §5.5; 09 §9, §10).
 
 use std::{env, fs, process::Child, time::Duration};
 
@@ -20,7 +20,7 @@ const SOME: usize = 400;
 const IDS: [i32; 3] = [0, 1, 2];
 const CHILD: &str = "with_several_services::child_that_has_services";
 
-/// One that does not start.
+/// A service that fails to start.
 struct Failing;
 
 impl ClusteredService for Failing {
@@ -39,7 +39,7 @@ impl ClusteredService for Failing {
     }
 }
 
-/// The second takes its time for each event.
+/// Creates the service with this id. Service 0 runs the auction, and service 1 is slow.
 fn service(id: i32) -> Box<dyn ClusteredService> {
     let pace = Duration::from_micros(if id == 1 { 300 } else { 0 });
     let auction: Option<Box<dyn ClusteredService>> = match id {
@@ -67,7 +67,7 @@ fn child_that_has_services() -> Result<(), NodeError> {
     parts.run(&settings.process)?.wait().map(drop)
 }
 
-/// Services of a node, in one process.
+/// Starts one process with the services in `ids` for a node.
 pub(crate) fn start_services(nodes: &Nodes, node: usize, ids: &str) -> Child {
     nodes.until("there is a driver", || nodes.counter(node, 0));
     let (driver, cluster) = (nodes.driver_dir(node), nodes.cluster_dir(node));
@@ -113,7 +113,7 @@ impl Drop for Services {
     }
 }
 
-/// Waits until all services of all nodes have seen the same, and nothing is left of what they have asked for.
+/// Waits until all services on all nodes have the same state and no pending timers or messages.
 fn compare(nodes: &Nodes, bidder: &Bidder) {
     let count = i64::try_from(bidder.answered()).unwrap();
     nodes.until("all services have the same", || {
@@ -146,7 +146,7 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
     compare(&nodes, &bidder);
 
     bidder.go_on();
-    // While messages and timers are under way.
+    // Take a snapshot while service messages and timers are pending.
     take_snapshot(&nodes, &[0, 1, 2], 0);
     bidder.await_more(&nodes, SOME);
     for node in 0..3 {
@@ -173,7 +173,7 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
         assert!(log.contains("starts from a snapshot"), "{log}");
     }
 
-    // The slow ones, too, come to the end before anybody ends.
+    // Even the slow services reach the shutdown position before their node exits.
     bidder.go_on();
     bidder.await_more(&nodes, SOME);
     drop(bidder);
@@ -199,7 +199,8 @@ fn a_service_that_fails_to_start_or_dies_is_named_and_ends_its_node() {
         ("driver", "client_liveness_timeout = \"2s\""),
     ];
     let mut nodes = Nodes::start("node-lost-service", 1, &more);
-    // The third never comes: nobody waits for it to hear of the second.
+    // The third service never starts. The second one's failure must be reported without waiting for
+    // it.
     let mut others = Some(start_services(&nodes, 0, "0"));
     let mut failing = Some(start_services(&nodes, 0, "!1"));
     let log = nodes.await_end(0);
@@ -218,7 +219,7 @@ fn a_service_that_fails_to_start_or_dies_is_named_and_ends_its_node() {
     end(&mut others);
 }
 
-/// Nobody has its state at the place of the snapshot.
+/// The snapshot has no state for the new service, so the node must replay the whole log.
 #[test]
 fn a_service_that_is_new_has_the_log_from_its_beginning() {
     let mut nodes = Nodes::start("node-new-service", 1, &[]);

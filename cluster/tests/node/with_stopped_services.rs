@@ -1,5 +1,5 @@
-//! Nodes whose second service stands still, as a process that was stopped: the others serve, and it
-//! misses nothing in the end.
+//! Tests that suspend a node's second service process. The other services keep serving, and the
+//! suspended one eventually catches up.
 
 use std::process::{Child, Command};
 
@@ -13,10 +13,11 @@ use crate::{
 };
 
 const SOME: usize = 400;
-/// So many bids are more than half a term of the log, which would stop for whoever reads it live.
+/// Enough bids to fill more than half a term, at which point a stalled live subscriber would block
+/// the log.
 const MANY: usize = 4_000;
 
-/// The second services of all nodes, each a process of its own.
+/// The second service of each node, each in a separate process.
 struct Second(Vec<Option<Child>>);
 
 impl Second {
@@ -38,7 +39,7 @@ impl Drop for Second {
 fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, Second) {
     let own = [
         ("cluster", "service_count = 2"),
-        // A process that is stopped gives no sign of life.
+        // A suspended process sends no heartbeats.
         ("driver", "client_liveness_timeout = \"120s\""),
         ("driver", "publication_unblock_timeout = \"130s\""),
     ];

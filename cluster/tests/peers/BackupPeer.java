@@ -1,9 +1,10 @@
-// Aeron's backup of a cluster: a driver, an archive and a ClusterBackup.
+// Runs Aeron's cluster backup: a driver, an archive and a ClusterBackup.
 //
-// Arguments: a directory, the members' consensus endpoints joined by commas. Its folders are <directory>/{driver,archive,cluster}. Says READY once it runs, and then at each
-// change, ten times a second at most:
+// Arguments: a directory, and the members' consensus endpoints separated by commas. It uses
+// <directory>/{driver,archive,cluster}. Prints READY once it runs, and then this line after each
+// change, at most ten times a second:
 //   AT <state> <live log position> <snapshots retrieved> <errors>
-// Ends when standard input does.
+// Exits when standard input closes.
 
 import io.aeron.archive.Archive;
 import io.aeron.archive.ArchiveThreadingMode;
@@ -25,7 +26,8 @@ public class BackupPeer
         final String directory = args[0];
         final String driver = directory + "/driver";
         final MediaDriver.Context driverContext = new MediaDriver.Context()
-            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
+            // Response channels are experimental before Aeron 1.48.
+            .enableExperimentalFeatures(true)
             .aeronDirectoryName(driver)
             .threadingMode(ThreadingMode.SHARED)
             .termBufferSparseFile(true)
@@ -64,7 +66,7 @@ public class BackupPeer
             watch.start();
             while (System.in.read() >= 0)
             {
-                // What is said to it does not matter.
+                // Ignore the input, and run until it closes.
             }
         }
     }

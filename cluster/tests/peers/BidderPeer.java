@@ -1,8 +1,11 @@
-// A client of Aeron's that bids in an auction, for tests of our cluster (05 §10.4).
+// Runs Aeron's cluster client as an auction bidder, for tests of our cluster (05 §10.4).
 //
-// Arguments: ingress endpoints, number of bids, directory of its driver. With "ipc" for endpoints that is the leader's, and runs. Prints READY once it is connected, AT <n> at each tenth of the
-// answers, and DONE <answers> <bytes> at the end. Bids are 32 to 288 bytes, at most 64 under way; what is unanswered when there is a new
-// leader is sent again. Answers must come in order.
+// Arguments: the ingress endpoints, the number of bids and the driver directory. If the endpoints
+// are "ipc", the directory must be that of the leader's running driver.
+//
+// Prints READY once connected, AT <n> after each tenth of the answers, and DONE <answers> <bytes>
+// at the end. Bids have 32 to 288 bytes, and at most 64 are in flight. Unanswered bids are resent
+// after a leader change. Answers must arrive in order.
 
 import io.aeron.cluster.client.AeronCluster;
 import io.aeron.cluster.client.EgressListener;

@@ -1,6 +1,7 @@
-// Aeron's cluster of one node with an echo service, for tests of our cluster client.
+// Runs a single-node Aeron cluster with an echo service, for tests of our cluster client.
 //
-// Arguments: a directory, and `guarded` if clients are to show who they are. Prints READY <ingress endpoints> once the node leads. Ends when standard input does.
+// Arguments: a directory, and optionally `guarded` to require authentication. Prints READY <ingress
+// endpoints> once the node is the leader. Exits when standard input closes.
 
 import io.aeron.ExclusivePublication;
 import io.aeron.Image;
@@ -80,13 +81,14 @@ public class ClusterPeer
             System.out.flush();
             while (System.in.read() >= 0)
             {
-                // Nothing is asked of it but to be there.
+                // Ignore the input, and run until it closes.
             }
         }
     }
 
     /**
-     * Below the range that the system gives out by itself, so that a port stays free while whoever has it is away.
+     * Returns free ports below the ephemeral range, so that the kernel does not assign one to
+     * another socket while its owner is down.
      */
     static int[] freePorts(final int count) throws Exception
     {
@@ -103,7 +105,7 @@ public class ClusterPeer
             }
             catch (final BindException taken)
             {
-                // The next one.
+                // Try another port.
             }
         }
         for (final DatagramSocket socket : sockets)
@@ -114,7 +116,8 @@ public class ClusterPeer
     }
 
     /**
-     * Knows `ann:secret`, and asks `bob` to repeat a word behind his name.
+     * An authenticator that accepts `ann:secret`, and challenges `bob` to append a word to his
+     * name.
      */
     static class Doorman implements Authenticator
     {

@@ -1,8 +1,10 @@
-// Aeron's recording log and node state, for tests of ours.
+// Writes and reads the recording log and node state files with Aeron's classes, for tests of ours.
 //
-// Arguments: `write`, `snapshots` or `read`, a directory. `write` makes both files with the calls that the test knows; `snapshots` appends a snapshot's entries
-// to a recording log, and marks them as invalid; `read` prints what the files hold, an entry a line.
-// Prints READY at the end. Ends when standard input does.
+// Arguments: a command and a directory. The commands are:
+//   write      creates both files with a fixed sequence of calls that the test expects
+//   snapshots  appends a snapshot's entries to a recording log, and marks them as invalid
+//   read       prints the content of the files, one entry per line
+// Prints READY when the command is done. Exits when standard input closes.
 
 import io.aeron.cluster.NodeStateFile;
 import io.aeron.cluster.RecordingLog;
@@ -33,7 +35,7 @@ public class FilesPeer
         System.out.flush();
         while (System.in.read() >= 0)
         {
-            // Nothing is asked of it but to be there.
+            // Ignore the input, and run until it closes.
         }
     }
 

@@ -1,8 +1,11 @@
-// Aeron's cluster client, which shows who it is, for tests of our cluster.
+// Runs Aeron's cluster client with credentials against our cluster.
 //
-// Arguments: ingress endpoints, directory of its driver. Prints READY. Then each line of standard input is `CREDENTIALS ANSWER`, the second
-// for whoever asks; it connects with that, sends a message of 32 bytes, and prints OPEN once that was answered, or the exception's name and
-// message. With a third word it asks for a snapshot, too, and prints what it was told of it. Ends when standard input does.
+// Arguments: the ingress endpoints and the driver directory.
+//
+// Prints READY, and then reads lines of the form `CREDENTIALS ANSWER`, where ANSWER is used for a
+// challenge. For each line it connects and sends a 32-byte message. It prints OPEN once the message
+// is answered, or else the exception's name and message. If the line has a third word, it also
+// requests a snapshot and prints the response. Exits when standard input closes.
 
 import io.aeron.cluster.client.AeronCluster;
 import io.aeron.cluster.client.EgressListener;

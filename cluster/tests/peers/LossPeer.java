@@ -1,6 +1,6 @@
-// Aeron's own look at a driver's loss report (04 §5.2).
+// Runs Aeron's LossStat on a driver's loss report (04 §5.2).
 //
-// The driver's directory is the property aeron.dir. Prints READY, then what LossStat prints.
+// The property aeron.dir names the driver directory. Prints READY, and then the output of LossStat.
 
 import io.aeron.samples.LossStat;
 

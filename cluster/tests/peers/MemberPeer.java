@@ -1,6 +1,9 @@
-// A whole member of Aeron's, with the auction as its service, on the directories and addresses of a node of ours.
+// Runs a complete Aeron cluster member with the auction service, on the directories and addresses
+// of a Taranis node.
 //
-// Argument: the node's settings, a file of TOML with sections driver, archive and cluster. With service = "none" its service is a process of its own. Ends in order when it is asked to by a signal, or when its cluster ends.
+// Argument: the node's TOML configuration file, with the sections driver, archive and cluster. With
+// service = "none", the service runs in a separate process. Shuts down cleanly on a signal or when
+// the cluster terminates.
 
 import io.aeron.Counter;
 import io.aeron.ExclusivePublication;
@@ -52,11 +55,12 @@ public class MemberPeer
         final int memberId = Integer.parseInt(value(toml, "cluster", "member_id"));
         final String members = value(toml, "cluster", "members");
         final ShutdownSignalBarrier barrier = new ShutdownSignalBarrier();
-        // What a test shows when it fails.
+        // A failing test prints these errors.
         final ErrorHandler complain = (error) -> System.err.println(LocalTime.now() + " " + error);
         final DriverIdle driverIdle = new DriverIdle();
         final MediaDriver.Context driver = new MediaDriver.Context()
-            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
+            // Response channels are experimental before Aeron 1.48.
+            .enableExperimentalFeatures(true)
             .aeronDirectoryName(driverDir)
             .threadingMode(ThreadingMode.SHARED)
             .sharedIdleStrategy(driverIdle)
@@ -93,7 +97,8 @@ public class MemberPeer
             .aeronDirectoryName(driverDir)
             .clusterDir(clusterDir)
             .archiveContext(local(driverDir))
-            // The service ends before its consensus module sends TerminationAck, so it must not end the process.
+            // The service stops before its consensus module sends TerminationAck, so the service
+            // must not end the process.
             .terminationHook(() -> {})
             .errorHandler(complain)
             .clusteredService(new Auction());
@@ -106,7 +111,7 @@ public class MemberPeer
         consensus.close();
         CloseHelper.close(service);
         below.close();
-        // After a signal it would not be a success.
+        // After a signal, the JVM would otherwise exit with a failure status.
         Runtime.getRuntime().halt(0);
     }
 
@@ -177,7 +182,8 @@ public class MemberPeer
     }
 
     /**
-     * The auction of our examples, message by message and snapshot by snapshot, for bids whose ids are everybody's. It forgets none.
+     * A port of the example auction with the same messages and snapshot format. It supports bid ids
+     * that are not tied to a session, and remembers all of them.
      */
     static class Auction implements ClusteredService
     {
@@ -189,7 +195,8 @@ public class MemberPeer
         private final Counter[] counters = new Counter[COUNTERS.length];
         private final ExpandableArrayBuffer answer = new ExpandableArrayBuffer();
         /**
-         * By its id: a bid's number, negative if it was not the best then.
+         * The number of each applied bid by its id. The number is negative if the bid was not the
+         * best one when it was applied.
          */
         private final Map<Long, Long> applied = new LinkedHashMap<>();
         private Cluster cluster;
@@ -340,7 +347,8 @@ public class MemberPeer
         }
 
         /**
-         * The count last: whoever has seen it finds the others at least as new.
+         * Updates the counters. The count is stored last, so a reader finds the others at least as
+         * new.
          */
         private void show()
         {

@@ -1,12 +1,16 @@
-// Aeron's drivers, archives and consensus modules of a cluster of one or three nodes, for tests of our service container: no
-// container here.
+// Runs Aeron's drivers, archives and consensus modules for a cluster of one or three nodes, for
+// tests of our service container. It starts no containers.
 //
-// Arguments: a directory, the number of nodes, the number of services of each if it is not 1. Node n's folders are <directory>/<n>/{driver,archive,cluster}. Prints READY
-// <ingress endpoints> once the consensus modules are there; they elect once services join. All endpoints are in <directory>/members. Commands, one a line:
-//   snapshot <n>, abort <n>  set node n's control toggle; answered by OK, or FAILED
-//   mark <n>                 answered by what stands in the mark file of node n's service
-//   close <n>                closes node n; answered by OK
-// Says TERMINATED <n> when the module of node n does. Ends when standard input does.
+// Arguments: a directory, the number of nodes, and optionally the number of services per node
+// (default 1). Node n uses <directory>/<n>/{driver,archive,cluster}, and <directory>/members lists
+// all endpoints. Prints READY <ingress endpoints> once the consensus modules have started. They
+// elect a leader once the services have joined.
+//
+// Commands, one per line:
+//   snapshot <n>, abort <n>  sets node n's control toggle; prints OK or FAILED
+//   mark <n>                 prints the content of the mark file of node n's service
+//   close <n>                closes node n; prints OK
+// Prints TERMINATED <n> when node n's module terminates. Exits when standard input closes.
 
 import io.aeron.Aeron;
 import io.aeron.archive.Archive;
@@ -168,7 +172,8 @@ public class ModulePeer
     }
 
     /**
-     * Below the range that the system gives out by itself, so that a port stays free while whoever has it is away.
+     * Returns free ports below the ephemeral range, so that the kernel does not assign one to
+     * another socket while its owner is down.
      */
     static int[] freePorts(final int count) throws Exception
     {
@@ -185,7 +190,7 @@ public class ModulePeer
             }
             catch (final BindException taken)
             {
-                // The next one.
+                // Try another port.
             }
         }
         for (final DatagramSocket socket : sockets)

@@ -1,8 +1,9 @@
-// Aeron's consensus modules for nodes that have none: one process per node, which dies with its node.
+// Runs Aeron's consensus modules for Taranis nodes that have none, in one process per node.
 //
-// Arguments: a directory with node-<n>/node.toml for three nodes. Says READY once it looks for them. For each node that runs (its
-// process id is in node-<n>/cluster/taranis.lock) it starts a process with a consensus module of the node's settings, and kills
-// it when the node is gone. Ends when standard input does.
+// Argument: a directory with node-<n>/node.toml for three nodes. Prints READY once it is watching
+// them. For each running node, whose process id is in node-<n>/cluster/taranis.lock, it starts a
+// consensus module with the node's settings, and kills the module when the node is gone. Exits when
+// standard input closes.
 
 import io.aeron.archive.client.AeronArchive;
 import io.aeron.cluster.ConsensusModule;
@@ -38,7 +39,8 @@ public class NodeModules
                 if (pid != pids[n] && isAlive(pid))
                 {
                     pids[n] = pid;
-                    // Its owner died with the node; Aeron's module would wait until its time stamp is old.
+                    // The mark file's owner died with the node, and Aeron's module would wait for
+                    // the file to time out.
                     Files.deleteIfExists(node.resolve("cluster/cluster-mark.dat"));
                     modules[n] = start(node, pid);
                 }

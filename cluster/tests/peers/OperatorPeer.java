@@ -1,10 +1,12 @@
-// Aeron's ClusterTool, and what a standby node says, for nodes of ours.
+// Runs Aeron's ClusterTool against our nodes, and sends them the messages of a standby node.
 //
-// Argument: the directory of a driver with an archive. Prints READY. Then each line of standard input is a command, whose output ends with END:
+// Argument: the directory of a driver with an archive. Prints READY, and then reads one command per
+// line. The output of each command ends with END.
 //   sort|seed|invalidate|errors|plan|validate CLUSTER_DIR
 //   purge RECORDING_ID
 //   heartbeat CONSENSUS_ENDPOINT
-//   standby CONSENSUS_ENDPOINT ARCHIVE_ENDPOINT CLUSTER_DIR SHIFT   tells of that directory's newest snapshot, with SHIFT added to its recording ids
+//   standby CONSENSUS_ENDPOINT ARCHIVE_ENDPOINT CLUSTER_DIR SHIFT
+// `standby` announces the newest snapshot in CLUSTER_DIR, with SHIFT added to its recording ids.
 
 import io.aeron.Aeron;
 import io.aeron.Publication;
@@ -52,7 +54,8 @@ public class OperatorPeer
             case "invalidate" -> ClusterTool.invalidateLatestSnapshot(System.out, directory);
             case "errors" -> ClusterTool.errors(System.out, directory);
             case "plan" -> ClusterTool.recoveryPlan(System.out, directory, 1);
-            // By reflection, so that this file also compiles with releases before 1.51, which lack the command.
+            // Use reflection, so that this file also compiles with releases before 1.51, which lack
+            // the command.
             case "validate" -> ClusterTool.class
                 .getMethod("validateRecordingLog", File.class, java.io.PrintStream.class)
                 .invoke(null, directory, System.out);

@@ -1,8 +1,15 @@
-// A service container of Aeron's with a service that gives every message back, filled up to 40 bytes, for nodes of ours without a service. Each message also
-// schedules a timer, which sends a message of the service to its cluster. Of several services of a node only that with id 0 answers clients.
+// Runs Aeron's service container for a Taranis node that has no service.
 //
-// Arguments: the node's Aeron directory, its cluster directory, the service's id if it is not 0. Prints READY <n> when the service starts, from a snapshot behind n messages, APPLIED <n> at each thousand messages of clients,
-// TIMERS <n> at each thousand messages of its own, WRONG <what> for a timer or message that comes twice, too early or out of turn. Ends when standard input does.
+// The service echoes every message, padded to 40 bytes. Each message also schedules a timer, which
+// sends a service message to the cluster. If a node has several services, only service 0 answers
+// clients.
+//
+// Arguments: the node's Aeron directory, its cluster directory, and optionally the service id
+// (default 0). Exits when standard input closes. Prints:
+//   READY <n>     when the service starts, from a snapshot taken after n messages
+//   APPLIED <n>   after every thousand client messages
+//   TIMERS <n>    after every thousand of its own service messages
+//   WRONG <what>  for a timer or message that arrives twice, too early or out of order
 
 import io.aeron.ExclusivePublication;
 import io.aeron.FragmentAssembler;
@@ -39,7 +46,7 @@ public class ServicePeer
         {
             while (System.in.read() >= 0)
             {
-                // Nothing is asked of it but to be there.
+                // Ignore the input, and run until it closes.
             }
         }
     }
@@ -53,7 +60,8 @@ public class ServicePeer
     static class Echo implements ClusteredService
     {
         /**
-         * Services share their correlation ids: the lowest bits say whose one is.
+         * All services share one space of correlation ids, so an id modulo this value is its
+         * service's id.
          */
         private static final long IDS = 16;
         private static final long CANCELLED = 1L << 60;
@@ -134,14 +142,14 @@ public class ServicePeer
             if (applied % 1000 == 0)
             {
                 say("APPLIED " + applied);
-                // Pending in all later snapshots.
+                // This timer stays pending in all later snapshots.
                 schedule(-applied * IDS + serviceId, YEAR_2100);
             }
             final long deadline = timestamp + applied * 7919L % 200;
             final long id = applied * IDS + serviceId;
             deadlines.put(id, deadline);
             schedule(id, deadline);
-            // Another one is moved, and cancelled.
+            // A second timer is scheduled, rescheduled and cancelled.
             schedule(CANCELLED + id, deadline + 60_000);
             schedule(CANCELLED + id, deadline + 30_000);
             while (!cluster.cancelTimer(CANCELLED + id))

@@ -1,7 +1,11 @@
-// Three sessions of Aeron's cluster client that share one egress endpoint, and name no member.
+// Runs three sessions of Aeron's cluster client that share one egress endpoint and have no ingress
+// endpoints.
 //
-// Arguments: ingress channel, egress channel, directory of its driver. Prints READY. For each line of standard input, a termship term, each session
-// waits until it knows of that, bids, and has its own answer and nothing else; the oldest session is then replaced by a new one. Prints ANSWERED.
+// Arguments: the ingress channel, the egress channel and the driver directory.
+//
+// Prints READY, and then reads one leadership term id per line. Each session waits until it knows
+// that term, sends a bid, and must receive only its own answer. The oldest session is then replaced
+// by a new one, and the program prints ANSWERED.
 
 import io.aeron.Aeron;
 import io.aeron.cluster.client.AeronCluster;

@@ -1,7 +1,7 @@
-// Aeron's tool on a node of ours.
+// Runs Aeron's ClusterTool on a Taranis node.
 //
-// Argument: a cluster directory. Prints READY with the process id that its mark file names, then what the tool says of the directory. Ends when standard
-// input does.
+// Argument: a cluster directory. Prints READY with the process id from the mark file, and then the
+// tool's output. Exits when standard input closes.
 
 import io.aeron.cluster.ClusterTool;
 
@@ -28,7 +28,7 @@ public class ToolPeer
         System.out.flush();
         while (System.in.read() >= 0)
         {
-            // Nothing is asked of it but to be there.
+            // Ignore the input, and run until it closes.
         }
     }
 }

@@ -1,6 +1,8 @@
-// The client of Aeron's tutorial, for customers 7 and 8, one after the other: it bids once, and prints the answer.
+// Runs the client of Aeron's tutorial for customer 7 and then customer 8. Each bids once and prints
+// the answer.
 //
-// Arguments: ingress endpoints, directory of a driver. Its own main has fixed ports and random prices, so its bidding is called from here.
+// Arguments: the ingress endpoints and a driver directory. The tutorial's `main` uses fixed ports
+// and random prices, so this program calls its bidding method directly.
 
 import io.aeron.cluster.client.AeronCluster;
 import io.aeron.samples.cluster.tutorial.BasicAuctionClusterClient;

@@ -1,4 +1,4 @@
-//! A container of ours, a driver of ours, each on a thread of its own, and waiting for conditions.
+//! Runs our service container and our driver on separate threads, and waits for conditions.
 
 use std::{
     path::{Path, PathBuf},
@@ -32,7 +32,7 @@ use taranis_transport::{
 
 pub(crate) use taranis_runtime::testing::{TIMEOUT, until, wait_for};
 
-/// A container with its client's conductor on one thread.
+/// A service container that shares one thread with its client conductor.
 pub(crate) struct OurContainer {
     runners: Runners,
     faults: Receiver<String>,
@@ -87,36 +87,36 @@ impl OurContainer {
         }
     }
 
-    /// The next fault that was reported.
+    /// Waits for the next reported fault, and returns it.
     pub(crate) fn fault(&self) -> String {
         self.faults.recv_timeout(TIMEOUT).unwrap()
     }
 
-    /// Fails if a fault was reported.
+    /// Asserts that no fault has been reported.
     pub(crate) fn has_no_fault(&self) {
         let faults: Vec<String> = self.faults.try_iter().collect();
         assert!(faults.is_empty(), "{faults:?}");
     }
 
-    /// Waits until it ended by itself; says why.
+    /// Waits until the container stops by itself, and returns the reason.
     pub(crate) fn join(self) -> HaltReason {
         wait_for("the container ends", || self.runners.is_finished());
         self.runners.join().unwrap()
     }
 
-    /// Ends it.
+    /// Stops the container.
     pub(crate) fn stop(self) {
         self.stop_for_faults();
     }
 
-    /// Ends it; gives the faults reported and not taken.
+    /// Stops the container, and returns the reported faults that the test has not consumed.
     pub(crate) fn stop_for_faults(self) -> Vec<String> {
         self.runners.stop("test", "done");
         self.faults.try_iter().collect()
     }
 }
 
-/// A driver of ours.
+/// A Taranis driver in this process.
 pub(crate) struct OurDriver {
     pub(crate) dir: PathBuf,
     runners: Option<Runners>,

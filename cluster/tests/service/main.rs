@@ -1,4 +1,4 @@
-//! The service container (09 §14): against Aeron's own consensus module, and against a scripted one of ours.
+//! Tests of the service container against Aeron's consensus module and a scripted one (09 §14).
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![expect(

@@ -1,4 +1,4 @@
-//! A consensus module that does what a test says, over a driver of ours: both ends of these conversations are ours.
+//! A scripted consensus module on our driver. Both ends of the protocol are our code here.
 
 use std::{
     sync::mpsc::{Receiver, Sender, channel},
@@ -25,22 +25,23 @@ use taranis_transport::{
 
 use crate::harness::{OurContainer, OurDriver, TIMEOUT, until, wait_for};
 
-/// Stream and channel of the sessions' answers.
+/// The channel and stream id of the sessions' egress.
 const EGRESS: (&str, i32) = ("aeron:ipc?term-length=64k", 900);
 pub(crate) const LIVE: i64 = i64::MAX;
 pub(crate) const TERM: i64 = 4;
 
-/// A driver of ours, and the streams and counters of a consensus module.
+/// Our driver, together with the streams and counters of a consensus module.
 pub(crate) struct ScriptedModule {
     control: Publication,
     acks: Subscription,
     egress: Subscription,
-    /// The module's own way to the clients, which is open before a session is (09 §6.3); the services' are the same stream.
+    /// The module's own egress publication, which is connected before a session opens (09 §6.3).
+    /// Services publish to the same stream.
     _answers: Publication,
     commit: Option<Counter>,
     _recovery: Counter,
     log: Option<ExclusivePublication>,
-    /// Stays open until the one after the next is opened.
+    /// The previous log publication. It stays open until the next `join`.
     log_before: Option<ExclusivePublication>,
     client: Client,
     driver: OurDriver,
@@ -84,7 +85,8 @@ impl ScriptedModule {
         }
     }
 
-    /// A container with a recorder in it.
+    /// Starts a container with a `Recorder` service. Returns it with the receiver of the service's
+    /// events.
     pub(crate) fn container(&self, behave: Behave) -> (OurContainer, Receiver<String>) {
         let context = ServiceContext {
             cluster_dir: self.fresh.join("cluster"),
@@ -98,7 +100,7 @@ impl ScriptedModule {
         )
     }
 
-    /// A container that has started, and has acked it.
+    /// Starts a container and waits for its startup ack.
     pub(crate) fn started(&mut self, behave: Behave) -> (OurContainer, Receiver<String>) {
         let (container, told) = self.container(behave);
         let ack = self.ack();
@@ -107,7 +109,7 @@ impl ScriptedModule {
         (container, told)
     }
 
-    /// Opens another log from a position on, and has services join it.
+    /// Opens a new log publication at `position`, and tells the service to join it.
     pub(crate) fn join(&mut self, position: i64, role: i32, is_startup: bool) {
         self.log_before = self.log.take();
         let mut channel =
@@ -132,20 +134,21 @@ impl ScriptedModule {
         self.log = Some(log);
     }
 
-    /// As [`Self::join`], up to the ack.
+    /// Like [`Self::join`], but also waits for the ack.
     pub(crate) fn joined(&mut self, position: i64, role: i32) {
         self.join(position, role, false);
         self.await_joined(position);
     }
 
-    /// The next ack is that a log was joined: it says which, where Aeron's say -1.
+    /// Waits for the ack of a join. Our container identifies the log in `relevant_id`, where
+    /// Aeron's sends -1.
     pub(crate) fn await_joined(&mut self, position: i64) {
         let ack = self.ack();
         assert_eq!(ack.log_position, position);
         assert!(ack.relevant_id >= 0, "{ack:?}");
     }
 
-    /// Has services join a log that never comes.
+    /// Tells the service to join a log that is never published.
     pub(crate) fn join_nothing(&self, position: i64) {
         self.say(&JoinLog {
             log_position: position,
@@ -165,7 +168,7 @@ impl ScriptedModule {
         self.log = None;
     }
 
-    /// Appends to the log; it is not committed yet. Returns the position behind it.
+    /// Appends a message to the log without committing it, and returns its end position.
     pub(crate) fn append(&mut self, parts: &[&[u8]]) -> i64 {
         let log = self.log.as_mut().unwrap();
         until("the log takes it", || log.offer_parts(parts).ok())
@@ -237,7 +240,7 @@ impl ScriptedModule {
         self.commit.as_ref().unwrap().set(position);
     }
 
-    /// Takes the commit counter away.
+    /// Closes the commit position counter.
     pub(crate) fn drop_commit_counter(&mut self) {
         self.commit = None;
     }
@@ -254,7 +257,8 @@ impl ScriptedModule {
         });
     }
 
-    /// Asks for an ack at a position and waits for it: the service has come there, and to nothing committed later.
+    /// Requests an ack at `log_position` and waits for it. The service has then applied the log
+    /// exactly up to that position.
     pub(crate) fn sync(&mut self, log_position: i64) -> ServiceAck {
         self.say(&RequestServiceAck { log_position });
         let ack = self.ack();
@@ -262,12 +266,12 @@ impl ScriptedModule {
         ack
     }
 
-    /// The service's next ack.
+    /// Waits for the service's next ack.
     pub(crate) fn ack(&mut self) -> ServiceAck {
         until("the service acks", || self.poll_ack())
     }
 
-    /// What the service sends next, but for acks.
+    /// Waits for the service's next message that is not an ack.
     pub(crate) fn asked(&mut self) -> Vec<u8> {
         until("the service asks for something", || {
             let mut asked = None;
@@ -283,7 +287,7 @@ impl ScriptedModule {
         })
     }
 
-    /// The session that the service wants closed next.
+    /// Waits for the service's next request to close a session, and returns the session id.
     pub(crate) fn closing(&mut self) -> i64 {
         until("the service has a session closed", || {
             let mut closing = None;
@@ -308,7 +312,7 @@ impl ScriptedModule {
         ack
     }
 
-    /// What the client of a session gets next.
+    /// Waits for the next egress message to a client.
     pub(crate) fn answer(&mut self) -> (SessionMessageHeader, String) {
         until("the service answers", || self.poll_answer())
     }
@@ -342,22 +346,22 @@ fn encode(message: &impl Message) -> Vec<u8> {
     bytes
 }
 
-/// What the recorder's service does besides telling.
+/// Options that control how the `Recorder` service behaves.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Behave {
-    /// Fails in this callback.
+    /// The name of the callback that returns an error.
     pub(crate) fails_in: &'static str,
-    /// Sends that many messages when a session opens.
+    /// The number of messages to send when a session opens.
     pub(crate) greetings: usize,
-    /// Idles for ever in messages.
+    /// Whether the service idles forever in the message callback.
     pub(crate) hangs: bool,
-    /// Waits no longer for a client.
+    /// The maximum time to wait for a client to accept a message.
     pub(crate) timeout: Option<Duration>,
-    /// Takes so long before it sends anything.
+    /// The delay before each send. It applies only if `timeout` is set.
     pub(crate) thinks_for: Duration,
 }
 
-/// A service that tells of its callbacks and answers messages.
+/// A service that reports its callbacks to the test and answers messages.
 struct Recorder {
     tell: Sender<String>,
     behave: Behave,
@@ -499,12 +503,12 @@ impl ClusteredService for Recorder {
     }
 }
 
-/// What was told so far.
+/// Returns the events that the service has reported so far.
 pub(crate) fn told(receiver: &Receiver<String>) -> Vec<String> {
     receiver.try_iter().collect()
 }
 
-/// The next thing told.
+/// Waits for the next event that the service reports.
 pub(crate) fn next(receiver: &Receiver<String>) -> String {
     receiver.recv_timeout(TIMEOUT).unwrap()
 }

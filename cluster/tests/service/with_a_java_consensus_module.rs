@@ -1,4 +1,4 @@
-//! Our container and the auction as the service of Aeron's own consensus module (08, check 17), with clients of ours.
+//! Runs the auction in our container on Aeron's consensus module, with our clients (08, check 17).
 
 use std::{path::PathBuf, time::Instant};
 
@@ -45,7 +45,7 @@ impl JavaModules {
         Self::start_with(fresh, (nodes, 1))
     }
 
-    /// So many nodes, of so many services each.
+    /// Starts `nodes` Java nodes that each expect `services` services.
     pub(crate) fn start_with(fresh: FreshDir, (nodes, services): (usize, usize)) -> Option<Self> {
         let path = fresh.path().to_str().unwrap();
         let arguments = [path, &nodes.to_string(), &services.to_string()];
@@ -108,7 +108,7 @@ fn bid(number: i64) -> Bid {
     }
 }
 
-/// Long enough, now and then, to be several fragments.
+/// Returns the length of a bid. Every 500th bid is long enough to be fragmented.
 pub(crate) fn size(number: i64) -> usize {
     usize::try_from(24 + number % 257 + i64::from(number % 500 == 0) * 5_000).unwrap()
 }
@@ -121,7 +121,8 @@ pub(crate) fn counter(client: &Client, type_id: i32) -> i64 {
     found.next().unwrap().value()
 }
 
-/// What the errands of a member have come to, once none is left: each was a timer of Aeron's, and a message of the service to its cluster.
+/// Waits until a member has no pending timer work, and returns its workload state. Each task is a
+/// timer in Aeron's module followed by a service message.
 fn timer_workload(observer: &Client) -> TimerWorkloadState {
     until("all errands are done", || {
         let shown = TimerWorkloadCounters::find(observer.aeron().counters())?.shown();
@@ -129,7 +130,7 @@ fn timer_workload(observer: &Client) -> TimerWorkloadState {
     })
 }
 
-/// Sends bids and takes answers until all are there.
+/// Sends the bids, and polls until all of them are answered.
 pub(crate) fn bid_for_all(
     cluster: &mut AeronCluster<'_>,
     bids: impl Iterator<Item = i64>,
@@ -192,7 +193,7 @@ fn the_auction_answers_every_bid_in_order() {
     assert_eq!(counter(&observer, COUNT_TYPE), BIDS);
     assert_eq!(counter(&observer, DIGEST_TYPE), all.cast_signed());
     assert!(counter(&observer, POSITION_TYPE) > BIDS * 64);
-    // Of eight errands one is called off.
+    // One in eight timers is cancelled.
     assert_eq!(timer_workload(&observer).done, BIDS / 8 * 7);
 
     let again = bid_for_all(&mut cluster, [3, 5, BIDS + 1].into_iter());
@@ -212,7 +213,7 @@ fn the_auction_answers_every_bid_in_order() {
     auction.stop();
 }
 
-/// A service that was written before there were snapshots.
+/// A service that does not implement snapshots.
 struct WithoutSnapshots(Auction);
 
 impl ClusteredService for WithoutSnapshots {
@@ -286,7 +287,8 @@ fn the_consensus_module_ends_with_its_service() {
     let mut client = java.client(0);
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
     bid_for_all(&mut cluster, 1..=10);
-    // Ack 0 named our client: the module watches its heartbeat counter (08 §1.7).
+    // The first ack named our client, and the module watches that client's heartbeat counter
+    // (08 §1.7).
     auction.stop();
     assert_eq!(java.peer.line(TIMEOUT).unwrap(), "TERMINATED 0");
 }
@@ -300,7 +302,8 @@ fn the_service_ends_with_its_consensus_module() {
     let mut client = java.client(0);
     let mut cluster = AeronCluster::connect(&mut client, java.context()).unwrap();
     bid_for_all(&mut cluster, 1..=10);
-    // Driver, archive and module go in an orderly way: the counters of the module are freed before the driver is.
+    // The driver, archive and module shut down in order, so the module's counters are freed before
+    // the driver stops.
     java.peer.finish(TIMEOUT).unwrap();
     let reason = auction.join();
     let expected = [
@@ -310,7 +313,7 @@ fn the_service_ends_with_its_consensus_module() {
     assert!(expected.contains(&&*reason.why), "{reason:?}");
 }
 
-/// What a member's auction has come to.
+/// Returns the bid count, digest and log position of a member's auction.
 fn progress(observer: &Client) -> [i64; 3] {
     [COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE].map(|type_id| counter(observer, type_id))
 }
@@ -347,7 +350,7 @@ fn three_members_apply_the_same_bids_and_go_on_with_a_new_leader() {
             .unwrap();
         assert!(Instant::now() < deadline, "no new leader");
     }
-    // The last of before again: the new leader knows them.
+    // Resend the last ten bids, which the new leader must recognise as duplicates.
     let answers = bid_for_all(&mut cluster, BEFORE - 9..=BEFORE + AFTER);
     let numbers = answers.iter().map(|(answer, _)| answer.number);
     assert!(numbers.eq(BEFORE - 9..=BEFORE + AFTER));

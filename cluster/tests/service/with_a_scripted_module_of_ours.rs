@@ -1,5 +1,5 @@
-//! The container against a scripted consensus module over a driver of ours (09 §14): what a test against Aeron's can't bring
-//! about, or not when it wants to.
+//! Tests of the container against a scripted consensus module (09 §14). They cover situations that
+//! Aeron's module cannot produce on demand.
 
 use std::{sync::mpsc::Receiver, time::Duration};
 
@@ -116,7 +116,7 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
         correlation_id: 8,
         deadline: 4_500,
     };
-    // Behind what Aeron reads stands where in the log it was asked for.
+    // After the fields that Aeron reads, the request carries the log position at which it was made.
     let asked_at = fired.to_le_bytes();
     assert_eq!(module.asked(), [&schedule.to_vec()[..], &asked_at].concat());
     let cancel = CancelTimer { correlation_id: 9 };
@@ -142,7 +142,8 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
     container.stop();
 }
 
-/// A leader can be gone before its services have found its log: the next order to join counts, and is acked as that.
+/// A leader can die before its services have found its log. The next `JoinLog` then replaces the
+/// first, and the ack refers to the new log.
 #[test]
 fn a_log_that_never_comes_is_given_up_for_the_next_one() {
     let mut module = ScriptedModule::start("service-next-log");
@@ -211,7 +212,8 @@ fn greetings_sent_in_the_open_callback_precede_all_answers_c054() {
     container.stop();
 }
 
-/// The ways to all clients are asked for in one turn, and a client's requests have a bound.
+/// The egress publications of all sessions are requested in one duty cycle, but an Aeron client
+/// limits its pending requests.
 #[test]
 fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
     const SESSIONS: i64 = 400;
@@ -235,7 +237,8 @@ fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
     container.stop();
 }
 
-/// Its patience is for the client, not for itself: the way to one that has just come takes a few turns.
+/// The send timeout must count only the wait for the client, not the service's own delay. A new
+/// session's egress publication needs a few duty cycles to connect.
 #[test]
 fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens() {
     let mut module = ScriptedModule::start("service-slow");
@@ -255,7 +258,8 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
     container.stop();
 }
 
-/// 09 §20.4: a callback that waited for ever would keep the answers of all others, and the event that ends the session.
+/// A callback that waited forever would block the answers to all other clients, and also the event
+/// that closes the session (09 §20.4).
 #[test]
 fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     let mut module = ScriptedModule::start("service-deaf");
@@ -266,7 +270,7 @@ fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     module.joined(0, LEADER);
     module.append_open(7);
     let long = "x".repeat(7 << 10);
-    // More than the window of its egress; what comes after it was closed is not waited for.
+    // Send more than the egress window holds. Once the session is being closed, sends do not wait.
     let mut end = 0;
     for _ in 0..12 {
         end = module.append_message(7, long.as_bytes());
@@ -375,7 +379,7 @@ fn a_callback_that_fails_stops_the_node_and_is_the_last() {
     assert_eq!(told(&heard).last().unwrap(), "message Some(7) bad @2507");
 }
 
-/// A container whose service idles in a callback.
+/// Starts a container whose service idles forever in a callback.
 fn idling(module: &mut ScriptedModule) -> (OurContainer, Receiver<String>) {
     let (container, heard) = module.started(Behave {
         hangs: true,

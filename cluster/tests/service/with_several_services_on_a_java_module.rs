@@ -1,4 +1,4 @@
-//! Two services of ours, each at its own pace, on Aeron's consensus module (08 §5.5).
+//! Runs two of our services at different speeds on Aeron's consensus module (08 §5.5).
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
 
 const BIDS: i64 = 5_000;
 
-/// The first answers clients; the second takes its time.
+/// Starts two containers. The first service answers clients, and the second is slow.
 fn start(java: &JavaModules) -> [OurContainer; 2] {
     [0, 1].map(|service_id| {
         let context = ServiceContext {
@@ -36,7 +36,8 @@ fn start(java: &JavaModules) -> [OurContainer; 2] {
     })
 }
 
-/// What both have come to, once that is the same and nothing is left of what they have asked for.
+/// Waits until both services have the same state and no pending timers or messages, and returns
+/// that state.
 fn shown(observer: &Client, count: i64) -> Shown {
     until("both services have all", || {
         let counters = observer.aeron().counters();

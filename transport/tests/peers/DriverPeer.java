@@ -1,17 +1,25 @@
-// Aeron's media driver, and an Aeron client beside it, for tests of the other side.
+// Runs Aeron's media driver and an Aeron client, as the peer in interoperability tests.
 //
-// Arguments: the directory, then settings as name=value, or `attach` to use a driver that is there already. Prints READY once clients can attach. Commands, one a line:
-//   publish <channel> <stream> <count> <seed>     offers that many messages; prints PUBLISHED <messages> <bytes>
-//   subscribe <channel> <stream> <count> <seed>   prints SUBSCRIBED <channel with its port>, checks every
-//                                                 byte, prints RECEIVED <messages> <bytes>
-//   Both may end with <way>,<way>: channels to be added as destinations; SUBSCRIBED then gives those, with their ports.
-//   respond … <channel of requests>               as publish, on a response channel, to the first who asks for it
-//   request … <channel of requests>               as subscribe, on a response channel, which it asks for
-//   counter <id>                                  prints COUNTER <value> <label>
-//   count <type>                                  prints COUNT <number of counters of that type>
-//   files                                         prints FILES <number of log buffers>
-//   close                                         closes the driver, prints CLOSED
-// A failure of a command prints FAILED <why>. Ends when standard input does.
+// Arguments: the driver directory, followed by settings as name=value, or by `attach` to use a
+// running driver. Prints READY once clients can attach. Commands, one per line:
+//   publish <channel> <stream> <count> <seed>
+//       Offers `count` messages, and prints PUBLISHED <messages> <bytes>.
+//   subscribe <channel> <stream> <count> <seed>
+//       Prints SUBSCRIBED <channel with its port>, checks every byte, and prints RECEIVED
+//       <messages> <bytes>.
+//   respond … <request channel>
+//       Like publish, on a response channel to the first requester.
+//   request … <request channel>
+//       Like subscribe, on a response channel that it requests.
+//   counter <id>   prints COUNTER <value> <label>
+//   count <type>   prints COUNT <number of counters of that type>
+//   files          prints FILES <number of log buffers>
+//   close          closes the driver and prints CLOSED
+//
+// publish and subscribe may end with <channel>,<channel>, which are added as destinations.
+// SUBSCRIBED then lists those channels with their ports.
+//
+// A failed command prints FAILED <why>. Exits when standard input closes.
 
 import io.aeron.Aeron;
 import io.aeron.CommonContext;
@@ -37,14 +45,15 @@ import java.util.concurrent.TimeUnit;
 
 public class DriverPeer
 {
-    /** Without a message that moves. */
+    /** The maximum time to wait without any message being sent or received. */
     static final long PATIENCE_NS = TimeUnit.SECONDS.toNanos(60);
 
     public static void main(final String[] args) throws Exception
     {
         final String directory = args[0];
         final MediaDriver.Context context = new MediaDriver.Context()
-            .enableExperimentalFeatures(true) // Response channels are experimental before Aeron 1.48.
+            // Response channels are experimental before Aeron 1.48.
+            .enableExperimentalFeatures(true)
             .aeronDirectoryName(directory)
             .threadingMode(ThreadingMode.SHARED)
             .sharedIdleStrategy(idleStrategy())
@@ -308,7 +317,8 @@ public class DriverPeer
         System.out.flush();
     }
 
-    /// Messages that both sides compute: a length and an excerpt of a random table, headed by the message's number.
+    /// Generates the messages that both sides can compute. Each is a slice of a random table, and
+    /// starts with the message's number.
     static class Content
     {
         static final int MAX = 64 * 1024;
@@ -327,7 +337,8 @@ public class DriverPeer
             }
         }
 
-        /// Fills `bytes` with the message of that number, and returns its length: 32 bytes to 64 KiB, each power of two as likely.
+        /// Fills `bytes` with message `number` and returns its length. Lengths range from 32 bytes
+        /// to 64 KiB, and each power of two is equally likely.
         int message(final int number)
         {
             final long random = mix(seed ^ ((long)number << 20));

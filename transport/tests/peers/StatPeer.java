@@ -1,6 +1,7 @@
-// Aeron's own look at a driver's counters, for tests of our driver (04 §5.1).
+// Runs Aeron's AeronStat on our driver's counters (04 §5.1).
 //
-// The driver's directory is the property aeron.dir. Prints READY, then what AeronStat prints once, then DONE.
+// The property aeron.dir names the driver directory. Prints READY, one report of AeronStat, and
+// then DONE.
 
 import io.aeron.samples.AeronStat;
 

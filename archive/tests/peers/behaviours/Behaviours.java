@@ -1,9 +1,15 @@
-// The behaviours of 07 §15, with Aeron's clients on four nodes of ours. A static method without modifiers or parameters is one.
+// Checks the archive behaviours of 07 §15 with Aeron's clients on four of our nodes. Each static
+// method without other modifiers or parameters checks one behaviour.
 //
-// Arguments: driver's directory, control channel and archive's directory of the main node; the driver's directory of a node that is
-// controlled by IPC alone; driver's directory and control channel of one that is guarded and loses datagrams; the driver's
-// directory of one with a short connect time-out; free ports.
-// Prints OK or FAILED for each, then DONE. STOP and START ask for that of the main archive, and wait for a line.
+// Arguments, in order:
+//   the driver directory, control channel and archive directory of the main node
+//   the driver directory of a node that is controlled only over IPC
+//   the driver directory and control channel of a node that authenticates and loses datagrams
+//   the driver directory of a node with a short connect timeout
+//   free ports
+//
+// Prints OK or FAILED for each behaviour, and then DONE. To have the test stop or start the main
+// archive, it prints STOP or START and waits for a line of input.
 
 import io.aeron.Aeron;
 import io.aeron.ChannelUri;
@@ -29,7 +35,7 @@ public class Behaviours
     static Aeron aeron, second, lossy, hasty;
     static String control, guarded;
     static File directory;
-    /// Each behaviour has a session of its own, and hears the signals of all that it has connected.
+    /// The current behaviour's own session. `signals` collects the signals of all its sessions.
     static AeronArchive archive;
     static final Deque<String> signals = new ArrayDeque<>();
     static long signalledId, signalledPosition;
@@ -109,7 +115,7 @@ public class Behaviours
         return own(AeronArchive.connect(context(client, requests, responses)));
     }
 
-    /// Has it closed at the end of the behaviour.
+    /// Registers a resource to be closed when the current behaviour ends.
     static <T extends AutoCloseable> T own(final T resource)
     {
         owned.push(resource);
@@ -152,11 +158,11 @@ public class Behaviours
     {
         order("START");
         archive = AeronArchive.connect(context(aeron, IPC, IPC));
-        // Closed last: sources need it when they are.
+        // Close the session last, because closing a `Source` needs it.
         owned.addLast(archive);
     }
 
-    /// Waits for just these signals, in this order. Returns the position of the last.
+    /// Waits for exactly these signals, in this order. Returns the position of the last one.
     static long hear(final AeronArchive from, final String names)
     {
         for (final String name : names.split(" "))
@@ -170,7 +176,7 @@ public class Behaviours
         return signalledPosition;
     }
 
-    /// All of a descriptor that a copy has, too; the original channel last.
+    /// Formats the descriptor fields that a replica shares, with the original channel last.
     static String describe(final AeronArchive from, final long id)
     {
         final StringBuilder text = new StringBuilder();

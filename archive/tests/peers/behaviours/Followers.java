@@ -102,7 +102,8 @@ class Followers extends Behaviours
     {
         final Source source = Source.on("aeron:ipc?" + IMPATIENT, 0).fill(FRAME);
         final Follower follower = new Follower(of(source, PersistentSubscription.FROM_LIVE).liveChannel(source.base + "|" + UNTETHERED), FRAME);
-        // Before it has read anything, and then behind the first fragment of a message.
+        // The follower falls behind before it has read anything, and again after the first fragment
+        // of a message.
         follower.until(follower.subscription::isLive).joins(source.publish(50, 3000).recorded());
         source.publish(1, 3000);
         follower.subscription.poll(follower, 1);
@@ -192,7 +193,7 @@ class Followers extends Behaviours
             return this;
         }
 
-        /// Reads all there is, and then a message of the live stream.
+        /// Catches up with the source, and then reads one message from the live stream.
         Follower joins(final Source source)
         {
             until(() -> subscription.isLive() && position == source.end);

@@ -18,7 +18,8 @@ class Merges extends Behaviours
         await("merged", () -> one.getAsBoolean() & other.getAsBoolean());
     }
 
-    /// One turn of a merge and of its publisher; true once all has come, and the last of it live.
+    /// Returns a function that runs one duty cycle of a merge and its publisher. The function
+    /// returns true once all data has arrived and the last of it came from the live stream.
     private static BooleanSupplier merging(final String channel)
     {
         final Source source = Source.on(channel, 0).fill(SEGMENT);

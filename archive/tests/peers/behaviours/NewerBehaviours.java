@@ -1,6 +1,7 @@
 import io.aeron.archive.client.*;
 
-/// The behaviours that need the client of Aeron 1.51 or later. Arguments and output are those of `Behaviours`.
+/// The behaviours that need the client of Aeron 1.51 or later. The arguments and output are the
+/// same as for `Behaviours`.
 public class NewerBehaviours extends Behaviours
 {
     public static void main(final String[] args) throws Exception
@@ -41,7 +42,8 @@ public class NewerBehaviours extends Behaviours
         {
             Source.on("aeron:ipc?alias=" + "x".repeat(3000), 0).stop();
         }
-        // Nobody takes the descriptors, more than window and queue hold, until the last request has had its effect.
+        // The descriptors exceed the window and the queue, and the client reads none of them until
+        // the last request has taken effect.
         final AeronArchive slow = connect(aeron, IPC, IPC);
         final long session = slow.controlSessionId();
         await("list", () -> slow.archiveProxy().listRecordings(first, 99, 1, session));

@@ -3,7 +3,7 @@ import io.aeron.archive.client.AeronArchive;
 import io.aeron.logbuffer.*;
 import org.agrona.DirectBuffer;
 
-/// Takes the messages of a `Source` from a position on, and fails at a gap or a repetition.
+/// Reads the messages of a `Source` from a position on, and fails on a gap or a duplicate.
 class Reader extends Behaviours implements FragmentHandler
 {
     final FragmentAssembler fragments = new FragmentAssembler(this);
@@ -15,7 +15,7 @@ class Reader extends Behaviours implements FragmentHandler
         this.position = position;
     }
 
-    /// Of the replay that `start` asks for on the stream that it is given.
+    /// Returns a reader of the replay that `start` requests. `start` receives the stream id to use.
     static Reader of(final Aeron client, final long position, final java.util.function.IntConsumer start)
     {
         final java.util.Queue<Image> images = new java.util.concurrent.ConcurrentLinkedQueue<>();

@@ -2,7 +2,8 @@ import io.aeron.archive.client.*;
 import java.lang.reflect.*;
 import java.util.*;
 
-/// `AsyncAeronArchive`, the client that connects again by itself. Its package keeps it to itself, so it is called by reflection.
+/// The behaviours of `AsyncAeronArchive`, the client that reconnects automatically. The class is
+/// package-private, so it is called by reflection.
 class Reconnections extends Behaviours
 {
     static void aClientThatNeverWaitsIsAnsweredBeforeAndAfterARestart() throws Exception
@@ -53,7 +54,7 @@ class Reconnections extends Behaviours
             return this;
         }
 
-        /// The next call of its listener that begins so.
+        /// Waits for the next listener call whose text starts with `beginning`, and returns it.
         String hears(final String beginning)
         {
             await(beginning, () ->

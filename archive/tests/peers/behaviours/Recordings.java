@@ -1,7 +1,7 @@
 import io.aeron.archive.client.*;
 import java.util.*;
 
-/// Sessions, recording, extending and listing.
+/// The behaviours of sessions, recording, extending and listing.
 class Recordings extends Behaviours
 {
     static void aClientThatNeverPollsHoldsUpNoOther()

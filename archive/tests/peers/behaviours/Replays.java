@@ -2,7 +2,7 @@ import io.aeron.*;
 import io.aeron.archive.client.*;
 import java.io.*;
 
-/// How replays begin and end.
+/// The behaviours at the start and end of a replay.
 class Replays extends Behaviours
 {
     static void aBoundIsFollowed()
@@ -107,7 +107,7 @@ class Replays extends Behaviours
         hear(from, "START");
         final long id = signalledId;
         final ReplayParams params = token(from, id);
-        // The archive's own clock: a replay that nobody takes has as long.
+        // Use the archive as the timer: a replay without a subscriber has the same timeout.
         from.startReplay(id, 0, -1, IPC, newStream());
         refused(0, "no connection established", () -> hear(from, "nothing"));
         await("no replay is counted", () -> counted(from, 112) == 0);

@@ -4,7 +4,7 @@ import io.aeron.archive.codecs.*;
 import java.util.*;
 import org.agrona.concurrent.UnsafeBuffer;
 
-/// From the main archive into the one that is controlled by IPC alone.
+/// The behaviours of replication from the main archive to the one that is controlled only over IPC.
 class Replications extends Behaviours
 {
     private static final String WHOLE = "REPLICATE EXTEND SYNC REPLICATE_END STOP";
@@ -124,7 +124,7 @@ class Replications extends Behaviours
 
     static void theSourceIsShownCredentials()
     {
-        // Only who is let in learns that there is no such recording.
+        // Only an authenticated client learns that the recording does not exist.
         fails(5, "unknown src recording id 0", 0, guarded, params().encodedCredentials("ann:secret".getBytes()));
         fails(14, "authentication rejected", 0, guarded, params());
         fails(14, "Replication does not support challenge/response authentication", 0, guarded, params().encodedCredentials("bob".getBytes()));

@@ -6,7 +6,7 @@ import java.io.*;
 import java.nio.file.Files;
 import java.util.*;
 
-/// Truncating, purging, detaching and migrating.
+/// The behaviours of truncating, purging, detaching and migrating segments.
 class Segments extends Behaviours
 {
     static void historyIsDetachedAttachedDeletedAndPurged()
@@ -53,7 +53,8 @@ class Segments extends Behaviours
         final Source source = Source.stopped(0, SEGMENT);
         final ArchiveProxy requests = archive.archiveProxy();
         final long session = archive.controlSessionId();
-        // Behind an open claim, all three reach the archive in one turn.
+        // The open claim holds back all three requests, so they reach the archive in one duty
+        // cycle.
         final BufferClaim claim = new BufferClaim();
         await("claim", () -> requests.publication().tryClaim(32, claim) > 0);
         await("truncate", () -> requests.truncateRecording(source.id, FRAME, 1, session));
@@ -75,7 +76,7 @@ class Segments extends Behaviours
         await("extend", () -> requests.extendRecording(IPC, source.stream, SourceLocation.LOCAL, true, source.id, 1, session));
         await("truncate", () -> requests.truncateRecording(source.id, FRAME, 2, session));
         claim.abort();
-        // Its image meets the deletion, or the stop that this has left.
+        // The extension's image arrives during the deletion, or finds the new stop position.
         final String[] error = new String[1];
         await("an error", () -> (error[0] = archive.pollForErrorResponse()) != null);
         contains("cannot extend recording " + source.id, error[0]);

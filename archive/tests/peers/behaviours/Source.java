@@ -2,7 +2,8 @@ import io.aeron.*;
 import io.aeron.archive.codecs.SourceLocation;
 import org.agrona.concurrent.UnsafeBuffer;
 
-/// A stream that the main archive records. Each message begins and ends with the position behind the one before.
+/// A stream that the main archive records. Each message begins and ends with the end position of
+/// the previous message.
 class Source extends Behaviours
 {
     final String base;
@@ -12,7 +13,7 @@ class Source extends Behaviours
     long id = -1, end;
     private long subscription;
 
-    /// `base` may have another term length, MTU and initial term id.
+    /// The channel `base` may override the term length, MTU and initial term id.
     Source(final String base, final int stream, final long start, final boolean isExclusive)
     {
         this.base = base;
@@ -32,7 +33,7 @@ class Source extends Behaviours
         return on(IPC, start).fill(stop).stop();
     }
 
-    /// Publishes from there on, and has that recorded: as an extension, after the first time.
+    /// Publishes and records from `position`. Every call after the first extends the recording.
     Source resume(final long position)
     {
         final ChannelUri uri = ChannelUri.parse(base);
@@ -77,7 +78,7 @@ class Source extends Behaviours
         return this;
     }
 
-    /// The stream goes on.
+    /// Stops the recording, but leaves the publication open.
     Source stopRecording()
     {
         recorded();
