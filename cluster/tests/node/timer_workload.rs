@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     fn start_service(&mut self, id: usize) {
-        let child = start_service(&self.nodes, id, "errands::child_that_is_a_service");
+        let child = start_service(&self.nodes, id, "timer_workload::child_that_is_a_service");
         self.services[id] = Some(child);
     }
 
