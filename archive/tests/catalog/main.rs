@@ -1,5 +1,5 @@
 //! Tests of the catalog, the segment files and their recovery (06 §3, 07 §4.2, §6, §9).
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic, as tests do")]
 
 mod edits;
 mod file;

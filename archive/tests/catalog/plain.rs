@@ -86,7 +86,7 @@ pub(crate) fn run(agent: Box<dyn Agent>) {
         // Direct writes complete only when the disk has the data.
         std::thread::yield_now();
     }
-    panic!("not at its end");
+    panic!("the agent did not finish");
 }
 
 struct Recorder {

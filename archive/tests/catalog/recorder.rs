@@ -234,7 +234,7 @@ fn a_failed_write_ends_the_recording_at_what_is_recorded() {
         scene.tell(failing.ticket, full);
         assert!(
             !scene.writer.is_settled(),
-            "a write is still with the system"
+            "a write is still in flight"
         );
         scene.complete_all();
         assert!(scene.writer.is_settled());

@@ -212,7 +212,7 @@ fn evidence_that_the_files_do_not_bear_out_is_none() {
     right.segment(0, &frames(0, 8192));
     let done = right.repair_recorded(7168).unwrap();
     assert_eq!(done.stop, 7168);
-    assert!(done.cut.is_some(), "what nobody was told of goes");
+    assert!(done.cut.is_some(), "unacknowledged bytes must be cut off");
 
     // The position is exactly at the end of a segment, with or without the next segment file.
     for is_made in [false, true] {

@@ -357,7 +357,7 @@ impl Pending {
     pub(crate) fn land(&self, disk: &mut MemoryDisk, mut lands: impl FnMut(usize) -> bool) {
         let mut bytes = vec![0; self.span.len()];
         self.span.read(&mut bytes);
-        assert!(bytes == self.bytes, "bytes changed under a write");
+        assert!(bytes == self.bytes, "the buffer changed while its write was in flight");
         let mut from = 0;
         let mut sector = 0;
         while from < bytes.len() {
@@ -413,7 +413,7 @@ impl Truth {
     ) {
         assert!(
             self.frame_ends.contains(&position),
-            "{position} is no frame's end"
+            "{position} is not the end of a frame"
         );
         let differs = self.first_difference(disk, directory, recording, position);
         assert_eq!(

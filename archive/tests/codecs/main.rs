@@ -2,7 +2,7 @@
 //!
 //! `aeron.txt` is the output of `peers/SbeCodecs.java` with Aeron 1.51.0. `TARANIS_REWRITE=1`
 //! regenerates the file, and must be used with that release.
-#![expect(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic, as tests do")]
 
 mod peer;
 mod versions;

@@ -177,7 +177,7 @@ fn is_marked_anew(disk: &Path) {
             .readiness()
     };
     let before = activity();
-    until("the archive gives a sign of life", || {
+    until("the archive updates its heartbeat", || {
         (activity() != before).then_some(())
     });
 }

@@ -81,7 +81,7 @@ fn an_archive_of_the_first_release_is_opened_whole() {
 
 /// Packs the directory `FROM` into the file `TO`, for the next release.
 #[test]
-#[ignore = "writes test data, by hand"]
+#[ignore = "writes test data; run it manually"]
 fn keeps_a_directory() {
     let [from, to] = ["FROM", "TO"].map(|name| env::var(name).unwrap());
     fs::write(to, kept::pack(from.as_ref()).unwrap()).unwrap();

@@ -4,7 +4,7 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "a test with real processes lives in real time, and asks the system for a free port"
+    reason = "tests with real processes use the real clock and real sockets"
 )]
 
 mod client_of_java;

@@ -227,7 +227,7 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
             .unwrap()
     });
 
-    // The replication starts while the source recording is empty, and follows it as it grows.
+    // Replicate once while the source recording is empty, and again when it has data.
     let mut copies = copier.client();
     let mut copies = Archive::connect(&mut copies, copier.context()).unwrap();
     until("the recording begins", || {

@@ -121,7 +121,7 @@ fn a_power_cut_at_any_point_leaves_it_done_or_not_begun() {
             let mut changes = 0;
             let mut names = world.names();
             // Successive rounds cut the power after successive changes to the directory.
-            let is_answered = world.until("that change", |world| {
+            let is_answered = world.until("the next change to the directory", |world| {
                 let now = world.names();
                 changes += u64::from(std::mem::replace(&mut names, now) != names);
                 let is_answered = !world.signals.is_empty();

@@ -20,7 +20,7 @@ fn a_session_takes_requests_from_its_own_image_alone() {
     let close = CloseSessionRequest {
         control_session_id: world.session.control_session_id(),
     };
-    world.until("the archive hears the stranger", |_| {
+    world.until("the other publication's request is sent", |_| {
         stranger.offer(&close.to_vec()).ok()
     });
     world.run_for(100 * MS);

@@ -202,7 +202,7 @@ impl World {
                 return value;
             }
             let now_ns = self.simulation.now_ns();
-            assert!(now_ns < deadline, "waited in vain: {what}");
+            assert!(now_ns < deadline, "timed out waiting for: {what}");
             self.step();
         }
     }

@@ -138,7 +138,7 @@ impl BackupNode {
             let shown = || shown.map(|type_id| self.counter(type_id));
             assert!(
                 Instant::now() < deadline,
-                "{what}: in vain, state, position and errors are {:?}\n{}",
+                "{what}: timed out; state, position and errors are {:?}\n{}",
                 shown(),
                 self.log()
             );

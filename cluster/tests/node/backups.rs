@@ -177,7 +177,7 @@ fn members_that_have_users_are_copied_by_these_alone() {
     take_snapshot(&nodes, &[0], 0);
     let stranger = ("backup", "credentials = \"ann:guess\"");
     let refused = backup_of("backup-users-refused", &nodes, &[own, stranger]);
-    nodes.until("a stranger is told that it is none", || {
+    nodes.until("the unauthenticated backup is rejected", || {
         let log = refused.log();
         log.contains("session failed authentication").then_some(())
     });

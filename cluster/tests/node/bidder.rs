@@ -398,7 +398,7 @@ pub(crate) fn sees_no_progress(bidder: &Bidder, nodes: &Nodes, how_long: Duratio
     while since.elapsed() < how_long {
         assert!(
             std::time::Instant::now() < deadline,
-            "goes on without a quorum: {}",
+            "the cluster answers bids without a quorum: {}",
             nodes.logs()
         );
         thread::sleep(Duration::from_millis(20));

@@ -13,7 +13,7 @@ use crate::harness::{SETTINGS, TIMEOUT, free_ports, start_child, until};
 use example::{Dictionary, ask::ask, node};
 
 #[path = "../../examples/dictionary/main.rs"]
-#[expect(dead_code, reason = "its main is the program's")]
+#[expect(dead_code, reason = "only the example program calls its `main`")]
 mod example;
 
 #[test]

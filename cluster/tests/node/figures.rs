@@ -199,7 +199,7 @@ fn of_a_snapshot() {
                 "{}",
                 leader.order(Order::Snapshot, SNAPSHOT_TIMEOUT).unwrap()
             );
-            nodes.until("all have it", || {
+            nodes.until("all nodes have taken the snapshot", || {
                 (0..3).all(|id| taken(nodes, id) == 1).then_some(())
             });
         });
@@ -272,7 +272,7 @@ fn hand_over(nodes: &Nodes, from: usize, to: usize) -> Duration {
         while !new.leads() && led.elapsed() < TIMEOUT {
             let is_over = order.is_finished();
             if old.leads() {
-                assert!(!is_over, "member {from} leads on");
+                assert!(!is_over, "member {from} is still the leader");
                 led = Instant::now();
             }
             thread::sleep(Duration::from_micros(100));

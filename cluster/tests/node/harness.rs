@@ -371,7 +371,7 @@ impl Nodes {
                 return value;
             }
             if Instant::now() > deadline {
-                panic!("waited in vain: {what}\n{}", self.logs());
+                panic!("timed out waiting for: {what}\n{}", self.logs());
             }
             let ended = self.nodes.iter().position(Node::has_ended);
             assert!(

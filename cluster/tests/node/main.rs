@@ -6,13 +6,13 @@
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "a test with real processes lives in real time"
+    reason = "tests with real processes use the real clock"
 )]
 
 #[path = "../../examples/auction/auction.rs"]
 #[expect(
     clippy::duplicate_mod,
-    reason = "the example has it for itself, as a program"
+    reason = "the included example declares the same module"
 )]
 mod auction;
 mod backup_node;

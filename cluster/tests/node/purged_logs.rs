@@ -65,7 +65,7 @@ pub(crate) fn purge(nodes: &Nodes, bidder: &Bidder, ids: &[usize]) {
 }
 
 fn take_snapshot_of(nodes: &Nodes, ids: &[usize], before: i64) {
-    nodes.until("all have taken as many", || {
+    nodes.until("all nodes have the same snapshot count", || {
         ids.iter()
             .all(|id| taken(nodes, *id) == before)
             .then_some(())

@@ -70,12 +70,12 @@ fn a_silent_client_is_closed_one_that_keeps_alive_is_kept_and_one_too_many_is_re
     assert_eq!(detail, "concurrent session limit");
     assert_eq!(nodes.counter(leader, CLUSTER_CLIENT_TIMEOUTS), Some(0));
 
-    nodes.until("the silent client is given up", || {
+    nodes.until("the silent client times out", || {
         keep_alive(&mut lively, Duration::from_millis(100));
         (nodes.counter(leader, CLUSTER_CLIENT_TIMEOUTS) == Some(1)).then_some(())
     });
     let mut told = None;
-    until("the silent client is told", || {
+    until("the silent client is notified", || {
         let polled = silent.poll(Now::read(), |egress| {
             if let Egress::Session { code, detail, .. } = egress {
                 told = Some((code, detail.to_owned()));

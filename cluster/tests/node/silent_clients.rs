@@ -30,7 +30,7 @@ fn a_client_that_polls_nothing_over_a_change_of_leader_goes_on_with_the_new_one(
     let deadline = Instant::now() + LONG;
     nodes.until("time passes", || (Instant::now() > deadline).then_some(()));
     let session = cluster.session();
-    nodes.until("the client goes on with it", || {
+    nodes.until("the client connects to the new leader", || {
         session.poll(Now::read(), |_| {}).unwrap();
         let is_there = session.state() == State::Connected;
         (is_there && session.leader_member_id() != leader as i32).then_some(())

@@ -115,7 +115,7 @@ fn hold(test: &str, threading_mode: &str) -> Held {
 fn outlives_its_callback(test: &str, threading_mode: &str) {
     let mut held = hold(test, threading_mode);
     let over = Instant::now() + 2 * Duration::from_millis(LIVENESS_MS) + Duration::from_secs(1);
-    until("nobody would wait any longer", || {
+    until("all liveness timeouts have passed", || {
         assert_eq!(held.running.reason(), None, "the node ends");
         held.stranger.invoke();
         assert!(!held.stranger.aeron().is_closed(), "the driver looks dead");

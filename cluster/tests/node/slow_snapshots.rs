@@ -139,11 +139,11 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
         let begun = bidder.answered();
         thread::sleep(LONG / 3);
         let answered = bidder.answered() - begun;
-        assert_eq!(taken(&nodes, leader), 0, "it is being taken");
+        assert_eq!(taken(&nodes, leader), 0, "the snapshot should still be in progress");
         order.join().unwrap();
         answered
     });
-    nodes.until("all have it", || {
+    nodes.until("all nodes have taken the snapshot", || {
         (0..3).all(|id| taken(&nodes, id) == 1).then_some(())
     });
     bidder.await_more(&nodes, SOME);

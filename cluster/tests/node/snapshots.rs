@@ -201,7 +201,7 @@ fn a_torn_snapshot_is_passed_over_for_the_one_before() {
     assert!(log.contains("is passed over: recording 3"), "{log}");
     assert!(log.contains("starts from a snapshot"), "{log}");
     // The log replay passes the snapshot's position and takes the snapshot again.
-    nodes.until("it is taken again", || {
+    nodes.until("the snapshot is taken again", || {
         (taken(&nodes, 0) == 1).then_some(())
     });
 }
@@ -322,7 +322,7 @@ fn a_log_that_has_grown_is_followed_by_a_snapshot_and_one_that_has_not_by_none()
     let nodes = Nodes::start("node-snapshots-due", 3, &settings);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-snapshots-due", &nodes, SIZES);
-    nodes.until("all have taken two", || {
+    nodes.until("all nodes have taken two snapshots", || {
         (0..3).all(|id| taken(&nodes, id) >= 2).then_some(())
     });
     bidder.hold_and_compare(&nodes);

@@ -88,7 +88,7 @@ pub(crate) fn start_service(nodes: &Nodes, id: usize, test: &str) -> Child {
 /// Waits until no member has pending timer work, and returns each member's workload state.
 pub(crate) fn timer_workload_done(nodes: &Nodes) -> [TimerWorkloadState; 3] {
     [0, 1, 2].map(|id| {
-        nodes.until("all errands of a node are done", || {
+        nodes.until("a node's timer workload is done", || {
             let shown = TimerWorkloadCounters::find(&nodes.counters(id)?)?.shown();
             (shown.done > 0 && shown.left == 0).then_some(shown)
         })

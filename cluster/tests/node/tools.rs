@@ -295,7 +295,7 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
 
     nodes.terminate(id);
     nodes.start_node(id);
-    nodes.until("it takes orders", || {
+    nodes.until("the node accepts admin commands", || {
         (nodes.counter(id, type_id::NODE_CONTROL_TOGGLE)? == 1).then_some(())
     });
     bidder.hold_and_compare(&nodes);

@@ -10,7 +10,7 @@ use crate::{
 use example::serve;
 
 #[path = "../../examples/auction/main.rs"]
-#[expect(dead_code, reason = "its main is the program's")]
+#[expect(dead_code, reason = "only the example program calls its `main`")]
 mod example;
 
 #[test]

@@ -129,7 +129,7 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
     assert!(shown(1).count < BIDS, "{:?}", shown(1));
     let described = Member::find(&shm.join("driver"), None).unwrap().describe();
     assert!(described.to_text().contains("\n\nservice_id  log_position"));
-    until("the second service has all", || {
+    until("the second service has caught up", || {
         give_turn(&mut node);
         (shown(0) == shown(1) && shown(1).count == BIDS && shown(1).left == 0).then_some(())
     });

@@ -116,7 +116,7 @@ impl Drop for Services {
 /// Waits until all services on all nodes have the same state and no pending timers or messages.
 fn compare(nodes: &Nodes, bidder: &Bidder) {
     let count = i64::try_from(bidder.answered()).unwrap();
-    nodes.until("all services have the same", || {
+    nodes.until("all services have the same state", || {
         let mut all = Vec::new();
         for node in 0..3 {
             let counters = nodes.counters(node)?;
@@ -236,7 +236,7 @@ fn a_service_that_is_new_has_the_log_from_its_beginning() {
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     let answered = i64::try_from(bidder.answered()).unwrap();
-    nodes.until("the new service has all", || {
+    nodes.until("the new service has caught up", || {
         let shown = Shown::of(&nodes.counters(0)?, 1)?;
         (shown.count >= answered && shown.left == 0).then_some(())
     });

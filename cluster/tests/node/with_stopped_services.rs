@@ -52,7 +52,7 @@ fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, Second) {
 
 fn await_all(nodes: &Nodes, bidder: &Bidder) {
     let answered = i64::try_from(bidder.answered()).unwrap();
-    nodes.until("the second services have all", || {
+    nodes.until("the second services have caught up", || {
         let shown: Option<Vec<_>> = (0..3)
             .map(|node| Shown::of(&nodes.counters(node)?, 1))
             .collect();

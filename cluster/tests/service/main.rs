@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![expect(
     clippy::disallowed_methods,
-    reason = "a test with real agents lives in real time"
+    reason = "tests with real agents use the real clock"
 )]
 
 #[path = "../../examples/auction/auction.rs"]

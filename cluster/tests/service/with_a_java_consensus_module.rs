@@ -124,7 +124,7 @@ pub(crate) fn counter(client: &Client, type_id: i32) -> i64 {
 /// Waits until a member has no pending timer work, and returns its workload state. Each task is a
 /// timer in Aeron's module followed by a service message.
 fn timer_workload(observer: &Client) -> TimerWorkloadState {
-    until("all errands are done", || {
+    until("the timer workload is done", || {
         let shown = TimerWorkloadCounters::find(observer.aeron().counters())?.shown();
         (shown.done > 0 && shown.left == 0).then_some(shown)
     })

@@ -39,7 +39,7 @@ fn start(java: &JavaModules) -> [OurContainer; 2] {
 /// Waits until both services have the same state and no pending timers or messages, and returns
 /// that state.
 fn shown(observer: &Client, count: i64) -> Shown {
-    until("both services have all", || {
+    until("both services have caught up", || {
         let counters = observer.aeron().counters();
         let (first, second) = (Shown::of(counters, 0)?, Shown::of(counters, 1)?);
         let are_there = first == second && first.count == count && first.left == 0;
