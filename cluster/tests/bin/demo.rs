@@ -106,7 +106,7 @@ fn a_signal_stops_all_nodes_and_leaves_nothing_behind() {
 
 fn interrupted_by(signal: &str) -> String {
     format!(
-        "taranis: interrupted by SIG{signal}; all nodes are stopped, and what was not to be kept is removed\n"
+        "taranis: interrupted by SIG{signal}; all nodes were stopped and temporary files were removed\n"
     )
 }
 
@@ -149,7 +149,7 @@ fn a_node_that_dies_ends_the_demo_and_leaves_nothing_behind() {
     let (status, complaint) = demo.ended();
     assert_eq!(status, Some(1), "{complaint}");
     assert!(
-        complaint.starts_with("taranis: node 1 ended by itself (signal: 9 (SIGKILL))"),
+        complaint.starts_with("taranis: node 1 exited unexpectedly (signal: 9 (SIGKILL))"),
         "{complaint}"
     );
     demo.nothing_is_left();
@@ -172,12 +172,12 @@ fn it_kills_a_leader_and_verifies_that_nothing_was_lost() {
     let begin = "{\"nodes\":3,\"messages\":4000,\"acknowledged\":4000,\"lost\":0,\"duplicated\":0,\"digest_equal\":true,\"election_ms\":";
     assert!(result.starts_with(begin), "{result}");
     for line in [
-        "leads after",
+        "was elected leader after",
         "was killed",
         "caught up in",
-        "lost its disk",
+        "its files were deleted",
         "from the leader's snapshot and the log after it",
-        "ended in order",
+        "shut down cleanly",
         "verified",
     ] {
         assert!(said.contains(line), "{line}\n{said}");
@@ -206,7 +206,7 @@ fn a_run_that_comes_to_nothing_leaves_an_earlier_result_as_it_was() {
 fn a_signal_in_the_middle_of_it_leaves_nothing_behind_either() {
     let mut demo = Demo::start("bin-demo-middle");
     let mut line = String::new();
-    while !line.contains("leads after") {
+    while !line.contains("was elected leader after") {
         line.clear();
         assert_ne!(demo.output.read_line(&mut line).unwrap(), 0, "it ended");
     }

@@ -42,11 +42,11 @@ fn with_java_consensus_modules_the_demo_kills_a_leader_and_verifies() {
         report.to_json()
     );
     for line in [
-        "leads after",
+        "was elected leader after",
         "was killed",
-        "started again on its directories",
+        "restarted with its existing files",
         "caught up in",
-        "ended in order",
+        "shut down cleanly",
     ] {
         assert!(output.contains(line), "{line}\n{output}");
     }

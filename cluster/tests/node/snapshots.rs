@@ -308,7 +308,7 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
         "{complaint}"
     );
     let said = order(&nodes, "resume", leader);
-    assert!(said.starts_with("the cluster goes on"), "{said}");
+    assert!(said.starts_with("the cluster has resumed"), "{said}");
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }

@@ -46,12 +46,12 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
         (
             leader,
             "7",
-            "member 7 does not lead: there is none; members are 0, 1, 2",
+            "member 7 does not lead: there is no such member; the members are 0, 1, 2",
         ),
         (
             leader,
             &*leader.to_string(),
-            "it is the leader that is to hand over",
+            "the leader cannot transfer the leadership to itself",
         ),
         (follower, "0", "this node does not lead its cluster"),
     ] {

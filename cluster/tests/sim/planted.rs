@@ -152,7 +152,7 @@ fn a_network_that_changes_bids_is_found() {
 
 #[test]
 fn a_network_that_changes_them_for_all_members_is_found() {
-    found_in_the_world(Bug::FlippedBids, 2, "the answers' is");
+    found_in_the_world(Bug::FlippedBids, 2, "but the responses give");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_byte_that_all_members_have_wrong_is_found_by_the_client() {
             }
         })
     };
-    breaks(1, service, "the answers' is");
+    breaks(1, service, "but the responses give");
 }
 
 #[test]

@@ -266,7 +266,7 @@ fn a_client_is_told_that_its_message_is_too_long_for_the_log() {
         world.events().pop()
     });
     let expected = "a message of 8161 bytes from clusterSessionId=1 is too long for the log and \
-                    was dropped; allowed are 8160";
+                    was dropped; the limit is 8160";
     let heard = world.heard();
     let is_told = |event: &str| event.contains("code: Error") && event.contains(expected);
     assert!(matches!(&heard[..], [event] if is_told(event)), "{heard:?}");
