@@ -178,7 +178,7 @@ impl Report {
         let Allocated { near, far, others } = self.allocated;
         let _ = writeln!(
             text,
-            "\n  allocations on the way from publication to subscription: {} (allowed is 0; elsewhere {others})",
+            "\n  allocations on the way from publication to subscription: {} (the limit is 0; elsewhere {others})",
             near + far
         );
         text

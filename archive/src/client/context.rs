@@ -39,7 +39,7 @@ settings! {
         pub control_mtu_length: Bytes = "1408", env "AERON_ARCHIVE_CONTROL_MTU_LENGTH",
             allowed "a multiple of 32 from 64 to 65504" if |v: &Bytes| (64..=65_504).contains(&v.0) && v.0.is_multiple_of(32);
         /// The credentials that this client presents to the archive.
-        pub credentials: Secret = "", env "TARANIS_ARCHIVE_CREDENTIALS", allowed "NAME:PASSWORD, or nothing";
+        pub credentials: Secret = "", env "TARANIS_ARCHIVE_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
         /// The client name, which appears in the label of the archive's control session counter.
         pub client_name: String = "", env "AERON_ARCHIVE_CLIENT_NAME",
             allowed "up to 100 characters" if |v: &String| v.len() <= 100;

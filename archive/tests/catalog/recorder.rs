@@ -232,10 +232,7 @@ fn a_failed_write_ends_the_recording_at_what_is_recorded() {
         let failing = scene.pending.remove(0);
         let full = Outcome::Failed(IoFailure { errno: 28 });
         scene.tell(failing.ticket, full);
-        assert!(
-            !scene.writer.is_settled(),
-            "a write is still in flight"
-        );
+        assert!(!scene.writer.is_settled(), "a write is still in flight");
         scene.complete_all();
         assert!(scene.writer.is_settled());
         let failed = scene.writer.failed().unwrap();

@@ -357,7 +357,10 @@ impl Pending {
     pub(crate) fn land(&self, disk: &mut MemoryDisk, mut lands: impl FnMut(usize) -> bool) {
         let mut bytes = vec![0; self.span.len()];
         self.span.read(&mut bytes);
-        assert!(bytes == self.bytes, "the buffer changed while its write was in flight");
+        assert!(
+            bytes == self.bytes,
+            "the buffer changed while its write was in flight"
+        );
         let mut from = 0;
         let mut sector = 0;
         while from < bytes.len() {

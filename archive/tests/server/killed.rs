@@ -199,7 +199,11 @@ pub(crate) fn check_frames(directory: &Path, recording_id: i64, stop: i64) -> Ve
         }
         at += length.next_multiple_of(32);
     }
-    assert_eq!(at, kept.len(), "the stop position must be at the end of a frame");
+    assert_eq!(
+        at,
+        kept.len(),
+        "the stop position must be at the end of a frame"
+    );
     behind.to_vec()
 }
 

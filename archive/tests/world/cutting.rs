@@ -152,7 +152,10 @@ fn a_truncation_is_answered_before_its_files_are_gone_and_extensions_wait_for_th
     let (id, _) = world.record_all([MESSAGE; 64 * 30]);
     let removed = world.ask(|session| session.truncate_recording(id, TO));
     assert_eq!(removed.unwrap(), 29);
-    assert!(world.files(id).0.len() > 10, "most segment files should still exist");
+    assert!(
+        world.files(id).0.len() > 10,
+        "most segment files should still exist"
+    );
     let (mut publication, _) = world.extend(id, TO);
     let end = world.publish(&mut publication, [MESSAGE; 70]);
     world.until_recorded(id, end);
@@ -172,7 +175,10 @@ fn an_extension_does_not_wait_for_purged_segments() {
     assert_eq!(purged.unwrap(), 199);
     let _publication = world.extend(id, end);
     world.signal(RecordingSignal::Extend);
-    assert!(world.files(id).0.len() > 10, "most segment files should still exist");
+    assert!(
+        world.files(id).0.len() > 10,
+        "most segment files should still exist"
+    );
     world.signal(RecordingSignal::Delete);
 }
 
@@ -191,7 +197,10 @@ fn a_stopped_extension_makes_way_for_the_next() {
     let stopped = world.ask(|session| session.stop_recording_by_identity(id));
     assert_eq!(stopped.unwrap(), 1);
     let (mut publication, _) = world.extend(id, TO);
-    assert!(world.files(id).0.len() > 10, "most segment files should still exist");
+    assert!(
+        world.files(id).0.len() > 10,
+        "most segment files should still exist"
+    );
     let end = world.publish(&mut publication, [MESSAGE; 70]);
     world.until_recorded(id, end);
 }
@@ -298,7 +307,10 @@ fn a_recorder_does_not_wait_for_all_that_is_being_purged() {
     world.until_recorded(id, end);
     let took_ns = world.simulation.now_ns() - began_ns;
     assert!(took_ns < 200 * MS, "{took_ns}");
-    assert!(!world.files(purged[7]).0.is_empty(), "some segment files should still exist");
+    assert!(
+        !world.files(purged[7]).0.is_empty(),
+        "some segment files should still exist"
+    );
 }
 
 /// Covers deviation D-42.

@@ -109,7 +109,10 @@ impl World {
             }
             at += length.next_multiple_of(HEADER);
         }
-        assert_eq!(at as i64, stop, "the stop position must be at the end of a frame");
+        assert_eq!(
+            at as i64, stop,
+            "the stop position must be at the end of a frame"
+        );
         stop
     }
 }

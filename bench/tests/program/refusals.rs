@@ -20,9 +20,9 @@ fn flags_that_cannot_be_taken_are_named_with_what_is_allowed() {
     refused(&["rtt", "--chanel", "udp"], "\ntry: --channel\n");
     refused(&["rtt", "--channel", "tcp"], "[possible values: ipc, udp]");
     refused(&["rtt", "--idle", "nap"], "busy-spin");
-    refused(&["rtt", "--size", "15"], "allowed is 16 to 60,000");
-    refused(&["rtt", "--rate", "0"], "allowed is 1 to 10,000,000");
-    refused(&["rtt", "--warmup", "0"], "allowed is 1 to 1,000,000,000");
+    refused(&["rtt", "--size", "15"], "expected 16 to 60,000");
+    refused(&["rtt", "--rate", "0"], "expected 1 to 10,000,000");
+    refused(&["rtt", "--warmup", "0"], "expected 1 to 1,000,000,000");
     refused(
         &["rtt", "--cores", "1,1"],
         "expected two different core numbers, such as 2,3",

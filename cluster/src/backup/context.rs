@@ -45,7 +45,7 @@ settings! {
         pub snapshots_kept: usize = "0", env "TARANIS_CLUSTER_BACKUP_SNAPSHOTS_KEPT",
             allowed "0, or a number from 2" if |v: &usize| *v != 1;
         /// Whom this node shows itself as to members that have cluster.users.
-        pub credentials: Secret = "", env "TARANIS_CLUSTER_BACKUP_CREDENTIALS", allowed "NAME:PASSWORD, or nothing";
+        pub credentials: Secret = "", env "TARANIS_CLUSTER_BACKUP_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{file_writer::WriteFailed, module::ModuleError};
 #[non_exhaustive]
 pub enum BackupError {
     /// A setting that is needed.
-    #[error("{key} is not set; allowed is {allowed}")]
+    #[error("{key} is not set; expected {allowed}")]
     NotSet {
         /// Which.
         key: &'static str,

@@ -44,7 +44,7 @@ settings! {
         /// What calls that wait do between two looks.
         pub idle_strategy: IdleStrategy = "backoff", env none, allowed "noop, spin, yield, sleep-ns, sleep-ms or backoff";
         /// Whom this client shows itself as.
-        pub credentials: Secret = "", env "TARANIS_CLUSTER_CREDENTIALS", allowed "NAME:PASSWORD, or nothing";
+        pub credentials: Secret = "", env "TARANIS_CLUSTER_CREDENTIALS", allowed "NAME:PASSWORD, or empty";
         /// Shown by the cluster beside the session.
         pub client_name: String = "", env "AERON_CLUSTER_CLIENT_NAME",
             allowed "up to 100 characters" if |v: &String| v.len() <= 100;

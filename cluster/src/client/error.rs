@@ -14,7 +14,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A setting that is needed, and empty.
-    #[error("{key} is not set; allowed is {allowed}")]
+    #[error("{key} is not set; expected {allowed}")]
     NotSet {
         /// Its field of the context.
         key: &'static str,
@@ -39,7 +39,7 @@ pub enum ClusterError {
         detail: String,
     },
     /// The cluster asks for credentials, which this client has none of.
-    #[error("the cluster asks who this is; allowed is a client with credentials")]
+    #[error("the cluster asks who this is; expected a client with credentials")]
     Challenged,
     /// Not connected within the message timeout.
     #[error("not connected to the cluster within {timeout_ms} ms while {waiting_for}")]

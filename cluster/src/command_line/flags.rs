@@ -14,7 +14,7 @@ pub fn number<T: TryFrom<u64>>(
             .and_then(|number| T::try_from(number).ok())
             .ok_or_else(|| {
                 let (least, most) = (grouped(*allowed.start()), grouped(*allowed.end()));
-                format!("allowed is {least} to {most}")
+                format!("expected {least} to {most}")
             })
     }
 }
@@ -28,11 +28,7 @@ mod tests {
         let parse = number::<u32>(10..=1_000_000);
         assert_eq!([parse("10"), parse("1000000")], [Ok(10), Ok(1_000_000)]);
         for bad in ["9", "1000001", "-1", "ten", ""] {
-            assert_eq!(
-                parse(bad).unwrap_err(),
-                "allowed is 10 to 1,000,000",
-                "{bad}"
-            );
+            assert_eq!(parse(bad).unwrap_err(), "expected 10 to 1,000,000", "{bad}");
         }
     }
 }

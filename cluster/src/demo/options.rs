@@ -46,7 +46,7 @@ impl Sizes {
     /// # Errors
     /// Returns a description of the allowed values if the text is malformed or out of range.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let allowed = || format!("allowed is MIN..MAX with {SIZE_MIN} <= MIN <= MAX <= {SIZE_MAX}");
+        let allowed = || format!("expected MIN..MAX with {SIZE_MIN} <= MIN <= MAX <= {SIZE_MAX}");
         let (min, max) = text.split_once("..").ok_or_else(allowed)?;
         let sizes = Self {
             min: min.parse().map_err(|_| allowed())?,
@@ -76,7 +76,7 @@ mod tests {
         for bad in ["32", "..", "23..40", "40..39", "32..32769", "a..b"] {
             let error = Sizes::parse(bad).unwrap_err();
             assert_eq!(
-                error, "allowed is MIN..MAX with 24 <= MIN <= MAX <= 32768",
+                error, "expected MIN..MAX with 24 <= MIN <= MAX <= 32768",
                 "{bad}"
             );
         }

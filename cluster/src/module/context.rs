@@ -179,10 +179,7 @@ impl ModuleContext {
     pub fn contradictions(&self) -> Vec<String> {
         let mut faults = Vec::new();
         match &self.members {
-            None => faults.push(format!(
-                "members is not set; allowed is {}",
-                Members::ALLOWED
-            )),
+            None => faults.push(format!("members is not set; expected {}", Members::ALLOWED)),
             Some(members) => {
                 let ids: Vec<_> = members.ids().iter().map(i32::to_string).collect();
                 let ids = ids.join(", ");

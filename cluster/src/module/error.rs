@@ -28,7 +28,7 @@ pub(crate) fn is_loss_of_service(fault: &str) -> bool {
 #[non_exhaustive]
 pub enum ModuleError {
     /// A setting that can't be used.
-    #[error("{key}={value}: allowed is {allowed}")]
+    #[error("{key}={value}: expected {allowed}")]
     Setting {
         /// Which.
         key: &'static str,

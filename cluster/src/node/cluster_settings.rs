@@ -226,7 +226,7 @@ mod tests {
     fn contradictions_name_keys_values_and_what_is_allowed() {
         let mut settings = ClusterSettings::default();
         assert!(
-            texts(&settings)[0].starts_with("cluster.members is not set; allowed is members `id,")
+            texts(&settings)[0].starts_with("cluster.members is not set; expected members `id,")
         );
         for (key, value) in [
             ("members", "0,a:1,a:2,a:3,a:0,a:5|1,b:1,b:2,b:3,b:0,b:5"),

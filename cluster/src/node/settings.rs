@@ -177,12 +177,12 @@ impl NodeSettings {
                     && self.archive.server.control_channel.is_empty() =>
             {
                 let needed =
-                    "archive.control_channel is not set; allowed is a UDP channel with an endpoint";
+                    "archive.control_channel is not set; expected a UDP channel with an endpoint";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
             ProcessRole::Archive => {}
             ProcessRole::Backup if self.backup.consensus_endpoints.is_empty() => {
-                let needed = "backup.consensus_endpoints is not set; allowed is a comma-separated list of the members' endpoints (host:port)";
+                let needed = "backup.consensus_endpoints is not set; expected a comma-separated list of the members' endpoints (host:port)";
                 faults.push(ConfigError::Contradiction(needed.to_owned()));
             }
             ProcessRole::Backup => {}
@@ -191,7 +191,7 @@ impl NodeSettings {
                 faults.extend(self.cluster.check_sessions(&self.driver).err());
                 let access = &self.archive.access;
                 if access.users.is_some() && access.credentials.as_bytes().is_empty() {
-                    let needed = "archive.credentials is not set; allowed is NAME:PASSWORD of a user in archive.users, for this node's own components";
+                    let needed = "archive.credentials is not set; expected NAME:PASSWORD of a user in archive.users, for this node's own components";
                     faults.push(ConfigError::Contradiction(needed.to_owned()));
                 }
             }
@@ -457,7 +457,7 @@ mod tests {
             (ProcessRole::Archive, "archive.control_channel"),
             (ProcessRole::Node, "cluster.members"),
         ] {
-            let begin = format!("{name}: {needed} is not set; allowed is ");
+            let begin = format!("{name}: {needed} is not set; expected ");
             let text = &complaints(&settings, purpose)[0];
             assert!(text.starts_with(&begin), "{text}");
             let text = &complaints(&NodeSettings::default(), purpose)[0];

@@ -23,7 +23,7 @@ pub enum NotSent {
         id: i64,
     },
     /// A timer with a number that Aeron takes for none.
-    #[error("{name}={}: allowed is any smaller number", i64::MAX)]
+    #[error("{name}={}: expected any smaller number", i64::MAX)]
     Timer {
         /// Which of its numbers.
         name: &'static str,
@@ -52,7 +52,7 @@ impl NotSent {
 #[non_exhaustive]
 pub enum ContainerError {
     /// A setting that can't be used.
-    #[error("{key}={value}: allowed is {allowed}")]
+    #[error("{key}={value}: expected {allowed}")]
     Setting {
         /// Which.
         key: &'static str,

@@ -110,7 +110,7 @@ fn what_could_not_work_is_refused_at_the_start() {
         ),
         ("no.properties", "no.properties: can't be read"),
         ("node.toml", "pass TOML files with --config"),
-        ("-Daeron.dir", "allowed is name=value"),
+        ("-Daeron.dir", "expected name=value"),
         (
             "-Daeron.rcv.initial.window.length=2m",
             "socket_so_rcvbuf: 2m is more than 128k",

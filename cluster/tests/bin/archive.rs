@@ -105,7 +105,7 @@ fn it_needs_a_control_channel() {
     assert_eq!(refused.status.code(), Some(2));
     assert_eq!(
         text(&refused.stderr),
-        "taranis: archive.control_channel is not set; allowed is a UDP channel with an endpoint\n"
+        "taranis: archive.control_channel is not set; expected a UDP channel with an endpoint\n"
     );
 }
 

@@ -222,11 +222,11 @@ fn flags_out_of_range_are_refused_with_what_is_allowed() {
     for (arguments, expected) in [
         (
             &["--size", "1..2"][..],
-            "allowed is MIN..MAX with 24 <= MIN <= MAX <= 32768",
+            "expected MIN..MAX with 24 <= MIN <= MAX <= 32768",
         ),
-        (&["--rate", "0"], "allowed is 1 to 1,000,000"),
-        (&["--messages", "9"], "allowed is 10 to 1,000,000"),
-        (&["--minutes", "0"], "allowed is 1 to 1,440"),
+        (&["--rate", "0"], "expected 1 to 1,000,000"),
+        (&["--messages", "9"], "expected 10 to 1,000,000"),
+        (&["--minutes", "0"], "expected 1 to 1,440"),
         (&["--dir", "/usr"], "--dir /usr: it is not empty"),
     ] {
         let refused = output(&[&["demo"], arguments].concat());

@@ -60,8 +60,7 @@ fn it_prints_a_configuration_that_it_takes() {
     let refused = output(&["node", "--config", path]);
     assert_eq!(refused.status.code(), Some(2));
     let line = 1 + all.lines().position(|one| one == "members = \"\"").unwrap();
-    let expected =
-        format!("taranis: {path}:{line}: cluster.members is not set; allowed is members ");
+    let expected = format!("taranis: {path}:{line}: cluster.members is not set; expected members ");
     assert!(
         text(&refused.stderr).starts_with(&expected),
         "{}",

@@ -139,7 +139,11 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
         let begun = bidder.answered();
         thread::sleep(LONG / 3);
         let answered = bidder.answered() - begun;
-        assert_eq!(taken(&nodes, leader), 0, "the snapshot should still be in progress");
+        assert_eq!(
+            taken(&nodes, leader),
+            0,
+            "the snapshot should still be in progress"
+        );
         order.join().unwrap();
         answered
     });

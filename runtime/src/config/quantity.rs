@@ -90,7 +90,7 @@ impl Nanos {
 
 /// The error for a text that is not a valid size or duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is refused; {units}")]
+#[error("`{text}` is invalid; {units}")]
 pub struct BadQuantity {
     text: String,
     units: &'static str,
@@ -300,6 +300,6 @@ mod tests {
         assert_eq!(Nanos(7).try_into(), Ok(Duration::from_nanos(7)));
         assert!(Duration::try_from(Nanos(-1)).is_err());
         let refused = "5".parse::<Nanos>().unwrap_err().to_string();
-        assert_eq!(refused, format!("`5` is refused; {}", Nanos::UNITS));
+        assert_eq!(refused, format!("`5` is invalid; {}", Nanos::UNITS));
     }
 }

@@ -80,7 +80,7 @@ impl From<StandbySnapshot<'_>> for Question {
             taken.snapshots.iter().map(|part| entry_of(&part)).collect()
         } else {
             Err(format!(
-                "StandbySnapshot of {count} parts is refused; allowed are 1 to {most}"
+                "StandbySnapshot of {count} parts is invalid; expected 1 to {most}"
             ))
         };
         Self {

@@ -143,7 +143,7 @@ fn choose(files: impl Iterator<Item = PathBuf>, wanted: Option<&str>) -> Result<
     let name = wanted.unwrap_or(AERON_VERSION);
     let Some(least) = Version::parse(name) else {
         return Err(format!(
-            "TARANIS_AERON_VERSION is `{name}`; allowed is a version such as {AERON_VERSION}"
+            "TARANIS_AERON_VERSION is `{name}`; expected a version such as {AERON_VERSION}"
         ));
     };
     let newest = files

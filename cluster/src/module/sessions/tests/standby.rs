@@ -84,7 +84,7 @@ fn what_no_recording_log_may_hold_is_refused() {
                 archive_endpoint: "a b:1",
                 ..PART
             }],
-            "allowed is host:port",
+            "expected host:port",
         ),
     ] {
         is_refused(&mut world, taken(parts, b""), why);
