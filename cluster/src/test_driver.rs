@@ -17,16 +17,16 @@ use taranis_transport::{
 };
 
 /// An upper bound on the duty cycles that any operation in a test needs.
-pub(crate) const TURNS_MAX: usize = 200_000;
+pub(crate) const CYCLES_MAX: usize = 200_000;
 
 /// A driver and a client conductor whose duty cycles the test runs.
-pub(crate) struct Turns {
+pub(crate) struct TestDriver {
     driver: Invoker,
     conductor: ClientConductor,
     names: RegionMapper,
 }
 
-impl Turns {
+impl TestDriver {
     pub(crate) fn turn(&mut self) {
         self.driver.cycle().unwrap();
         self.conductor.turn(Now::read(), &self.names);
@@ -34,7 +34,7 @@ impl Turns {
 
     /// Runs duty cycles until the driver has responded to the request.
     pub(crate) fn wait<T>(&mut self, mut pending: Pending<T>) -> T {
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             if let Some(answer) = pending.poll().unwrap() {
                 return answer;
             }
@@ -72,7 +72,7 @@ impl Turns {
         let names = RegionMapper::of_files();
         let mut connect =
             Connect::new(Context::new(&dir), Handlers::default(), Now::read()).unwrap();
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             invoker.cycle().unwrap();
             if let Some((aeron, conductor)) = connect.poll(Now::read(), &names).unwrap() {
                 let turns = Self {

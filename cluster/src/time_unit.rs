@@ -57,7 +57,7 @@ impl Setting for ClusterTimeUnit {
 /// The application version and time unit that are recorded in the log and in snapshots. A member's
 /// own settings must be compatible with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Convention {
+pub(crate) struct LogCompatibility {
     pub(crate) app_version: i32,
     pub(crate) time_unit: ClusterTimeUnit,
 }

@@ -13,12 +13,12 @@ use taranis_runtime::sbe::Decode as _;
 use super::stream::new_recording;
 
 /// An in-memory catalog together with the bytes of its file.
-pub(crate) struct Twin {
+pub(crate) struct CatalogAndFile {
     pub(crate) catalog: Catalog,
     pub(crate) file: Vec<u8>,
 }
 
-impl Twin {
+impl CatalogAndFile {
     pub(crate) fn new(capacity: u64, checksum: Option<Checksum>) -> Self {
         let catalog = Catalog::new(capacity, checksum);
         let file = catalog.image();
@@ -62,7 +62,7 @@ const STOP: Stop = Stop {
 /// Checks the field offsets of the catalog header and of an entry (06 §3.1).
 #[test]
 fn a_new_catalog_and_its_first_entry_are_as_the_format_says() {
-    let mut twin = Twin::new(1 << 20, None);
+    let mut twin = CatalogAndFile::new(1 << 20, None);
     assert_eq!(twin.file.len(), 1 << 20);
     assert_eq!(twin.file[..4], [0, 1, 3, 0]);
     assert_eq!(twin.file[4..8], 32_i32.to_le_bytes());
@@ -88,7 +88,7 @@ fn a_new_catalog_and_its_first_entry_are_as_the_format_says() {
 #[test]
 fn every_edit_leaves_file_and_memory_the_same() {
     for checksum in [None, Some(Checksum::Crc32), Some(Checksum::Crc32c)] {
-        let mut twin = Twin::new(1 << 16, checksum);
+        let mut twin = CatalogAndFile::new(1 << 16, checksum);
         for session in 0..5 {
             twin.add(named("aeron:udp?endpoint=localhost:4444", session));
         }
@@ -129,7 +129,7 @@ fn every_edit_leaves_file_and_memory_the_same() {
 #[test]
 fn a_longer_replacement_moves_all_entries_behind_it() {
     for checksum in [None, Some(Checksum::Crc32c)] {
-        let mut twin = Twin::new(1 << 16, checksum);
+        let mut twin = CatalogAndFile::new(1 << 16, checksum);
         for session in 0..4 {
             twin.add(named("aeron:ipc", session));
         }
@@ -153,7 +153,7 @@ fn a_longer_replacement_moves_all_entries_behind_it() {
 /// Covers check 13 of 06 and the catalog's growth rule.
 #[test]
 fn a_full_catalog_grows_by_half() {
-    let mut twin = Twin::new(1024, None);
+    let mut twin = CatalogAndFile::new(1024, None);
     for session in 0..4 {
         twin.add(named("aeron:ipc", session));
     }
@@ -162,7 +162,7 @@ fn a_full_catalog_grows_by_half() {
         twin.add(named("aeron:ipc", session));
     }
     assert_eq!(twin.file.len(), 1536 + 768);
-    let mut smallest = Twin::new(32, None);
+    let mut smallest = CatalogAndFile::new(32, None);
     smallest.add(named("aeron:ipc", 1));
     assert_eq!(smallest.catalog.len(), 1);
 }
@@ -170,7 +170,7 @@ fn a_full_catalog_grows_by_half() {
 /// 06 §3.1
 #[test]
 fn edits_of_what_is_not_there_change_nothing() {
-    let mut twin = Twin::new(1 << 16, None);
+    let mut twin = CatalogAndFile::new(1 << 16, None);
     twin.add(named("aeron:ipc", 1));
     twin.edit(|catalog| catalog.purged(0));
     let catalog = &mut twin.catalog;
@@ -191,7 +191,7 @@ fn edits_of_what_is_not_there_change_nothing() {
 /// (07 §6).
 #[test]
 fn lists_and_lookups_go_by_id() {
-    let mut twin = Twin::new(1 << 20, None);
+    let mut twin = CatalogAndFile::new(1 << 20, None);
     for session in 0..300 {
         let channel = format!("aeron:udp?endpoint=host:{}", 4000 + session % 3);
         let _ = twin.catalog.added(named(&channel, session % 10)).unwrap();
@@ -236,7 +236,7 @@ fn lists_and_lookups_go_by_id() {
 /// The descriptor message includes the padding of the catalog entry (06 §2.4).
 #[test]
 fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
-    let mut twin = Twin::new(1 << 16, None);
+    let mut twin = CatalogAndFile::new(1 << 16, None);
     twin.add(named("aeron:ipc", 1));
     let length = twin.catalog.message_length(0).unwrap();
     let entry = i32::from_le_bytes(twin.file[32..36].try_into().unwrap());
@@ -265,7 +265,7 @@ fn a_descriptor_message_has_the_entrys_length_and_the_asking_sessions_ids() {
 /// makes the decoder panic.
 #[test]
 fn damaged_files_are_refused() {
-    let mut twin = Twin::new(2048, Some(Checksum::Crc32));
+    let mut twin = CatalogAndFile::new(2048, Some(Checksum::Crc32));
     for session in 0..3 {
         twin.add(named("aeron:ipc", session));
     }
@@ -313,7 +313,7 @@ fn damaged_files_are_refused() {
 /// D-21).
 #[test]
 fn an_add_cut_short_after_any_write_leaves_a_catalog() {
-    let mut twin = Twin::new(4096, None);
+    let mut twin = CatalogAndFile::new(4096, None);
     twin.add(named("aeron:ipc", 0));
     let before = twin.file.clone();
     let long = named(&"aeron:ipc?alias=".repeat(20), 1);

@@ -86,14 +86,14 @@ fn a_catalog_of_nothing_beside_segments_is_refused_by_name_and_not_touched() {
 /// before the file is renamed.
 #[test]
 fn new_entries_and_new_files_are_forced_and_stops_are_not() {
-    let (mut file, mut desk) = adopted_with(Durability::Taken);
+    let (mut file, mut queues) = adopted_with(Durability::Taken);
     let mut catalog = Catalog::new(1 << 16, None);
-    let mut forced = |changes: Changes, desk: &mut HeldQueues| {
+    let mut forced = |changes: Changes, queues: &mut HeldQueues| {
         let mut forced = Vec::new();
         file.stage(changes);
-        file.work(&mut desk.files, &mut desk.chores).unwrap();
+        file.work(&mut queues.files, &mut queues.chores).unwrap();
         while !file.is_idle() {
-            let ops = desk.take_file_ops();
+            let ops = queues.take_file_ops();
             let [
                 HeldOp::Write {
                     ticket,
@@ -106,21 +106,21 @@ fn new_entries_and_new_files_are_forced_and_stops_are_not() {
                 panic!("{ops:?}");
             };
             forced.push(*durability == Durability::OnDisk);
-            tell(&mut file, desk, *ticket, Outcome::Moved(span.len()));
+            deliver_completion(&mut file, queues, *ticket, Outcome::Moved(span.len()));
         }
         forced
     };
     let (_, added) = catalog.added(new_recording(0, 65_536, 1)).unwrap();
-    assert_eq!(forced(added, &mut desk), [true; 3]);
+    assert_eq!(forced(added, &mut queues), [true; 3]);
     let stop = Stop {
         position: 96,
         timestamp_ms: 1,
     };
     let stopped = catalog.stopped(0, stop).unwrap();
-    assert_eq!(forced(stopped, &mut desk), [false]);
+    assert_eq!(forced(stopped, &mut queues), [false]);
     let cut = catalog.stop_moved(0, 32).unwrap();
-    assert_eq!(forced(cut, &mut desk), [true]);
-    assert_eq!(forced(catalog.purged(0).unwrap(), &mut desk), [true]);
+    assert_eq!(forced(cut, &mut queues), [true]);
+    assert_eq!(forced(catalog.purged(0).unwrap(), &mut queues), [true]);
 }
 
 #[test]
@@ -145,16 +145,16 @@ fn adopted() -> (CatalogFile, HeldQueues) {
 }
 
 fn adopted_with(durability: Durability) -> (CatalogFile, HeldQueues) {
-    let mut desk = HeldQueues::new();
+    let mut queues = HeldQueues::new();
     let token = HeldQueues::token(FileAccess::Buffered, 0);
     let opened = (token, HEADER_LENGTH);
-    let file = CatalogFile::adopt(DIRECTORY.into(), opened, durability, &mut desk.files);
-    desk.take_file_ops();
-    (file.unwrap(), desk)
+    let file = CatalogFile::adopt(DIRECTORY.into(), opened, durability, &mut queues.files);
+    queues.take_file_ops();
+    (file.unwrap(), queues)
 }
 
-fn written(desk: &mut HeldQueues) -> (Ticket, u64, Vec<u8>) {
-    match &desk.take_file_ops()[..] {
+fn written(queues: &mut HeldQueues) -> (Ticket, u64, Vec<u8>) {
+    match &queues.take_file_ops()[..] {
         [
             HeldOp::Write {
                 ticket,
@@ -172,9 +172,14 @@ fn written(desk: &mut HeldQueues) -> (Ticket, u64, Vec<u8>) {
     }
 }
 
-fn tell(file: &mut CatalogFile, desk: &mut HeldQueues, ticket: Ticket, outcome: Outcome) {
+fn deliver_completion(
+    file: &mut CatalogFile,
+    queues: &mut HeldQueues,
+    ticket: Ticket,
+    outcome: Outcome,
+) {
     let completion = Completion { ticket, outcome };
-    let HeldQueues { files, chores } = desk;
+    let HeldQueues { files, chores } = queues;
     assert!(file.take(completion, files, chores).is_none());
     file.work(files, chores).ok();
 }
@@ -183,22 +188,22 @@ fn tell(file: &mut CatalogFile, desk: &mut HeldQueues, ticket: Ticket, outcome: 
 /// writes.
 #[test]
 fn writes_are_in_order_and_short_ones_go_on() {
-    let (mut file, mut desk) = adopted();
+    let (mut file, mut queues) = adopted();
     let mut catalog = Catalog::new(1 << 16, Some(Checksum::Crc32));
     let mut image = catalog.image();
     let (_, changes) = catalog.added(new_recording(0, 65_536, 1)).unwrap();
     let count = changes.len();
     let mark = file.stage(changes);
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
     for step in 0..count {
-        let (ticket, at, bytes) = written(&mut desk);
+        let (ticket, at, bytes) = written(&mut queues);
         assert!(!file.is_written(mark));
         let half = bytes.len() / 2;
         image[at as usize..at as usize + half].copy_from_slice(&bytes[..half]);
-        tell(&mut file, &mut desk, ticket, Outcome::Moved(half));
-        let (ticket, at, bytes) = written(&mut desk);
+        deliver_completion(&mut file, &mut queues, ticket, Outcome::Moved(half));
+        let (ticket, at, bytes) = written(&mut queues);
         image[at as usize..at as usize + bytes.len()].copy_from_slice(&bytes);
-        tell(&mut file, &mut desk, ticket, Outcome::Moved(bytes.len()));
+        deliver_completion(&mut file, &mut queues, ticket, Outcome::Moved(bytes.len()));
         assert_eq!(file.is_written(mark), step + 1 == count);
     }
     assert!(image == catalog.image());
@@ -208,20 +213,22 @@ fn writes_are_in_order_and_short_ones_go_on() {
 #[test]
 fn a_failed_write_is_said_and_nothing_more_is_written() {
     for outcome in [Outcome::Failed(IoFailure { errno: 28 }), Outcome::Moved(0)] {
-        let (mut file, mut desk) = adopted();
+        let (mut file, mut queues) = adopted();
         let mut catalog = Catalog::new(1 << 16, None);
         let (_, changes) = catalog.added(new_recording(0, 65_536, 1)).unwrap();
         let mark = file.stage(changes);
-        file.work(&mut desk.files, &mut desk.chores).unwrap();
-        let (ticket, ..) = written(&mut desk);
-        tell(&mut file, &mut desk, ticket, outcome);
-        let failed = file.work(&mut desk.files, &mut desk.chores).unwrap_err();
+        file.work(&mut queues.files, &mut queues.chores).unwrap();
+        let (ticket, ..) = written(&mut queues);
+        deliver_completion(&mut file, &mut queues, ticket, outcome);
+        let failed = file
+            .work(&mut queues.files, &mut queues.chores)
+            .unwrap_err();
         assert!(
             failed
                 .to_string()
                 .starts_with("archive.catalog: writing failed: No space left")
         );
-        assert!(desk.take_file_ops().is_empty());
+        assert!(queues.take_file_ops().is_empty());
         assert!(!file.is_written(mark));
     }
 }
@@ -230,30 +237,30 @@ fn a_failed_write_is_said_and_nothing_more_is_written() {
 /// deviation D-22).
 #[test]
 fn a_full_disk_refuses_room_and_breaks_nothing() {
-    let (mut file, mut desk) = adopted();
+    let (mut file, mut queues) = adopted();
     let here = Room::Here { end: 4096 };
     let new_file = Room::NewFile { length: 8192 };
     let full = IoFailure { errno: 28 };
     for room in [here, new_file] {
         assert_eq!(file.has_room(room), Ok(false));
-        file.work(&mut desk.files, &mut desk.chores).unwrap();
+        file.work(&mut queues.files, &mut queues.chores).unwrap();
         let ticket = match room {
-            Room::Here { .. } => written(&mut desk).0,
+            Room::Here { .. } => written(&mut queues).0,
             Room::NewFile { .. } => {
-                let (unlinked, _) = desk.take_blocking_ops().remove(0);
-                tell(&mut file, &mut desk, unlinked, Outcome::Done);
-                desk.take_blocking_ops().remove(0).0
+                let (unlinked, _) = queues.take_blocking_ops().remove(0);
+                deliver_completion(&mut file, &mut queues, unlinked, Outcome::Done);
+                queues.take_blocking_ops().remove(0).0
             }
         };
-        tell(&mut file, &mut desk, ticket, Outcome::Failed(full));
+        deliver_completion(&mut file, &mut queues, ticket, Outcome::Failed(full));
         assert_eq!(file.has_room(room), Err(full));
     }
     // Disk space has been freed in the meantime.
     assert_eq!(file.has_room(here), Ok(false));
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (ticket, at, zeros) = written(&mut desk);
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    let (ticket, at, zeros) = written(&mut queues);
     assert_eq!((at, zeros), (HEADER_LENGTH, vec![0; 4096 - 32]));
-    tell(&mut file, &mut desk, ticket, Outcome::Moved(4096 - 32));
+    deliver_completion(&mut file, &mut queues, ticket, Outcome::Moved(4096 - 32));
     assert_eq!(file.has_room(here), Ok(true));
 }
 
@@ -261,46 +268,46 @@ fn a_full_disk_refuses_room_and_breaks_nothing() {
 /// archive's queue for a while.
 #[test]
 fn a_rewrite_waits_until_there_is_room_for_a_blocking_op() {
-    let (mut file, mut desk) = adopted_with(Durability::Taken);
+    let (mut file, mut queues) = adopted_with(Durability::Taken);
     let mut catalog = Catalog::new(1 << 16, None);
     let _ = catalog.added(new_recording(0, 65_536, 1)).unwrap();
     let room = catalog.room_to_update_channel(0, &long_channel(), "aeron:ipc");
     let room = room.unwrap();
     assert_eq!(file.has_room(room), Ok(false));
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (unlinked, _) = desk.take_blocking_ops().remove(0);
-    tell(&mut file, &mut desk, unlinked, Outcome::Done);
-    let (created, _) = desk.take_blocking_ops().remove(0);
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    let (unlinked, _) = queues.take_blocking_ops().remove(0);
+    deliver_completion(&mut file, &mut queues, unlinked, Outcome::Done);
+    let (created, _) = queues.take_blocking_ops().remove(0);
     let token = HeldQueues::token(FileAccess::Buffered, 0);
-    tell(&mut file, &mut desk, created, Outcome::File(token));
+    deliver_completion(&mut file, &mut queues, created, Outcome::File(token));
     assert_eq!(file.has_room(room), Ok(true));
     let changes = catalog.channel_updated(0, &long_channel(), "aeron:ipc");
     let mark = file.stage(changes.unwrap());
-    desk.take_file_ops();
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (filled, _, image) = written(&mut desk);
+    queues.take_file_ops();
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    let (filled, _, image) = written(&mut queues);
 
     let path = std::path::PathBuf::from("a segment");
-    while desk
+    while queues
         .chores
         .ask(BlockingOp::Unlink { path: path.clone() })
         .is_ok()
     {}
-    tell(&mut file, &mut desk, filled, Outcome::Moved(image.len()));
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
-    assert_eq!(desk.take_blocking_ops().len(), BLOCKING_OPS_PER_AGENT);
-    file.work(&mut desk.files, &mut desk.chores).unwrap();
-    let (renamed, blocking_op) = desk.take_blocking_ops().remove(0);
+    deliver_completion(&mut file, &mut queues, filled, Outcome::Moved(image.len()));
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    assert_eq!(queues.take_blocking_ops().len(), BLOCKING_OPS_PER_AGENT);
+    file.work(&mut queues.files, &mut queues.chores).unwrap();
+    let (renamed, blocking_op) = queues.take_blocking_ops().remove(0);
     assert!(
         matches!(blocking_op, BlockingOp::Rename { .. }),
         "{blocking_op:?}"
     );
-    tell(&mut file, &mut desk, renamed, Outcome::Done);
-    let released = match &desk.take_file_ops()[..] {
+    deliver_completion(&mut file, &mut queues, renamed, Outcome::Done);
+    let released = match &queues.take_file_ops()[..] {
         [HeldOp::Release { ticket, .. }] => *ticket,
         other => panic!("{other:?}"),
     };
-    tell(&mut file, &mut desk, released, Outcome::Done);
+    deliver_completion(&mut file, &mut queues, released, Outcome::Done);
     assert!(file.is_written(mark));
 }
 

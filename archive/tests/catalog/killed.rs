@@ -18,41 +18,41 @@ use taranis_runtime::{
     testing::dir::FreshDir,
 };
 
-use super::stream::{Scene, Stream, Truth, new_recording, settings};
+use super::stream::{ExpectedContent, RecorderFixture, Stream, new_recording, settings};
 
 const BOOT: Option<u128> = Some(77);
 
 /// One run of a recorder: some steps that publish, write and complete writes, followed by a kill.
-struct Life {
-    scene: Scene,
+struct RecorderRun {
+    fixture: RecorderFixture,
     slot: ProgressSlot,
     /// The acknowledged position, that is, the value of the `rec-pos` counter.
     acknowledged: i64,
 }
 
-impl Life {
+impl RecorderRun {
     fn step(&mut self, rng: &mut fastrand::Rng) {
         for _ in 0..rng.usize(0..6) {
-            publish(&mut self.scene.stream, rng);
+            publish(&mut self.fixture.stream, rng);
         }
-        self.scene.turn();
-        while !self.scene.pending.is_empty() && rng.u8(0..3) > 0 {
-            let index = rng.usize(0..self.scene.pending.len());
-            self.scene.complete(index);
+        self.fixture.turn();
+        while !self.fixture.pending.is_empty() && rng.u8(0..3) > 0 {
+            let index = rng.usize(0..self.fixture.pending.len());
+            self.fixture.complete(index);
             // Sometimes the process dies between the stores to the progress slot and to the
             // counter.
-            self.slot.advance(self.scene.writer.recorded());
-            self.acknowledged = self.scene.recorded();
+            self.slot.advance(self.fixture.writer.recorded());
+            self.acknowledged = self.fixture.recorded();
         }
     }
 
     /// Simulates a kill: only some sectors of each in-flight write reach the file.
-    fn kill(mut self, rng: &mut fastrand::Rng) -> (MemoryDisk, Truth, i64, i64) {
+    fn kill(mut self, rng: &mut fastrand::Rng) -> (MemoryDisk, ExpectedContent, i64, i64) {
         let whole_prefix = rng.bool();
-        for write in &self.scene.pending {
+        for write in &self.fixture.pending {
             let sectors = write.span.len() / 512 + 2;
             let until = rng.usize(0..=sectors);
-            let disk = &mut self.scene.disk;
+            let disk = &mut self.fixture.disk;
             write.land(disk, |sector| {
                 if whole_prefix {
                     sector < until
@@ -61,8 +61,13 @@ impl Life {
                 }
             });
         }
-        let taken = self.scene.writer.next_position();
-        (self.scene.disk, self.scene.truth, self.acknowledged, taken)
+        let taken = self.fixture.writer.next_position();
+        (
+            self.fixture.disk,
+            self.fixture.expected_content,
+            self.acknowledged,
+            taken,
+        )
     }
 }
 
@@ -90,7 +95,7 @@ struct Outcome {
     taken: i64,
 }
 
-fn live_and_die(seed: u64) -> Vec<Outcome> {
+fn record_and_kill(seed: u64) -> Vec<Outcome> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let directory = FreshDir::in_shm("killed");
     let words = directory.join(progress::FILE_NAME);
@@ -107,25 +112,25 @@ fn live_and_die(seed: u64) -> Vec<Outcome> {
     let (id, _) = catalog.added(new_recording(start, segment, 7)).unwrap();
     let mut outcomes = Vec::new();
     let recording = catalog.get(id).unwrap().clone();
-    let mut scene = Scene::new(settings.clone(), &recording, mtu);
-    write_catalog(&mut scene.disk, &catalog);
+    let mut fixture = RecorderFixture::new(settings.clone(), &recording, mtu);
+    write_catalog(&mut fixture.disk, &catalog);
     for session in 8..11 {
         let recording = catalog.get(id).unwrap().clone();
         let mut progress = Progress::create(&FileRegions, &words, BOOT).unwrap();
-        let acknowledged = scene.recorded();
+        let acknowledged = fixture.recorded();
         let tag = run_tag(&recording);
         let slot = progress.claim(id, tag, acknowledged).unwrap();
-        let mut life = Life {
-            scene,
+        let mut life = RecorderRun {
+            fixture,
             slot,
             acknowledged,
         };
         for _ in 0..rng.usize(1..40) {
             life.step(&mut rng);
         }
-        let (mut disk, mut truth, acknowledged, taken) = life.kill(&mut rng);
+        let (mut disk, mut expected_content, acknowledged, taken) = life.kill(&mut rng);
         let (aeron, cut_by_aeron) = by_aerons_rule(&disk, &catalog);
-        let aeron_is_whole = truth.agrees(&cut_by_aeron, &recording, aeron);
+        let aeron_is_whole = expected_content.agrees(&cut_by_aeron, &recording, aeron);
 
         let evidence = Evidence::read(&FileRegions, &words, BOOT).unwrap();
         let rules = rules(TornTail::Refuse);
@@ -139,8 +144,8 @@ fn live_and_die(seed: u64) -> Vec<Outcome> {
             stop, acknowledged,
             "seed {seed}: no acknowledged byte is cut"
         );
-        truth.cut(stop);
-        truth.check(&disk, &root, &recording, stop);
+        expected_content.cut(stop);
+        expected_content.check(&disk, &root, &recording, stop);
         check_nothing_behind(&disk, &recording, stop);
         check_catalog(&disk, &catalog);
         outcomes.push(Outcome {
@@ -160,7 +165,7 @@ fn live_and_die(seed: u64) -> Vec<Outcome> {
         let recording = catalog.get(id).unwrap();
         let writer = Writer::extending(settings.clone(), recording, stop);
         let stream = Stream::new(stop, session, mtu);
-        scene = Scene::over(root, disk, writer, stream, truth);
+        fixture = RecorderFixture::over(root, disk, writer, stream, expected_content);
     }
     outcomes
 }
@@ -237,7 +242,7 @@ fn check_nothing_behind(disk: &MemoryDisk, recording: &Recording, stop: i64) {
 /// Recovery is correct for any payload and any subset of the in-flight writes (07 §9, D-20).
 #[test]
 fn no_acknowledged_byte_is_cut_and_no_torn_one_kept() {
-    let outcomes: Vec<Outcome> = (0..60).flat_map(live_and_die).collect();
+    let outcomes: Vec<Outcome> = (0..60).flat_map(record_and_kill).collect();
     let moved = outcomes.iter().filter(|it| it.stop > 0).count();
     let in_flight = outcomes.iter().filter(|it| it.taken > it.stop).count();
     assert!(moved > 100 && in_flight > 50, "{moved} {in_flight}");
@@ -277,17 +282,17 @@ fn a_killed_recorder_with_checksums_recovers_too() {
     let mut catalog = Catalog::new(1 << 16, None);
     let (id, _) = catalog.added(new_recording(0, 65_536, 7)).unwrap();
     let recording = catalog.get(id).unwrap().clone();
-    let mut scene = Scene::new(settings, &recording, 1408);
-    write_catalog(&mut scene.disk, &catalog);
-    scene.turn();
+    let mut fixture = RecorderFixture::new(settings, &recording, 1408);
+    write_catalog(&mut fixture.disk, &catalog);
+    fixture.turn();
     for _ in 0..5 {
-        scene.stream.offer(&[0; 1376]);
+        fixture.stream.offer(&[0; 1376]);
     }
-    scene.settle();
-    let recorded = scene.recorded();
-    scene.stream.offer(&[1; 1376]);
-    scene.turn();
-    scene.pending[0].land(&mut scene.disk, |sector| sector < 3);
+    fixture.settle();
+    let recorded = fixture.recorded();
+    fixture.stream.offer(&[1; 1376]);
+    fixture.turn();
+    fixture.pending[0].land(&mut fixture.disk, |sector| sector < 3);
 
     let directory = FreshDir::in_shm("checksums");
     let words = directory.join(progress::FILE_NAME);
@@ -299,6 +304,6 @@ fn a_killed_recorder_with_checksums_recovers_too() {
         ..rules(TornTail::Refuse)
     };
     let root = PathBuf::from("/archive");
-    repair(&mut scene.disk, &root, &mut catalog, &evidence, rules).unwrap();
+    repair(&mut fixture.disk, &root, &mut catalog, &evidence, rules).unwrap();
     assert_eq!(catalog.get(id).unwrap().stop.unwrap().position, recorded);
 }

@@ -25,7 +25,7 @@ use taranis_runtime::{
 
 use super::{
     plain::{Plan, record},
-    stream::{Scene, new_recording, recording, settings},
+    stream::{RecorderFixture, new_recording, recording, settings},
 };
 
 const SOON: Duration = Duration::from_secs(60);
@@ -170,21 +170,24 @@ fn a_directory_that_we_repaired_is_one_that_aeron_starts_on() {
     let directory = FreshDir::on_disk("repaired");
     let root = directory.path();
     let (settings, recording) = (settings(WriteMode::Direct), recording(0, 65_536, 7));
-    let mut scene = Scene::new(settings, &recording, 1408);
-    scene.turn();
+    let mut fixture = RecorderFixture::new(settings, &recording, 1408);
+    fixture.turn();
     for _ in 0..3 {
         // The third frame crosses a page boundary and has only zeros in the second page.
-        scene.stream.offer(&[0; 1376]);
-        scene.settle();
+        fixture.stream.offer(&[0; 1376]);
+        fixture.settle();
     }
-    let recorded = scene.recorded();
-    scene.stream.offer(&[1; 1376]);
-    scene.turn();
+    let recorded = fixture.recorded();
+    fixture.stream.offer(&[1; 1376]);
+    fixture.turn();
 
     let mut catalog = catalog::open(&mut OsDisk, root, 4096, None).unwrap();
     let _ = catalog.added(new_recording(0, 65_536, 7)).unwrap();
     fs::write(directory.join(FILE_NAME), catalog.image()).unwrap();
-    let segment = scene.disk.read(&scene.directory.join("0-0.rec")).unwrap();
+    let segment = fixture
+        .disk
+        .read(&fixture.directory.join("0-0.rec"))
+        .unwrap();
     fs::write(directory.join("0-0.rec"), segment).unwrap();
     let words = directory.join(progress::FILE_NAME);
     let mut progress = Progress::create(&FileRegions, &words, OsDisk.boot_id()).unwrap();

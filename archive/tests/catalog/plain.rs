@@ -21,7 +21,7 @@ use taranis_runtime::{
     testing::dir::FreshDir,
 };
 
-use super::stream::{Stream, Truth, new_recording};
+use super::stream::{ExpectedContent, Stream, new_recording};
 
 /// The messages to record and the settings to record them with.
 #[derive(Clone)]
@@ -54,20 +54,20 @@ impl Plan {
 }
 
 /// Opens the catalog of the plan's directory, adds a recording, records all messages, and stops it.
-pub(crate) fn record(plan: &Plan) -> (Catalog, Truth, i64) {
+pub(crate) fn record(plan: &Plan) -> (Catalog, ExpectedContent, i64) {
     let directory = plan.settings.directory.clone();
     let catalog = catalog::open(&mut OsDisk, &directory, 4096, plan.checksum()).unwrap();
-    let (tell, told) = mpsc::channel();
+    let (result_sender, result_receiver) = mpsc::channel();
     let agent = Recorder {
         plan: plan.clone(),
         state: State::New,
         catalog,
         file: None,
         asked: None,
-        tell,
+        result_sender,
     };
     run(Box::new(agent));
-    told.recv().unwrap()
+    result_receiver.recv().unwrap()
 }
 
 pub(crate) fn run(agent: Box<dyn Agent>) {
@@ -95,21 +95,21 @@ struct Recorder {
     catalog: Catalog,
     file: Option<CatalogFile>,
     asked: Option<Ticket>,
-    tell: mpsc::Sender<(Catalog, Truth, i64)>,
+    result_sender: mpsc::Sender<(Catalog, ExpectedContent, i64)>,
 }
 
 enum State {
     New,
     Opening,
     Recording(Box<Recording>),
-    Stopping(Truth, i64),
+    Stopping(ExpectedContent, i64),
 }
 
 struct Recording {
     id: i64,
     writer: Writer,
     stream: Stream,
-    truth: Truth,
+    expected_content: ExpectedContent,
     published: usize,
 }
 
@@ -143,7 +143,7 @@ impl Recorder {
             id,
             writer,
             stream: Stream::new(start, 7, 1408),
-            truth: Truth {
+            expected_content: ExpectedContent {
                 base,
                 bytes: vec![0; (start - base) as usize],
                 frame_ends: vec![start],
@@ -191,20 +191,21 @@ impl Agent for Recorder {
                 if recording.turn(&self.plan.messages, cycle) {
                     recording.writer.close(cycle.files);
                     let (id, position) = (recording.id, recording.writer.recorded().position());
-                    let truth = recording.truth.clone();
+                    let expected_content = recording.expected_content.clone();
                     let stop = Stop {
                         position,
                         timestamp_ms: 1_700_000_001_000,
                     };
                     let changes = self.catalog.stopped(id, stop).unwrap();
                     self.stage(changes);
-                    self.state = State::Stopping(truth, position);
+                    self.state = State::Stopping(expected_content, position);
                 }
             }
-            State::Stopping(truth, position) => {
+            State::Stopping(expected_content, position) => {
                 if self.file.as_ref().unwrap().is_idle() {
-                    let told = (self.catalog.clone(), truth.clone(), *position);
-                    self.tell.send(told).unwrap();
+                    let result_receiver =
+                        (self.catalog.clone(), expected_content.clone(), *position);
+                    self.result_sender.send(result_receiver).unwrap();
                     return Ok(WorkStatus::Finished);
                 }
             }
@@ -229,7 +230,7 @@ impl Recording {
                 break;
             };
             let piece = Piece::of(&block);
-            self.truth.append(&piece, block.bytes());
+            self.expected_content.append(&piece, block.bytes());
             self.writer.take(&piece, cycle.files);
         }
         self.writer.work(cycle.files, cycle.chores);
@@ -248,10 +249,10 @@ fn a_recording_on_disk_is_what_was_published() {
         let directory = FreshDir::on_disk("record");
         let mut plan = Plan::new(directory.path(), mode, 64 * 1000);
         plan.settings.durability = Durability::OnDisk;
-        let (catalog, truth, stop) = record(&plan);
+        let (catalog, expected_content, stop) = record(&plan);
         let recording = catalog.get(0).unwrap();
         assert!(stop > 3 * 65_536, "{mode:?}");
-        truth.check(&OsDisk, directory.path(), recording, stop);
+        expected_content.check(&OsDisk, directory.path(), recording, stop);
         let file = OsDisk.read(&directory.join(FILE_NAME)).unwrap();
         assert!(file == catalog.image());
         let again = setup::open(&mut OsDisk, directory.path(), 4096, None).unwrap();

@@ -11,14 +11,14 @@ use taranis_runtime::{
     testing::{allocations, held::HeldOp},
 };
 
-use super::stream::{Scene, TERM, recording, settings};
+use super::stream::{RecorderFixture, TERM, recording, settings};
 
 const MODES: [WriteMode; 2] = [WriteMode::Buffered, WriteMode::Direct];
 
-fn scene(mode: WriteMode, start: i64) -> Scene {
-    let mut scene = Scene::new(settings(mode), &recording(start, 65_536, 7), 1408);
-    scene.turn();
-    scene
+fn fixture(mode: WriteMode, start: i64) -> RecorderFixture {
+    let mut fixture = RecorderFixture::new(settings(mode), &recording(start, 65_536, 7), 1408);
+    fixture.turn();
+    fixture
 }
 
 /// The recorded position advances when a write completes, never when it is submitted (design.md,
@@ -26,18 +26,18 @@ fn scene(mode: WriteMode, start: i64) -> Scene {
 #[test]
 fn a_position_keeps_still_while_completions_are_withheld() {
     for mode in MODES {
-        let mut scene = scene(mode, 0);
+        let mut fixture = fixture(mode, 0);
         for _ in 0..20 {
-            scene.stream.offer(&[1; 1000]);
-            scene.turn();
+            fixture.stream.offer(&[1; 1000]);
+            fixture.turn();
         }
-        assert!(!scene.pending.is_empty());
-        assert_eq!(scene.recorded(), 0);
-        assert_eq!(scene.stream.reader.position(), 0);
-        scene.complete(0);
-        assert!(scene.recorded() > 0, "{mode:?}");
-        scene.settle();
-        scene.check_recorded(&recording(0, 65_536, 7), 20 * 1056);
+        assert!(!fixture.pending.is_empty());
+        assert_eq!(fixture.recorded(), 0);
+        assert_eq!(fixture.stream.reader.position(), 0);
+        fixture.complete(0);
+        assert!(fixture.recorded() > 0, "{mode:?}");
+        fixture.settle();
+        fixture.check_recorded(&recording(0, 65_536, 7), 20 * 1056);
     }
 }
 
@@ -46,22 +46,22 @@ fn a_position_keeps_still_while_completions_are_withheld() {
 #[test]
 fn a_write_that_completes_early_waits_for_those_before_it() {
     for mode in MODES {
-        let mut scene = scene(mode, 0);
-        while scene.pending.len() < 3 {
+        let mut fixture = fixture(mode, 0);
+        while fixture.pending.len() < 3 {
             // Publish more than a page, so that each duty cycle has whole pages to write.
             for _ in 0..5 {
-                scene.stream.offer(&[2; 1376]);
+                fixture.stream.offer(&[2; 1376]);
             }
-            scene.turn();
+            fixture.turn();
         }
-        let last = scene.pending.len() - 1;
-        scene.complete(last);
-        assert_eq!(scene.recorded(), 0, "{mode:?}");
-        scene.complete(0);
-        let first = scene.recorded();
-        assert!(first < scene.writer.next_position());
-        scene.complete_all();
-        assert!(scene.recorded() > first);
+        let last = fixture.pending.len() - 1;
+        fixture.complete(last);
+        assert_eq!(fixture.recorded(), 0, "{mode:?}");
+        fixture.complete(0);
+        let first = fixture.recorded();
+        assert!(first < fixture.writer.next_position());
+        fixture.complete_all();
+        assert!(fixture.recorded() > first);
     }
 }
 
@@ -70,10 +70,10 @@ fn a_write_that_completes_early_waits_for_those_before_it() {
 #[test]
 fn direct_writes_are_whole_pages_zero_beyond_the_position() {
     let start = 5 * 1024;
-    let mut scene = scene(WriteMode::Direct, start);
-    scene.stream.offer(&[3; 100]);
-    scene.turn();
-    let [write] = &scene.pending[..] else {
+    let mut fixture = fixture(WriteMode::Direct, start);
+    fixture.stream.offer(&[3; 100]);
+    fixture.turn();
+    let [write] = &fixture.pending[..] else {
         panic!("one page, one write");
     };
     assert_eq!((write.at, write.span.len()), (4096, 4096));
@@ -87,15 +87,15 @@ fn direct_writes_are_whole_pages_zero_beyond_the_position() {
     assert_eq!(page[1024..1028], 132_i32.to_le_bytes());
     assert!(page[1024 + 160..].iter().all(|byte| *byte == 0), "beyond");
 
-    scene.stream.offer(&[4; 100]);
-    scene.turn();
-    assert_eq!(scene.pending.len(), 1, "the page's write is under way");
-    scene.complete(0);
-    assert_eq!(scene.recorded(), start + 160);
-    scene.turn();
-    assert_eq!(scene.pending[0].at, 4096);
-    scene.settle();
-    scene.check_recorded(&recording(start, 65_536, 7), start + 320);
+    fixture.stream.offer(&[4; 100]);
+    fixture.turn();
+    assert_eq!(fixture.pending.len(), 1, "the page's write is under way");
+    fixture.complete(0);
+    assert_eq!(fixture.recorded(), start + 160);
+    fixture.turn();
+    assert_eq!(fixture.pending[0].at, 4096);
+    fixture.settle();
+    fixture.check_recorded(&recording(start, 65_536, 7), start + 320);
 }
 
 /// The next segment file is created only when the previous one is full and completely written
@@ -103,34 +103,34 @@ fn direct_writes_are_whole_pages_zero_beyond_the_position() {
 #[test]
 fn a_segment_follows_when_the_one_before_is_written_whole() {
     for mode in MODES {
-        let mut scene = scene(mode, 0);
+        let mut fixture = fixture(mode, 0);
         // A term holds 46 frames of 1,408 bytes. The 47th does not fit, so the term ends with
         // padding.
         for _ in 0..42 {
-            scene.stream.offer(&[5; 1376]);
-            scene.settle();
+            fixture.stream.offer(&[5; 1376]);
+            fixture.settle();
         }
         for _ in 0..6 {
-            scene.stream.offer(&[5; 1376]);
+            fixture.stream.offer(&[5; 1376]);
         }
-        scene.turn();
-        assert_eq!(scene.writer.next_position(), TERM);
-        let files = |scene: &Scene| {
-            let listed = taranis_runtime::io::Disk::list(&scene.disk, &scene.directory);
+        fixture.turn();
+        assert_eq!(fixture.writer.next_position(), TERM);
+        let files = |fixture: &RecorderFixture| {
+            let listed = taranis_runtime::io::Disk::list(&fixture.disk, &fixture.directory);
             listed
                 .unwrap()
                 .into_iter()
                 .map(|entry| entry.name)
                 .collect::<Vec<_>>()
         };
-        scene.turn();
-        assert_eq!(files(&scene), ["0-0.rec"], "{mode:?}");
-        scene.complete_all();
-        assert_eq!(scene.recorded(), TERM);
-        scene.turn();
-        assert_eq!(files(&scene), ["0-0.rec", "0-65536.rec"], "{mode:?}");
-        scene.settle();
-        scene.check_recorded(&recording(0, 65_536, 7), scene.recorded());
+        fixture.turn();
+        assert_eq!(files(&fixture), ["0-0.rec"], "{mode:?}");
+        fixture.complete_all();
+        assert_eq!(fixture.recorded(), TERM);
+        fixture.turn();
+        assert_eq!(files(&fixture), ["0-0.rec", "0-65536.rec"], "{mode:?}");
+        fixture.settle();
+        fixture.check_recorded(&recording(0, 65_536, 7), fixture.recorded());
     }
 }
 
@@ -140,16 +140,16 @@ fn a_segment_follows_when_the_one_before_is_written_whole() {
 fn padding_is_a_header_and_zeros() {
     for mode in MODES {
         for lengths in [[64, 100], [5000, 0], [4064, 9000]] {
-            let mut scene = scene(mode, 0);
+            let mut fixture = fixture(mode, 0);
             for length in lengths {
-                scene.stream.offer(&[6; 333]);
-                scene.stream.pad(length);
-                scene.stream.offer(&[7; 333]);
+                fixture.stream.offer(&[6; 333]);
+                fixture.stream.pad(length);
+                fixture.stream.offer(&[7; 333]);
             }
-            scene.settle();
-            let end = *scene.truth.frame_ends.last().unwrap();
-            assert_eq!(scene.recorded(), end, "{mode:?} {lengths:?}");
-            scene.check_recorded(&recording(0, 65_536, 7), end);
+            fixture.settle();
+            let end = *fixture.expected_content.frame_ends.last().unwrap();
+            assert_eq!(fixture.recorded(), end, "{mode:?} {lengths:?}");
+            fixture.check_recorded(&recording(0, 65_536, 7), end);
         }
     }
 }
@@ -162,25 +162,26 @@ fn checksums_take_the_session_ids_place_in_the_file_alone() {
             checksum: Some(Checksum::Crc32c),
             ..settings(mode)
         };
-        let mut scene = Scene::new(settings, &recording(96, 65_536, 7), 1408);
-        scene.turn();
+        let mut fixture = RecorderFixture::new(settings, &recording(96, 65_536, 7), 1408);
+        fixture.turn();
         for step in 0..30 {
-            scene.stream.offer(&vec![step; 50 * usize::from(step)]);
+            fixture.stream.offer(&vec![step; 50 * usize::from(step)]);
         }
-        scene.settle();
-        let file = taranis_runtime::io::Disk::read(&scene.disk, &scene.directory.join("0-0.rec"));
+        fixture.settle();
+        let file =
+            taranis_runtime::io::Disk::read(&fixture.disk, &fixture.directory.join("0-0.rec"));
         let file = file.unwrap();
         let mut at = 96;
         let mut frames = 0;
-        while at < scene.recorded() as usize {
+        while at < fixture.recorded() as usize {
             let length = i32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
             let end = at + length.next_multiple_of(32);
             let checksum = Checksum::Crc32c.of(&file[at + 32..end]);
             assert_eq!(file[at + 12..at + 16], checksum.to_le_bytes(), "{mode:?}");
-            let truth = &scene.truth.bytes[at..end];
-            assert_eq!(truth[12..16], 7_i32.to_le_bytes());
+            let expected_content = &fixture.expected_content.bytes[at..end];
+            assert_eq!(expected_content[12..16], 7_i32.to_le_bytes());
             assert_eq!(
-                (&truth[..12], &truth[16..]),
+                (&expected_content[..12], &expected_content[16..]),
                 (&file[at..at + 12], &file[at + 16..end])
             );
             at = end;
@@ -198,21 +199,21 @@ fn a_short_write_goes_on_with_its_rest() {
         (WriteMode::Buffered, 5000, 5000),
         (WriteMode::Direct, 5000, 4096),
     ] {
-        let mut scene = scene(mode, 0);
+        let mut fixture = fixture(mode, 0);
         for _ in 0..6 {
-            scene.stream.offer(&[8; 1376]);
+            fixture.stream.offer(&[8; 1376]);
         }
-        scene.turn();
-        let write = scene.pending.remove(0);
-        write.land(&mut scene.disk, |_| true);
+        fixture.turn();
+        let write = fixture.pending.remove(0);
+        write.land(&mut fixture.disk, |_| true);
         let length = write.span.len();
-        scene.tell(write.ticket, Outcome::Moved(moved));
-        assert_eq!(scene.recorded(), 0);
-        scene.turn();
-        let again = scene.pending.iter().find(|it| it.at == rest).unwrap();
+        fixture.deliver_completion(write.ticket, Outcome::Moved(moved));
+        assert_eq!(fixture.recorded(), 0);
+        fixture.turn();
+        let again = fixture.pending.iter().find(|it| it.at == rest).unwrap();
         assert_eq!(again.span.len() as u64, length as u64 - rest, "{mode:?}");
-        scene.settle();
-        scene.check_recorded(&recording(0, 65_536, 7), 6 * 1408);
+        fixture.settle();
+        fixture.check_recorded(&recording(0, 65_536, 7), 6 * 1408);
     }
 }
 
@@ -220,28 +221,28 @@ fn a_short_write_goes_on_with_its_rest() {
 #[test]
 fn a_failed_write_ends_the_recording_at_what_is_recorded() {
     for mode in MODES {
-        let mut scene = scene(mode, 0);
-        while scene.pending.len() < 3 {
+        let mut fixture = fixture(mode, 0);
+        while fixture.pending.len() < 3 {
             for _ in 0..5 {
-                scene.stream.offer(&[9; 1376]);
+                fixture.stream.offer(&[9; 1376]);
             }
-            scene.turn();
+            fixture.turn();
         }
-        scene.complete(0);
-        let recorded = scene.recorded();
-        let failing = scene.pending.remove(0);
+        fixture.complete(0);
+        let recorded = fixture.recorded();
+        let failing = fixture.pending.remove(0);
         let full = Outcome::Failed(IoFailure { errno: 28 });
-        scene.tell(failing.ticket, full);
-        assert!(!scene.writer.is_settled(), "a write is still in flight");
-        scene.complete_all();
-        assert!(scene.writer.is_settled());
-        let failed = scene.writer.failed().unwrap();
+        fixture.deliver_completion(failing.ticket, full);
+        assert!(!fixture.writer.is_settled(), "a write is still in flight");
+        fixture.complete_all();
+        assert!(fixture.writer.is_settled());
+        let failed = fixture.writer.failed().unwrap();
         assert_eq!(failed.code(), ErrorCode::StorageSpace);
-        assert_eq!(scene.recorded(), recorded, "{mode:?}");
-        assert_eq!(scene.writer.limit(), None);
-        scene.turn();
-        assert!(scene.pending.is_empty(), "nothing is tried again");
-        scene.check_recorded(&recording(0, 65_536, 7), recorded);
+        assert_eq!(fixture.recorded(), recorded, "{mode:?}");
+        assert_eq!(fixture.writer.limit(), None);
+        fixture.turn();
+        assert!(fixture.pending.is_empty(), "nothing is tried again");
+        fixture.check_recorded(&recording(0, 65_536, 7), recorded);
     }
 }
 
@@ -250,13 +251,13 @@ fn a_failed_write_ends_the_recording_at_what_is_recorded() {
 #[test]
 fn writes_are_bounded() {
     for mode in MODES {
-        let mut scene = scene(mode, 0);
+        let mut fixture = fixture(mode, 0);
         for _ in 0..100 {
-            scene.stream.offer(&[1; 1376]);
-            scene.turn();
-            assert!(scene.pending.len() <= 4);
+            fixture.stream.offer(&[1; 1376]);
+            fixture.turn();
+            assert!(fixture.pending.len() <= 4);
             assert!(
-                scene
+                fixture
                     .pending
                     .iter()
                     .all(|write| write.is_aligned(mode.access()))
@@ -274,18 +275,18 @@ fn taking_writing_and_completing_allocate_nothing() {
                 checksum,
                 ..settings(mode)
             };
-            let mut scene = Scene::new(settings, &recording(0, 65_536, 7), 1408);
+            let mut fixture = RecorderFixture::new(settings, &recording(0, 65_536, 7), 1408);
             // The first duty cycle creates the file, and the second fsyncs its directory entry.
-            scene.turn();
-            scene.turn();
+            fixture.turn();
+            fixture.turn();
             for _ in 0..20 {
-                scene.stream.offer(&[1; 1000]);
-                let Scene {
+                fixture.stream.offer(&[1; 1000]);
+                let RecorderFixture {
                     writer,
                     stream,
-                    desk,
+                    queues,
                     ..
-                } = &mut scene;
+                } = &mut fixture;
                 let taken = allocations(|| {
                     writer.begin_turn();
                     while let Some(limit) = writer.limit() {
@@ -293,26 +294,26 @@ fn taking_writing_and_completing_allocate_nothing() {
                         let Some(block) = stream.reader.block(position, limit) else {
                             break;
                         };
-                        writer.take(&Piece::of(&block), &mut desk.files);
+                        writer.take(&Piece::of(&block), &mut queues.files);
                     }
-                    writer.work(&mut desk.files, &mut desk.chores);
+                    writer.work(&mut queues.files, &mut queues.chores);
                 });
                 assert_eq!(taken.here, 0, "{mode:?} {checksum:?}");
-                for op in desk.take_file_ops() {
+                for op in queues.take_file_ops() {
                     let HeldOp::Write { ticket, span, .. } = op else {
                         panic!("{op:?}");
                     };
                     let outcome = Outcome::Moved(span.len());
                     let completion = Completion { ticket, outcome };
                     let ended = allocations(|| {
-                        assert!(writer.ended(completion, &mut desk.files).is_none());
+                        assert!(writer.ended(completion, &mut queues.files).is_none());
                     });
                     assert_eq!(ended.here, 0, "{mode:?} {checksum:?}");
                 }
                 let recorded = writer.recorded().position();
                 stream.commit(recorded);
             }
-            assert!(scene.recorded() > 0);
+            assert!(fixture.recorded() > 0);
         }
     }
 }

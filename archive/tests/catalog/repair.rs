@@ -437,9 +437,9 @@ fn a_misnamed_segment_stops_the_start() {
 }
 
 /// A disk that has no space for another file.
-struct Full<'a>(&'a mut MemoryDisk);
+struct FullDisk<'a>(&'a mut MemoryDisk);
 
-impl Disk for Full<'_> {
+impl Disk for FullDisk<'_> {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.0.read(path)
     }
@@ -483,7 +483,7 @@ fn on_a_full_disk_recovery_discards_only_bytes_that_were_never_acknowledged() {
         checksum: None,
         now_ms: 55,
     };
-    let (root, mut full) = (Path::new(ROOT), Full(&mut case.disk));
+    let (root, mut full) = (Path::new(ROOT), FullDisk(&mut case.disk));
 
     let refused = repair(&mut full, root, &mut case.catalog, &nothing, rules).unwrap_err();
     assert!(refused.to_string().contains("cut-0-3072.dat"), "{refused}");

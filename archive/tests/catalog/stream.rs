@@ -96,15 +96,15 @@ impl Stream {
 }
 
 /// A recording in progress, with the expected content of its files.
-pub(crate) struct Scene {
+pub(crate) struct RecorderFixture {
     pub(crate) directory: PathBuf,
     pub(crate) disk: MemoryDisk,
-    pub(crate) desk: HeldQueues,
+    pub(crate) queues: HeldQueues,
     pub(crate) writer: Writer,
     pub(crate) stream: Stream,
     pub(crate) pending: Vec<Pending>,
     /// The expected bytes, starting at the base position of the recording's first segment.
-    pub(crate) truth: Truth,
+    pub(crate) expected_content: ExpectedContent,
     open: BTreeMap<File, PathBuf>,
     opened: Option<PathBuf>,
 }
@@ -123,7 +123,7 @@ pub(crate) struct Pending {
 
 /// The expected bytes of a recording, and the end positions of its frames.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Truth {
+pub(crate) struct ExpectedContent {
     pub(crate) base: i64,
     pub(crate) bytes: Vec<u8>,
     pub(crate) frame_ends: Vec<i64>,
@@ -161,21 +161,21 @@ pub(crate) fn settings(mode: WriteMode) -> WriterSettings {
     }
 }
 
-impl Scene {
+impl RecorderFixture {
     pub(crate) fn new(settings: WriterSettings, recording: &Recording, mtu: i32) -> Self {
         let directory = settings.directory.clone();
         let mut disk = MemoryDisk::default();
         disk.create_directory(&directory).unwrap();
         let start = recording.start_position;
         let base = recording.segment_base(start);
-        let truth = Truth {
+        let expected_content = ExpectedContent {
             base,
             bytes: vec![0; (start - base) as usize],
             frame_ends: vec![start],
         };
         let writer = Writer::new(settings, recording);
         let stream = Stream::new(start, recording.session_id, mtu);
-        Self::over(directory, disk, writer, stream, truth)
+        Self::over(directory, disk, writer, stream, expected_content)
     }
 
     /// Creates the fixture for a recording that is extended on existing files.
@@ -184,16 +184,16 @@ impl Scene {
         disk: MemoryDisk,
         writer: Writer,
         stream: Stream,
-        truth: Truth,
+        expected_content: ExpectedContent,
     ) -> Self {
         Self {
             directory,
             disk,
-            desk: HeldQueues::new(),
+            queues: HeldQueues::new(),
             writer,
             stream,
             pending: Vec::new(),
-            truth,
+            expected_content,
             open: BTreeMap::new(),
             opened: None,
         }
@@ -209,10 +209,10 @@ impl Scene {
                 break;
             };
             let piece = Piece::of(&block);
-            self.truth.append(&piece, block.bytes());
-            self.writer.take(&piece, &mut self.desk.files);
+            self.expected_content.append(&piece, block.bytes());
+            self.writer.take(&piece, &mut self.queues.files);
         }
-        let HeldQueues { files, chores } = &mut self.desk;
+        let HeldQueues { files, chores } = &mut self.queues;
         self.writer.work(files, chores);
         self.hold();
         self.do_blocking_ops();
@@ -222,7 +222,7 @@ impl Scene {
     pub(crate) fn complete(&mut self, index: usize) {
         let write = self.pending.remove(index);
         write.land(&mut self.disk, |_| true);
-        self.tell(write.ticket, Outcome::Moved(write.span.len()));
+        self.deliver_completion(write.ticket, Outcome::Moved(write.span.len()));
     }
 
     pub(crate) fn complete_all(&mut self) {
@@ -233,9 +233,9 @@ impl Scene {
 
     /// Passes a completion to the writer, and lets the stream reuse the bytes that are now
     /// recorded.
-    pub(crate) fn tell(&mut self, ticket: Ticket, outcome: Outcome) {
+    pub(crate) fn deliver_completion(&mut self, ticket: Ticket, outcome: Outcome) {
         let completion = Completion { ticket, outcome };
-        let foreign = self.writer.ended(completion, &mut self.desk.files);
+        let foreign = self.writer.ended(completion, &mut self.queues.files);
         assert!(foreign.is_none());
         self.hold();
         self.stream.commit(self.recorded());
@@ -260,12 +260,12 @@ impl Scene {
 
     /// Asserts that the files hold the expected bytes up to `position`.
     pub(crate) fn check_recorded(&self, recording: &Recording, position: i64) {
-        self.truth
+        self.expected_content
             .check(&self.disk, &self.directory, recording, position);
     }
 
     fn hold(&mut self) {
-        for op in self.desk.take_file_ops() {
+        for op in self.queues.take_file_ops() {
             match op {
                 HeldOp::Adopt { file } => {
                     self.open.insert(file, self.opened.take().unwrap());
@@ -305,22 +305,22 @@ impl Scene {
                     let mut bytes = vec![0; span.len()];
                     let count = self.disk.read_at(&self.open[&file], at, &mut bytes);
                     span.region().write(span.offset(), &bytes).unwrap();
-                    self.tell(ticket, Outcome::Moved(count.unwrap()));
+                    self.deliver_completion(ticket, Outcome::Moved(count.unwrap()));
                 }
                 HeldOp::Sync { ticket, file } => {
                     let in_use = self.pending.iter().any(|write| write.file == file);
                     assert!(!in_use, "synced with a write under way");
-                    self.tell(ticket, Outcome::Done);
+                    self.deliver_completion(ticket, Outcome::Done);
                 }
             }
         }
     }
 
     fn do_blocking_ops(&mut self) {
-        for (ticket, blocking_op) in self.desk.take_blocking_ops() {
+        for (ticket, blocking_op) in self.queues.take_blocking_ops() {
             if let BlockingOp::Rename { from, to } = &blocking_op {
                 assert_eq!(from, to, "the name is synced, and stays");
-                self.tell(ticket, Outcome::Done);
+                self.deliver_completion(ticket, Outcome::Done);
                 continue;
             }
             let BlockingOp::OpenFile {
@@ -347,7 +347,7 @@ impl Scene {
                     Outcome::Failed(taranis_runtime::io::IoFailure { errno: 2 })
                 }
             };
-            self.tell(ticket, outcome);
+            self.deliver_completion(ticket, outcome);
         }
     }
 }
@@ -386,7 +386,7 @@ impl Pending {
     }
 }
 
-impl Truth {
+impl ExpectedContent {
     pub(crate) fn append(&mut self, piece: &Piece, bytes: &[u8]) {
         assert_eq!(self.base + self.bytes.len() as i64, piece.position);
         self.bytes.extend(bytes);
@@ -446,8 +446,10 @@ impl Truth {
             assert_eq!(file.len() as i64, segment);
             let from = (base - self.base) as usize;
             let to = ((position - self.base) as usize).min(from + segment as usize);
-            let truth = &self.bytes[from..to];
-            if let Some(at) = (0..truth.len()).find(|at| file[*at] != truth[*at]) {
+            let expected_content = &self.bytes[from..to];
+            if let Some(at) =
+                (0..expected_content.len()).find(|at| file[*at] != expected_content[*at])
+            {
                 return Some(base + at as i64);
             }
             base += segment;

@@ -154,7 +154,7 @@ fn child_on_a_disk_that_copies() {
     take_the_rest(disk);
     // Force writeback, after which the next store to a mapped page would need new space.
     for _ in 0..3 {
-        is_marked_anew(disk);
+        await_mark_heartbeat(disk);
         File::open(disk.join(MARK)).unwrap().sync_all().unwrap();
     }
     replay(&mut archive, kept, end, MESSAGES);
@@ -165,11 +165,11 @@ fn child_on_a_disk_that_copies() {
     let mut conversation = client(shm.path());
     let mut archive = Archive::connect(&mut conversation, context()).unwrap();
     replay(&mut archive, kept, end, MESSAGES);
-    is_marked_anew(disk);
+    await_mark_heartbeat(disk);
 }
 
 /// Waits for the archive's next heartbeat in its mark file, read as Aeron's tools read it.
-fn is_marked_anew(disk: &Path) {
+fn await_mark_heartbeat(disk: &Path) {
     let activity = || {
         let region = FileRegions.open(&disk.join(MARK)).unwrap();
         MarkFileReader::open(region, Kind::Archive)

@@ -121,7 +121,7 @@ impl OurNode {
     }
 
     /// Stops the driver before the archive, so that the node looks killed to other nodes.
-    pub(crate) fn fall_silent(&mut self) {
+    pub(crate) fn simulate_crash(&mut self) {
         if let Some(driver) = self.driver.take() {
             driver.stop("test", "killed");
         }

@@ -18,7 +18,7 @@ use taranis_transport::client::{Client, Context, Handlers};
 use crate::{
     harness::{OurNode, TIMEOUT, context_of, segment_bytes, until_recorded},
     own::{CHANNEL, MESSAGES, STREAM, record},
-    replication::{Heard, merge, order, record_on, short_lived},
+    replication::{ReplicationEvents, merge, order, record_on, short_lived},
 };
 
 struct JavaNode {
@@ -65,11 +65,11 @@ fn copy_in_two(
         stop_position: middle,
         ..order(src_control_channel, src)
     };
-    let mut heard = Heard::of(archive, &half);
-    heard.until(archive, RecordingSignal::Stop);
-    assert_eq!(heard.errors(), []);
+    let mut events = ReplicationEvents::of(archive, &half);
+    events.until(archive, RecordingSignal::Stop);
+    assert_eq!(events.errors(), []);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, 0),
             (RecordingSignal::Extend, 0),
@@ -77,16 +77,16 @@ fn copy_in_two(
             (RecordingSignal::Stop, middle),
         ]
     );
-    let dst = heard.recording_id();
+    let dst = events.recording_id();
     let rest = Replication {
         dst_recording_id: dst,
         ..order(src_control_channel, src)
     };
-    let mut heard = Heard::of(archive, &rest);
-    heard.until(archive, RecordingSignal::Stop);
-    assert_eq!(heard.errors(), []);
+    let mut events = ReplicationEvents::of(archive, &rest);
+    events.until(archive, RecordingSignal::Stop);
+    assert_eq!(events.errors(), []);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Extend, middle),
             (RecordingSignal::Sync, end),
@@ -162,15 +162,15 @@ fn a_java_archive_is_killed_while_ours_copies_from_it() {
 
     let mut client = ours.client();
     let mut archive = Archive::connect(&mut client, ours.context()).unwrap();
-    let mut heard = Heard::of(&mut archive, &order(&java.control_channel, src));
-    let dst = heard
+    let mut events = ReplicationEvents::of(&mut archive, &order(&java.control_channel, src));
+    let dst = events
         .until(&mut archive, RecordingSignal::Extend)
         .recording_id;
     until_recorded(&mut archive, dst, end);
     java.peer.kill().unwrap();
-    heard.until(&mut archive, RecordingSignal::Stop);
+    events.until(&mut archive, RecordingSignal::Stop);
     assert_eq!(
-        heard.story()[2..],
+        events.signal_history()[2..],
         [
             (RecordingSignal::ReplicateEnd, -1),
             (RecordingSignal::Stop, end)
@@ -253,11 +253,11 @@ fn copy_as_response(
         src_response_channel: channel,
         ..ReplicationOptions::default()
     };
-    let mut heard = Heard::with(archive, &replication, &options);
-    heard.until(archive, RecordingSignal::ReplicateEnd);
-    assert_eq!(heard.errors(), []);
-    assert_eq!(heard.until(archive, RecordingSignal::Stop).position, end);
-    heard.recording_id()
+    let mut events = ReplicationEvents::with(archive, &replication, &options);
+    events.until(archive, RecordingSignal::ReplicateEnd);
+    assert_eq!(events.errors(), []);
+    assert_eq!(events.until(archive, RecordingSignal::Stop).position, end);
+    events.recording_id()
 }
 
 /// 06 §5.7, §10; 07 §8.2

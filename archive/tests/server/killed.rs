@@ -117,25 +117,25 @@ fn message(number: usize) -> Vec<u8> {
 }
 
 /// The state of a recording at the time its archive was killed.
-pub(crate) struct Killed {
+pub(crate) struct KilledRecording {
     pub(crate) recording_id: i64,
     /// The last value of the recording position counter.
     pub(crate) acknowledged: i64,
-    /// The value of that counter when `strike` was called.
+    /// The value of that counter when `before_kill` was called.
     pub(crate) acknowledged_before: i64,
     /// The position of the publication.
     pub(crate) published: i64,
 }
 
 /// Records under load and kills the archive at a random point after position `least`. Calls
-/// `strike` just before the kill.
+/// `before_kill` just before the kill.
 pub(crate) fn record_and_kill(
     node: Peer,
     driver: &Path,
     least: i64,
     rng: &mut Rng,
-    strike: impl FnOnce(),
-) -> Killed {
+    before_kill: impl FnOnce(),
+) -> KilledRecording {
     let (mut application, mut client) = (client(driver), client(driver));
     let mut archive = Archive::connect(&mut client, context()).unwrap();
     let archive_id = archive.session().archive_id();
@@ -164,12 +164,12 @@ pub(crate) fn record_and_kill(
         offer(&mut publication);
     }
     let before = recorded().unwrap();
-    strike();
+    before_kill();
     node.kill().unwrap();
-    Killed {
+    KilledRecording {
         recording_id,
         // The dead driver's counters are still mapped. The counter may be gone, however, if
-        // `strike` made the disk fail and the archive ended the recording.
+        // `before_kill` made the disk fail and the archive ended the recording.
         acknowledged: recorded().unwrap_or(before),
         acknowledged_before: before,
         published: publication.position(),

@@ -19,9 +19,9 @@ use crate::harness::{OurNode, TIMEOUT, until};
 
 /// An authenticator that accepts `ann:secret`, and challenges `bob` to append a word to his name.
 #[derive(Default)]
-struct Doorman(BTreeMap<i64, Vec<u8>>);
+struct TestAuthenticator(BTreeMap<i64, Vec<u8>>);
 
-impl Authenticator for Doorman {
+impl Authenticator for TestAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], _: i64) {
         self.0.insert(session_id, encoded_credentials.to_vec());
     }
@@ -52,9 +52,9 @@ impl Authenticator for Doorman {
 }
 
 /// An authorisation service that allows only `ann` to purge recordings.
-struct Rights;
+struct TestAuthorisation;
 
-impl AuthorisationService for Rights {
+impl AuthorisationService for TestAuthorisation {
     fn is_authorised(&mut self, schema: i32, template: i32, _: Option<i32>, who: &[u8]) -> bool {
         assert_eq!(schema, 101);
         who == b"ann" || template != i32::from(PurgeRecordingRequest::TEMPLATE_ID)
@@ -63,8 +63,8 @@ impl AuthorisationService for Rights {
 
 pub(crate) fn guards() -> AccessControl {
     AccessControl {
-        authenticator: Some(Box::<Doorman>::default()),
-        authorisation: Some(Box::new(Rights)),
+        authenticator: Some(Box::<TestAuthenticator>::default()),
+        authorisation: Some(Box::new(TestAuthorisation)),
     }
 }
 

@@ -14,13 +14,13 @@ use crate::{
 };
 
 /// The signals and responses that an archive has sent for one replication.
-pub(crate) struct Heard {
+pub(crate) struct ReplicationEvents {
     pub(crate) id: i64,
     pub(crate) signals: Vec<Signal>,
     responses: Vec<Response>,
 }
 
-impl Heard {
+impl ReplicationEvents {
     /// Requests a replication, and takes its id from the OK response.
     pub(crate) fn of(archive: &mut Archive<'_>, replication: &Replication<'_>) -> Self {
         Self::with(archive, replication, &ReplicationOptions::default())
@@ -33,21 +33,21 @@ impl Heard {
     ) -> Self {
         let session = archive.session();
         let asked = session.replicate_with(replication, options).unwrap();
-        let mut heard = Self {
+        let mut events = Self {
             id: -1,
             signals: Vec::new(),
             responses: Vec::new(),
         };
-        heard.id = until("the replication is answered", || {
-            heard.listen(archive);
-            let answer = heard
+        events.id = until("the replication is answered", || {
+            events.listen(archive);
+            let answer = events
                 .responses
                 .iter()
                 .find(|one| one.correlation_id == asked)?;
             assert_eq!(answer.code, ControlResponseCode::Ok, "{answer:?}");
             Some(answer.relevant_id)
         });
-        heard
+        events
     }
 
     fn listen(&mut self, archive: &mut Archive<'_>) {
@@ -77,7 +77,7 @@ impl Heard {
     }
 
     /// Returns the signals received so far with their positions, in order.
-    pub(crate) fn story(&self) -> Vec<(RecordingSignal, i64)> {
+    pub(crate) fn signal_history(&self) -> Vec<(RecordingSignal, i64)> {
         for signal in &self.signals {
             assert_eq!(signal.correlation_id, self.id, "{signal:?}");
         }
@@ -162,11 +162,11 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
 
     let mut client = copier.client();
     let mut archive = Archive::connect(&mut client, copier.context()).unwrap();
-    let mut heard = Heard::of(&mut archive, &order(&source.control_channel, src));
-    heard.until(&mut archive, RecordingSignal::Stop);
-    assert_eq!(heard.errors(), []);
+    let mut events = ReplicationEvents::of(&mut archive, &order(&source.control_channel, src));
+    events.until(&mut archive, RecordingSignal::Stop);
+    assert_eq!(events.errors(), []);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, 0),
             (RecordingSignal::Extend, 0),
@@ -175,7 +175,7 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
             (RecordingSignal::Stop, end),
         ]
     );
-    let dst = heard.recording_id();
+    let dst = events.recording_id();
     let mut copy = archive.list_recordings(dst, 1).unwrap().remove(0);
     assert_eq!(copy.stop_position, end);
     (copy.recording_id, copy.stop_timestamp_ms) =
@@ -189,10 +189,10 @@ fn both_ours_a_stopped_recording_is_copied_to_the_byte() {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
     };
-    let mut heard = Heard::of(&mut archive, &again);
-    heard.until(&mut archive, RecordingSignal::ReplicateEnd);
+    let mut events = ReplicationEvents::of(&mut archive, &again);
+    events.until(&mut archive, RecordingSignal::ReplicateEnd);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Sync, end),
             (RecordingSignal::ReplicateEnd, -1)
@@ -233,16 +233,16 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
     until("the recording begins", || {
         archive.recording_position(src).unwrap()
     });
-    let mut heard = Heard::of(&mut copies, &order(&source.control_channel, src));
-    let dst = heard
+    let mut events = ReplicationEvents::of(&mut copies, &order(&source.control_channel, src));
+    let dst = events
         .until(&mut copies, RecordingSignal::Extend)
         .recording_id;
     let end = publish(&mut publication, 0..MESSAGES);
     until_recorded(&mut copies, dst, end);
     archive.stop_recording(recording).unwrap();
-    heard.until(&mut copies, RecordingSignal::Stop);
+    events.until(&mut copies, RecordingSignal::Stop);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, start),
             (RecordingSignal::Extend, start),
@@ -263,10 +263,10 @@ fn both_ours_a_recording_that_starts_inside_a_segment_is_copied_to_the_byte() {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
     };
-    let mut heard = Heard::of(&mut copies, &again);
-    heard.until(&mut copies, RecordingSignal::Stop);
+    let mut events = ReplicationEvents::of(&mut copies, &again);
+    events.until(&mut copies, RecordingSignal::Stop);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Extend, start),
             (RecordingSignal::Sync, end),
@@ -303,11 +303,11 @@ fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
         file_io_max_length: Some(8_192),
         ..ReplicationOptions::default()
     };
-    let mut heard = Heard::with(&mut archive, &half, &options);
-    heard.until(&mut archive, RecordingSignal::Stop);
-    assert_eq!(heard.errors(), []);
+    let mut events = ReplicationEvents::with(&mut archive, &half, &options);
+    events.until(&mut archive, RecordingSignal::Stop);
+    assert_eq!(events.errors(), []);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, 0),
             (RecordingSignal::Extend, 0),
@@ -315,17 +315,17 @@ fn both_ours_a_copy_stops_where_it_is_told_and_goes_on_from_there() {
             (RecordingSignal::Stop, middle),
         ]
     );
-    let dst = heard.recording_id();
+    let dst = events.recording_id();
     assert_eq!(archive.list_recordings(dst, 1).unwrap()[0].session_id, 77);
 
     let rest = Replication {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
     };
-    let mut heard = Heard::of(&mut archive, &rest);
-    heard.until(&mut archive, RecordingSignal::Stop);
+    let mut events = ReplicationEvents::of(&mut archive, &rest);
+    events.until(&mut archive, RecordingSignal::Stop);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Extend, middle),
             (RecordingSignal::Sync, end),
@@ -357,11 +357,11 @@ fn both_ours_a_tagged_replication_is_as_any_other() {
         ..ReplicationOptions::default()
     };
     let order = order(&source.control_channel, src);
-    let mut heard = Heard::with(&mut archive, &order, &options);
-    heard.until(&mut archive, RecordingSignal::Stop);
-    assert_eq!(heard.errors(), []);
+    let mut events = ReplicationEvents::with(&mut archive, &order, &options);
+    events.until(&mut archive, RecordingSignal::Stop);
+    assert_eq!(events.errors(), []);
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, 0),
             (RecordingSignal::Extend, 0),
@@ -370,7 +370,7 @@ fn both_ours_a_tagged_replication_is_as_any_other() {
             (RecordingSignal::Stop, end),
         ]
     );
-    assert_eq!(copier.bytes_of(heard.recording_id()), source.bytes_of(src));
+    assert_eq!(copier.bytes_of(events.recording_id()), source.bytes_of(src));
     archive.close();
 }
 
@@ -406,12 +406,12 @@ pub(crate) fn merge(
         live_destination: &live_destination,
         ..order(src_control_channel, src)
     };
-    let mut heard = Heard::of(archive, &live);
-    heard.until(archive, RecordingSignal::ReplicateEnd);
-    let errors = heard.errors();
+    let mut events = ReplicationEvents::of(archive, &live);
+    events.until(archive, RecordingSignal::ReplicateEnd);
+    let errors = events.errors();
     assert!(errors.is_empty(), "{errors:?}");
     assert_eq!(
-        heard.story(),
+        events.signal_history(),
         [
             (RecordingSignal::Replicate, 0),
             (RecordingSignal::Extend, 0),
@@ -421,7 +421,7 @@ pub(crate) fn merge(
     );
 
     // The replay has ended, so all further data comes from the live stream.
-    let dst = heard.recording_id();
+    let dst = events.recording_id();
     // Until the sender has processed the destination's first status message, it skips what its spy
     // has read. Publish one message first, so that a retransmission can fill the gap.
     let first = publish(&mut publication, MESSAGES / 2..MESSAGES / 2 + 1);
@@ -429,8 +429,8 @@ pub(crate) fn merge(
     let end = publish(&mut publication, MESSAGES / 2 + 1..MESSAGES);
     until_recorded(archive, dst, end);
     drop(publication);
-    heard.until(archive, RecordingSignal::Stop);
-    assert_eq!(heard.story()[4], (RecordingSignal::Stop, end));
+    events.until(archive, RecordingSignal::Stop);
+    assert_eq!(events.signal_history()[4], (RecordingSignal::Stop, end));
     replay(archive, dst, end, MESSAGES);
     (src, dst, end)
 }

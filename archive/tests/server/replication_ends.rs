@@ -8,7 +8,7 @@ use taranis_archive::{
 use crate::{
     harness::{OurNode, until, until_recorded},
     own::{MESSAGES, publish, record, replay},
-    replication::{Heard, order, record_on, short_lived},
+    replication::{ReplicationEvents, order, record_on, short_lived},
 };
 
 /// Covers `StopReplication` and the closing of a replication (07 §8.2).
@@ -24,19 +24,19 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
 
     let mut client = copier.client();
     let mut archive = Archive::connect(&mut client, copier.context()).unwrap();
-    let mut heard = Heard::of(&mut archive, &order(&source.control_channel, src));
-    let dst = heard
+    let mut events = ReplicationEvents::of(&mut archive, &order(&source.control_channel, src));
+    let dst = events
         .until(&mut archive, RecordingSignal::Extend)
         .recording_id;
     // The replication follows a recording that is still active.
     let end = publish(&mut publication, MESSAGES / 2..MESSAGES);
     until_recorded(&mut archive, dst, end);
-    let stopping = archive.session().stop_replication(heard.id).unwrap();
+    let stopping = archive.session().stop_replication(events.id).unwrap();
     archive.wait("stop replication", stopping).unwrap();
     let signals = until("the recording stops", || {
-        heard.signals.extend(archive.take_signals().unwrap());
-        let is_over = heard.story().last()?.0 == RecordingSignal::Stop;
-        is_over.then(|| heard.story())
+        events.signals.extend(archive.take_signals().unwrap());
+        let is_over = events.signal_history().last()?.0 == RecordingSignal::Stop;
+        is_over.then(|| events.signal_history())
     });
     assert_eq!(
         signals,
@@ -47,7 +47,7 @@ fn both_ours_a_replication_is_stopped_on_its_way() {
             (RecordingSignal::Stop, end),
         ]
     );
-    let stopping = archive.session().stop_replication(heard.id).unwrap();
+    let stopping = archive.session().stop_replication(events.id).unwrap();
     let refused = archive.wait("stop replication", stopping).unwrap_err();
     let refused = refused.to_string();
     assert!(refused.contains("unknown replication id"), "{refused}");
@@ -71,8 +71,8 @@ fn both_ours_the_copying_archive_is_closed_on_the_way() {
     let dst = {
         let mut client = copier.client();
         let mut archive = Archive::connect(&mut client, copier.context()).unwrap();
-        let mut heard = Heard::of(&mut archive, &order(&source.control_channel, src));
-        let dst = heard
+        let mut events = ReplicationEvents::of(&mut archive, &order(&source.control_channel, src));
+        let dst = events
             .until(&mut archive, RecordingSignal::Extend)
             .recording_id;
         until_recorded(&mut archive, dst, end);
@@ -111,15 +111,15 @@ fn both_ours_the_source_dies_on_the_way() {
 
     let mut client = copier.client();
     let mut archive = Archive::connect(&mut client, copier.context()).unwrap();
-    let mut heard = Heard::of(&mut archive, &order(&source.control_channel, src));
-    let dst = heard
+    let mut events = ReplicationEvents::of(&mut archive, &order(&source.control_channel, src));
+    let dst = events
         .until(&mut archive, RecordingSignal::Extend)
         .recording_id;
     until_recorded(&mut archive, dst, end);
-    source.fall_silent();
-    heard.until(&mut archive, RecordingSignal::Stop);
+    source.simulate_crash();
+    events.until(&mut archive, RecordingSignal::Stop);
     assert_eq!(
-        heard.story()[2..],
+        events.signal_history()[2..],
         [
             (RecordingSignal::ReplicateEnd, -1),
             (RecordingSignal::Stop, end)
@@ -132,9 +132,9 @@ fn both_ours_the_source_dies_on_the_way() {
         dst_recording_id: dst,
         ..order(&source.control_channel, src)
     };
-    let mut heard = Heard::of(&mut archive, &again);
-    heard.until(&mut archive, RecordingSignal::ReplicateEnd);
-    let errors = heard.errors();
+    let mut events = ReplicationEvents::of(&mut archive, &again);
+    events.until(&mut archive, RecordingSignal::ReplicateEnd);
+    let errors = events.errors();
     assert_eq!(errors.len(), 1);
     assert_eq!(errors[0].0, 14, "{}", errors[0].1);
     assert!(
@@ -152,11 +152,11 @@ fn both_ours_what_can_not_be_replicated_is_refused_by_name() {
     let mut client = node.client();
     let mut archive = Archive::connect(&mut client, node.context()).unwrap();
     let good = order(&node.control_channel, 4_711);
-    let mut heard = Heard::of(&mut archive, &good);
-    let end = heard.until(&mut archive, RecordingSignal::ReplicateEnd);
+    let mut events = ReplicationEvents::of(&mut archive, &good);
+    let end = events.until(&mut archive, RecordingSignal::ReplicateEnd);
     assert_eq!((end.recording_id, end.subscription_id), (-1, -1));
     assert_eq!(
-        heard.errors(),
+        events.errors(),
         [(5, "unknown src recording id 4711".to_owned())]
     );
 
@@ -237,11 +237,11 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
             "ERROR - failed to resolve subscription endpoint: channel=aeron:ipc",
         ),
     ];
-    for (replication, options, story, words) in cases {
-        let mut heard = Heard::with(&mut archive, &replication, &options);
-        heard.until(&mut archive, RecordingSignal::ReplicateEnd);
-        assert_eq!(heard.story(), story, "{words}");
-        let errors = heard.errors();
+    for (replication, options, signal_history, words) in cases {
+        let mut events = ReplicationEvents::with(&mut archive, &replication, &options);
+        events.until(&mut archive, RecordingSignal::ReplicateEnd);
+        assert_eq!(events.signal_history(), signal_history, "{words}");
+        let errors = events.errors();
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(
             errors[0].0 == 0 && errors[0].1.starts_with(words),
@@ -250,9 +250,9 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
     }
 
     // If the destination is longer than the source, the source's error is forwarded to the client.
-    let mut heard = Heard::of(&mut archive, &good);
-    heard.until(&mut archive, RecordingSignal::Stop);
-    let dst = heard.recording_id();
+    let mut events = ReplicationEvents::of(&mut archive, &good);
+    events.until(&mut archive, RecordingSignal::Stop);
+    let dst = events.recording_id();
     let mut client = source.client();
     let mut shorter = Archive::connect(&mut client, source.context()).unwrap();
     shorter.truncate_recording(src, middle).unwrap();
@@ -261,9 +261,9 @@ fn both_ours_what_turns_out_to_be_impossible_ends_with_an_error() {
         dst_recording_id: dst,
         ..good
     };
-    let mut heard = Heard::of(&mut archive, &again);
-    heard.until(&mut archive, RecordingSignal::ReplicateEnd);
-    let errors = heard.errors();
+    let mut events = ReplicationEvents::of(&mut archive, &again);
+    events.until(&mut archive, RecordingSignal::ReplicateEnd);
+    let errors = events.errors();
     assert_eq!(errors.len(), 1, "{errors:?}");
     let words = format!("ERROR - requested replay start position={end} must be less than");
     assert!(errors[0].1.starts_with(&words), "{errors:?}");

@@ -111,7 +111,7 @@ fn record(driver: &Path, from: Option<i64>) -> i64 {
 
 /// The system calls made on segment files, counted by name, and the number of opens.
 #[derive(Debug)]
-struct Traced {
+struct SegmentTrace {
     calls: BTreeMap<String, usize>,
     opened: usize,
     opened_direct: usize,
@@ -119,7 +119,7 @@ struct Traced {
 
 /// Records in a child process under strace. If that is impossible here, prints the reason to
 /// standard error and returns `None`.
-fn record_under_strace(mode: &str) -> Option<Traced> {
+fn record_under_strace(mode: &str) -> Option<SegmentTrace> {
     let ring = DormantRing::create(RingSizes::default());
     let possible = can_trace()
         .map_err(|why| format!("strace cannot run: {why}"))
@@ -163,8 +163,8 @@ fn can_trace() -> Result<(), String> {
     }
 }
 
-fn read(log: &str) -> Traced {
-    let mut traced = Traced {
+fn read(log: &str) -> SegmentTrace {
+    let mut traced = SegmentTrace {
         calls: BTreeMap::new(),
         opened: 0,
         opened_direct: 0,

@@ -21,7 +21,7 @@ const REPLAYS: (&str, i32) = ("aeron:ipc?term-length=64k", 7);
 const MESSAGES: usize = 100;
 
 /// A stream that is being recorded.
-struct Live {
+struct ActiveRecording {
     publication: ExclusivePublication,
     subscription_id: i64,
     recording_id: i64,
@@ -40,7 +40,7 @@ fn message(stream_id: i32, number: usize) -> Vec<u8> {
 }
 
 impl World {
-    fn begin(&mut self, asked: i64, stream_id: i32, position: i64) -> Live {
+    fn begin(&mut self, asked: i64, stream_id: i32, position: i64) -> ActiveRecording {
         let subscription_id = self.answer(asked).unwrap();
         let channel = channel_from(position).to_string();
         let pending = self
@@ -52,7 +52,7 @@ impl World {
             let counters = world.aeron.counters();
             RecPos::find_by_session(counters, archive_id, session_id).map(|(id, _)| id)
         });
-        Live {
+        ActiveRecording {
             publication,
             subscription_id,
             recording_id,
@@ -61,7 +61,7 @@ impl World {
 
     /// Publishes messages numbered from `from` and stops the recording. Returns its id and stop
     /// position.
-    fn end(&mut self, mut live: Live, stream_id: i32, from: usize) -> (i64, i64) {
+    fn end(&mut self, mut live: ActiveRecording, stream_id: i32, from: usize) -> (i64, i64) {
         for number in from..from + MESSAGES {
             let message = message(stream_id, number);
             self.until("the message is taken", |_| {
@@ -106,7 +106,7 @@ impl World {
 
     /// Tries to extend a recording with a stream that does not match, and returns the error
     /// message.
-    fn misfit(&mut self, recording_id: i64, channel: &ChannelUri) -> String {
+    fn mismatch_error(&mut self, recording_id: i64, channel: &ChannelUri) -> String {
         let channel = channel.to_string();
         let stream = (channel.as_str(), STREAMS[0]);
         let asked = self
@@ -158,12 +158,12 @@ fn two_streams_of_one_channel_are_extended_side_by_side() {
     }
 
     let (id, end) = stopped[0];
-    let words = world.misfit(id, &channel_from(0));
+    let words = world.mismatch_error(id, &channel_from(0));
     let expected = format!("image.joinPosition=0 != rec.stopPosition={end}");
     assert!(words.contains(&expected), "{words}");
     let mut other_mtu = channel_from(end);
     other_mtu.put(keys::MTU, "1024").unwrap();
-    let words = world.misfit(id, &other_mtu);
+    let words = world.mismatch_error(id, &other_mtu);
     assert!(
         words.contains("image.mtuLength=1024 != rec.mtuLength=1408"),
         "{words}"

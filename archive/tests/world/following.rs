@@ -169,7 +169,7 @@ fn a_merge_says_why_it_cannot_be() {
 #[test]
 fn a_persistent_reader_that_is_dropped_from_the_live_stream_misses_nothing() {
     for (seed, replay) in (0..).zip(["aeron:ipc", ANY_PORT, "aeron:udp?endpoint=10.0.0.1:9005"]) {
-        let mut world = World::drowsy(seed);
+        let mut world = World::with_long_idle(seed);
         let mut stream = Stream::recorded(&mut world, IMPATIENT);
         let mut reader =
             PersistentSubscription::new(&world.aeron, context("aeron:ipc?tether=false", replay))
@@ -225,7 +225,7 @@ fn a_persistent_reader_begins_where_it_is_told() {
 
 #[test]
 fn a_persistent_reader_outlives_its_archive() {
-    let mut world = World::drowsy(1);
+    let mut world = World::with_long_idle(1);
     let mut stream = Stream::recorded(&mut world, CONTROL);
     world.until_recorded(0, stream.publication.position());
     let mut reader =
@@ -250,7 +250,7 @@ fn a_persistent_reader_outlives_its_archive() {
 
 #[test]
 fn a_persistent_reader_fails_rather_than_leave_a_gap() {
-    let mut world = World::drowsy(1);
+    let mut world = World::with_long_idle(1);
     let (mut publication, _, subscription_id) = world.record();
     let mut other = world.subscribe("aeron:ipc", STREAM);
     world.publish(&mut publication, [992; 2]);

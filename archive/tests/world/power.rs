@@ -18,7 +18,7 @@ const WRITEBACK_NS: u64 = 200 * MS;
 const HEADER: usize = 32;
 
 /// A recording and the messages that were published to it.
-struct Recorded {
+struct TestRecording {
     id: i64,
     subscription_id: i64,
     publication: Option<ExclusivePublication>,
@@ -26,7 +26,7 @@ struct Recorded {
     sent: Vec<(i64, usize, u8)>,
 }
 
-impl Recorded {
+impl TestRecording {
     fn end(&self) -> i64 {
         self.sent.last().map_or(0, |(end, ..)| *end)
     }
@@ -59,10 +59,10 @@ impl World {
         world
     }
 
-    fn begin_recording(&mut self) -> Recorded {
+    fn begin_recording(&mut self) -> TestRecording {
         let (publication, id, subscription_id) = self.record();
         self.signal(RecordingSignal::Start);
-        Recorded {
+        TestRecording {
             id,
             subscription_id,
             publication: Some(publication),
@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Publishes messages that can be distinguished by their fill byte.
-    fn send(&mut self, recorded: &mut Recorded, lengths: impl IntoIterator<Item = usize>) {
+    fn send(&mut self, recorded: &mut TestRecording, lengths: impl IntoIterator<Item = usize>) {
         let publication = recorded.publication.as_mut().unwrap();
         for length in lengths {
             let byte = (recorded.sent.len() * 7) as u8 | 1;
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    fn end_recording(&mut self, recorded: &mut Recorded) {
+    fn end_recording(&mut self, recorded: &mut TestRecording) {
         self.until_recorded(recorded.id, recorded.end());
         let subscription_id = recorded.subscription_id;
         self.ask(|session| session.stop_recording(subscription_id))
@@ -92,7 +92,7 @@ impl World {
 
     /// Returns the recording's stop position, and asserts that the frames before it are the
     /// published ones.
-    fn check(&mut self, recorded: &Recorded) -> i64 {
+    fn check(&mut self, recorded: &TestRecording) -> i64 {
         let id = recorded.id;
         let stop = self.ask(|session| session.stop_position(id)).unwrap();
         let (_, bytes) = self.files(id);
@@ -209,7 +209,7 @@ fn a_power_cut_takes_nothing_after_an_orderly_shutdown_or_some_seconds_after_a_s
 #[test]
 fn recovery_leaves_a_recording_alone_after_an_orderly_shutdown_unless_a_sync_has_failed() {
     for (truncates, sync_fails) in [(false, false), (true, false), (false, true)] {
-        let mut world = World::drowsy(1);
+        let mut world = World::with_long_idle(1);
         let (id, mut end) = world.record_all([992; 50]);
         if truncates {
             world.run_for(3_000 * MS);

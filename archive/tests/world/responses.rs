@@ -38,7 +38,7 @@ fn answers_and_replays_come_back_the_way_that_requests_took() {
 
 #[test]
 fn a_token_holds_for_its_recording_for_a_while_and_as_long_as_its_session() {
-    let mut world = World::drowsy(1);
+    let mut world = World::with_long_idle(1);
     let pending = world
         .aeron
         .async_add_exclusive_publication(CONTROL, CONTROL_STREAM);

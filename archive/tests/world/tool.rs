@@ -17,16 +17,16 @@ use taranis_runtime::{
 use crate::world::{MS, TERM, World};
 
 /// A disk that fails after the given number of modifications.
-struct Failing<'a>(&'a mut dyn Disk, usize);
+struct FailingDisk<'a>(&'a mut dyn Disk, usize);
 
-impl Failing<'_> {
+impl FailingDisk<'_> {
     fn change(&mut self) -> io::Result<&mut dyn Disk> {
         self.1 = self.1.checked_sub(1).ok_or(io::ErrorKind::Other)?;
         Ok(self.0)
     }
 }
 
-impl Disk for Failing<'_> {
+impl Disk for FailingDisk<'_> {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.0.read(path)
     }
@@ -84,7 +84,7 @@ impl World {
             start_ms: self.host_view().1.epoch_ms(),
         };
         self.with_files(|disk, names| {
-            let mut disk = Failing(disk, changes);
+            let mut disk = FailingDisk(disk, changes);
             let tool = ArchiveTool::open(&mut disk, names, Path::new("/archive"))?;
             work(&mut tool.take_over((me, Predecessors::default()))?)
         })
@@ -168,7 +168,7 @@ fn checksums_that_were_added_later_find_a_changed_byte() {
 
 #[test]
 fn a_last_frame_that_may_be_torn_is_cut_off_only_when_asked() {
-    let mut world = World::drowsy(1);
+    let mut world = World::with_long_idle(1);
     let (mut publication, id, _) = world.record();
     // The last frame has only zeros in its second page.
     let end = world.publish(&mut publication, [992, 992, 992, 1300]);
@@ -281,7 +281,7 @@ fn format_2_is_converted_also_after_attempts_that_were_cut_short() {
         assert_eq!(world.read(&path)[..8192], old);
         let owners = Some((me, Predecessors::default()));
         world.with_files(|disk, names| {
-            let disk = &mut Failing(disk, changes);
+            let disk = &mut FailingDisk(disk, changes);
             ArchiveTool::migrate(disk, names, Path::new("/archive"), owners).is_ok()
         })
     });

@@ -30,7 +30,7 @@ impl World {
 
 #[test]
 fn only_failures_of_the_archive_itself_are_logged_without_warn() {
-    let mut world = World::drowsy(1);
+    let mut world = World::with_long_idle(1);
     let (id, _) = world.record_all([992; 10]);
 
     let replication = Replication {

@@ -51,7 +51,7 @@ pub(crate) struct World {
     pub(crate) descriptors: usize,
     /// The minimum interval between two polls of the control session.
     pub(crate) pause_ns: u64,
-    looked_ns: u64,
+    last_poll_ns: u64,
     answers: Vec<(i64, Result<i64, ArchiveError>)>,
     host: HostId,
     conductor: ClientConductor,
@@ -59,7 +59,7 @@ pub(crate) struct World {
     storage: Storage,
     settings: ArchiveSettings,
     /// The previous archive processes, most recent first.
-    lives: Vec<Owner>,
+    previous_owners: Vec<Owner>,
 }
 
 impl World {
@@ -69,7 +69,7 @@ impl World {
 
     /// Creates a simulation for tests that wait for seconds. Virtual time advances in larger steps
     /// while all agents are idle.
-    pub(crate) fn drowsy(seed: u64) -> Self {
+    pub(crate) fn with_long_idle(seed: u64) -> Self {
         let mut settings = Settings::seeded(seed);
         settings.longest_idle_ns = 25 * MS;
         Self::with(settings, |_| {})
@@ -107,9 +107,9 @@ impl World {
         simulation.create_directory(host, &storage.dir).unwrap();
         start_driver(&mut simulation, host);
         let (aeron, mut conductor) = connect_client(&mut simulation, host);
-        let mut lives = Vec::new();
+        let mut previous_owners = Vec::new();
         let both = (&storage, &settings);
-        let archive = start_archive(&mut simulation, host, both, &mut lives);
+        let archive = start_archive(&mut simulation, host, both, &mut previous_owners);
         let session = connect_archive(&mut simulation, host, (&aeron, &mut conductor), CONTROL);
         Self {
             simulation,
@@ -118,14 +118,14 @@ impl World {
             signals: Vec::new(),
             descriptors: 0,
             pause_ns: 0,
-            looked_ns: 0,
+            last_poll_ns: 0,
             answers: Vec::new(),
             host,
             conductor,
             archive,
             storage,
             settings,
-            lives,
+            previous_owners,
         }
     }
 
@@ -175,10 +175,10 @@ impl World {
             simulation,
             storage,
             settings,
-            lives,
+            previous_owners,
             ..
         } = self;
-        self.archive = start_archive(simulation, self.host, (storage, settings), lives);
+        self.archive = start_archive(simulation, self.host, (storage, settings), previous_owners);
         self.session = self.connect(CONTROL);
         self.answers.clear();
         self.signals.clear();
@@ -227,10 +227,10 @@ impl World {
         let names = self.simulation.names(self.host);
         self.conductor
             .turn(self.simulation.now_of(self.host), &names);
-        if self.simulation.now_ns() < self.looked_ns + self.pause_ns {
+        if self.simulation.now_ns() < self.last_poll_ns + self.pause_ns {
             return;
         }
-        self.looked_ns = self.simulation.now_ns();
+        self.last_poll_ns = self.simulation.now_ns();
         let Self {
             session,
             signals,
@@ -539,14 +539,14 @@ fn start_archive(
     simulation: &mut Simulation,
     host: HostId,
     (storage, settings): (&Storage, &ArchiveSettings),
-    lives: &mut Vec<Owner>,
+    previous_owners: &mut Vec<Owner>,
 ) -> ProcessId {
-    let previous: Predecessors = lives.iter().copied().collect();
+    let previous: Predecessors = previous_owners.iter().copied().collect();
     let me = Owner {
-        pid: lives.len() as u32 + 1,
+        pid: previous_owners.len() as u32 + 1,
         start_ms: simulation.now_of(host).epoch_ms(),
     };
-    lives.insert(0, me);
+    previous_owners.insert(0, me);
     simulation.start("archive", host, |place| {
         let both = (storage.clone(), settings.clone());
         let context = client::Context::new(AERON);

@@ -14,7 +14,7 @@ mod snapshot;
 use std::time::Duration;
 
 use bid::{Answer, Bid, digest};
-use remembered::Remembered;
+use remembered::RecentBids;
 use taranis_cluster::service::{
     ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
 };
@@ -47,7 +47,7 @@ pub(crate) struct Auction {
     position: i64,
     /// The log position after the last bid that was applied.
     bid_position: i64,
-    applied: Remembered,
+    applied: RecentBids,
     counters: Vec<Counter>,
     answer: Vec<u8>,
 }

@@ -15,7 +15,7 @@ const PAGE_BIDS: usize = 1_000;
 pub(super) type Entry = [i64; 2];
 
 #[derive(Default)]
-pub(super) struct Remembered {
+pub(super) struct RecentBids {
     numbers: IdMap<i64>,
     /// The pages of entries, oldest first.
     pages: VecDeque<Arc<Vec<Entry>>>,
@@ -23,7 +23,7 @@ pub(super) struct Remembered {
     forgotten: usize,
 }
 
-impl Remembered {
+impl RecentBids {
     /// Returns a remembered bid's sequence number, and whether the bid was accepted.
     pub(super) fn get(&self, name: i64) -> Option<(i64, bool)> {
         let number = *self.numbers.get(name)?;
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn a_snapshot_has_the_last_bids_of_its_moment_and_copies_none() {
         let (most, end) = (BIDS_MAX as i64, BIDS_MAX as i64 + 1_500);
-        let mut remembered = Remembered::default();
+        let mut remembered = RecentBids::default();
         (1..=end).for_each(|name| remembered.push([name, -name]));
         assert_eq!(remembered.get(end - most), None);
         assert_eq!(remembered.get(end - most + 1), Some((1_501, false)));

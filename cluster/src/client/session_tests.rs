@@ -24,7 +24,7 @@ use crate::{
         ingress::SessionKeepAlive,
         transfer::{HandingOver, Invitation},
     },
-    test_driver::{TURNS_MAX, Turns},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const IPC: &str = "aeron:ipc?term-length=64k";
@@ -36,7 +36,7 @@ struct World {
     aeron: Aeron,
     /// What members answer on.
     leaders: Vec<ExclusivePublication>,
-    turns: Turns,
+    turns: TestDriver,
     _fresh: FreshDir,
 }
 
@@ -48,7 +48,7 @@ impl World {
 
     fn with(test: &str, leaders: usize, carry_over: bool) -> Self {
         let fresh = FreshDir::in_shm(test);
-        let (mut turns, aeron) = Turns::start(&fresh);
+        let (mut turns, aeron) = TestDriver::start(&fresh);
         let egress = aeron.async_add_subscription(IPC, EGRESS, ImageHandlers::default());
         let mut egress = turns.wait(egress.unwrap());
         let ingress = aeron.async_add_exclusive_publication(IPC, 101);
@@ -56,7 +56,7 @@ impl World {
         let leaders: Vec<_> = (0..leaders)
             .map(|_| turns.wait(aeron.async_add_exclusive_publication(IPC, EGRESS).unwrap()))
             .collect();
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             turns.turn();
             if egress.images().len() == leaders.len() {
                 break;
@@ -165,7 +165,7 @@ fn a_conductor_that_has_no_room_for_a_request_is_asked_again() {
         world.requester.session().state(),
         State::AwaitNewLeaderConnection
     );
-    for _ in 0..TURNS_MAX {
+    for _ in 0..CYCLES_MAX {
         world.poll();
         if world.requester.session().state() == State::Connected {
             return;
@@ -217,7 +217,7 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
             member_id: 1,
         };
         world.say(1, &invitation(None, 7));
-        let made = (0..TURNS_MAX).find_map(|_| {
+        let made = (0..CYCLES_MAX).find_map(|_| {
             world.poll();
             Some(ingress.images().get(1)?.info().session_id())
         });
@@ -226,7 +226,7 @@ fn the_way_that_was_made_for_an_invitation_is_taken_only_if_the_new_leader_says_
         }
         world.lead(1, 5);
         let mut used = None;
-        let _ = (0..TURNS_MAX).find(|_| {
+        let _ = (0..CYCLES_MAX).find(|_| {
             world.poll();
             ingress.poll(1, |message| used = Some(message.header.session_id)) > 0
         });
@@ -285,7 +285,7 @@ impl Asking {
 
     fn await_ingress(&mut self, expected: &[u8]) {
         let mut has_come = false;
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             self.world.turns.turn();
             assert_eq!(self.poll().unwrap(), None);
             self.ingress
@@ -425,7 +425,7 @@ fn connecting_fails_with_the_drivers_reason_if_it_refuses_every_publication() {
     };
     let now = Now::read();
     let mut connect = super::Connect::new(context, now).unwrap();
-    let error = (0..TURNS_MAX).find_map(|_| {
+    let error = (0..CYCLES_MAX).find_map(|_| {
         world.turns.turn();
         connect.poll(&world.aeron, now).err()
     });

@@ -54,8 +54,8 @@ impl CliOutput {
             return self.conclude(said.map(|()| ExitCode::SUCCESS), |_| false);
         }
         self.complain(&fault(error));
-        if let Some(cure) = cure(error) {
-            self.note(&format!("try: {cure}"));
+        if let Some(suggestion) = suggestion(error) {
+            self.note(&format!("try: {suggestion}"));
         }
         ExitCode::from(REFUSED)
     }
@@ -116,7 +116,7 @@ fn fault(error: &Error) -> String {
 /// Returns a suggestion: the most similar flag, value or subcommand, or else the `--help` command.
 /// Returns `None` for errors without a usage text, which list the allowed values themselves.
 #[cfg(feature = "cli")]
-fn cure(error: &Error) -> Option<String> {
+fn suggestion(error: &Error) -> Option<String> {
     let suggested = [
         ContextKind::SuggestedArg,
         ContextKind::SuggestedSubcommand,
@@ -153,12 +153,12 @@ mod tests {
             .subcommand(Command::new("hum"));
         let arguments = ["sing"].iter().chain(arguments);
         let error = command.try_get_matches_from(arguments).unwrap_err();
-        (fault(&error), cure(&error))
+        (fault(&error), suggestion(&error))
     }
 
     #[test]
     fn a_wrong_flag_is_named_with_what_to_try() {
-        for (arguments, fault, cure) in [
+        for (arguments, fault, suggestion) in [
             (
                 &["song", "--lod"][..],
                 "unexpected argument '--lod' found",
@@ -182,7 +182,7 @@ mod tests {
             ),
         ] {
             let found = refused(arguments);
-            assert_eq!((found.0.as_str(), found.1.as_deref()), (fault, cure));
+            assert_eq!((found.0.as_str(), found.1.as_deref()), (fault, suggestion));
         }
     }
 

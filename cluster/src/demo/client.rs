@@ -17,7 +17,7 @@ use crate::{
 /// another thread.
 const INVOKED: [&str; 3] = ["sender", "receiver", "conductor"];
 
-/// An Aeron client with an embedded driver. It makes progress only when `turn` is called.
+/// An Aeron client with an embedded driver. It makes progress only when `do_work` is called.
 pub(super) struct Client {
     // Fields are dropped in this order, so the client closes while its driver is still running.
     aeron: client::Client,
@@ -46,7 +46,7 @@ impl Client {
     }
 
     /// Runs one duty cycle of the driver and the client, and returns the work count.
-    pub(super) fn turn(&mut self) -> usize {
+    pub(super) fn do_work(&mut self) -> usize {
         let driven = match self.driver.cycle() {
             Ok(CycleStatus::Worked(work)) => work,
             // The next call of `check` reports why the driver stopped.
@@ -82,7 +82,7 @@ impl Client {
         let session = connect.poll(self.aeron.aeron(), Now::read())?;
         Ok(session.map(|session| Session {
             session,
-            last_word_ns: 0,
+            last_sent_ns: 0,
         }))
     }
 
@@ -105,12 +105,12 @@ const KEEP_ALIVE_NS: i64 = 1_000_000_000;
 /// An open session with the cluster.
 pub(super) struct Session {
     session: ClusterSession,
-    last_word_ns: i64,
+    last_sent_ns: i64,
 }
 
 /// The result of polling a session, apart from the responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Polled {
+pub(super) struct PollResult {
     pub(super) fragments: usize,
     pub(super) has_new_leader: bool,
 }
@@ -122,7 +122,7 @@ impl Session {
         now: Now,
         application: &Application,
         mut on_answer: impl FnMut(Answered),
-    ) -> Result<Polled, ClusterError> {
+    ) -> Result<PollResult, ClusterError> {
         let mut has_new_leader = false;
         let fragments = self.session.poll(now, |egress| match egress {
             Egress::Message { payload, .. } => {
@@ -133,13 +133,13 @@ impl Session {
             Egress::NewLeader { .. } => has_new_leader = true,
             Egress::Session { .. } => {}
         })?;
-        if self.is_connected() && now.mono_ns.saturating_sub(self.last_word_ns) > KEEP_ALIVE_NS {
+        if self.is_connected() && now.mono_ns.saturating_sub(self.last_sent_ns) > KEEP_ALIVE_NS {
             // A keep-alive that fails is retried in the next duty cycle.
             if self.session.keep_alive(now).is_ok() {
-                self.last_word_ns = now.mono_ns;
+                self.last_sent_ns = now.mono_ns;
             }
         }
-        Ok(Polled {
+        Ok(PollResult {
             fragments,
             has_new_leader,
         })
@@ -150,7 +150,7 @@ impl Session {
     pub(super) fn offer(&mut self, message: &[u8], now: Now) -> bool {
         let is_taken = self.session.offer(message, now).is_ok();
         if is_taken {
-            self.last_word_ns = now.mono_ns;
+            self.last_sent_ns = now.mono_ns;
         }
         is_taken
     }
@@ -191,7 +191,7 @@ mod tests {
         request_driver_termination(&RegionMapper::of_files(), &aeron_dir, &[]).unwrap();
         let mut looks = 0;
         let error = loop {
-            client.turn();
+            client.do_work();
             match client.check() {
                 Err(error) => break error.to_string(),
                 Ok(()) => looks += 1,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use taranis_runtime::config::{Bytes, Nanos};
 
-use super::{places::Places, ports::free_ports};
+use super::{directories::Directories, ports::free_ports};
 use crate::{
     demo::error::DemoError,
     node::{Member, Members, NodeSettings, ThreadingMode},
@@ -58,15 +58,15 @@ pub(super) fn members() -> Result<Members, DemoError> {
 }
 
 /// Returns the settings of one member.
-pub(super) fn node(places: &Places, members: &Members, member: usize) -> NodeSettings {
-    let mut settings = driver(&places.aeron(member));
+pub(super) fn node(directories: &Directories, members: &Members, member: usize) -> NodeSettings {
+    let mut settings = driver(&directories.aeron(member));
     settings.process.threading_mode = ThreadingMode::Auto;
     let archive = &mut settings.archive;
-    archive.storage.dir = places.node(member).join("archive");
+    archive.storage.dir = directories.node(member).join("archive");
     archive.storage.segment_file_length = SEGMENT;
     archive.server.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_owned();
     let cluster = &mut settings.cluster.context;
-    cluster.dir = places.node(member).join("cluster");
+    cluster.dir = directories.node(member).join("cluster");
     cluster.member_id = i32::try_from(member).unwrap_or(i32::MAX);
     cluster.members = Some(members.clone());
     cluster.ingress_channel = "aeron:udp?term-length=1m".to_owned();
@@ -102,20 +102,20 @@ mod tests {
     /// The generated settings are valid, and a node reads them back unchanged from TOML.
     #[test]
     fn configurations_are_complete_and_can_be_taken() {
-        let places = Places::make(None).unwrap();
+        let directories = Directories::make(None).unwrap();
         let members = members().unwrap();
         assert_eq!(members.iter().count(), NODES);
         for member in 0..NODES {
-            let settings = node(&places, &members, member);
+            let settings = node(&directories, &members, member);
             settings.check(ProcessRole::Node).unwrap();
-            fs::create_dir_all(places.node(member)).unwrap();
-            let file = places.node(member).join("node.toml");
+            fs::create_dir_all(directories.node(member)).unwrap();
+            let file = directories.node(member).join("node.toml");
             fs::write(&file, settings.to_toml()).unwrap();
             let read = NodeSettings::load(&[file], |_| None, &[]).unwrap();
             assert_eq!(read, settings);
         }
-        let root = places.node(0).parent().unwrap().to_owned();
-        drop(places);
+        let root = directories.node(0).parent().unwrap().to_owned();
+        drop(directories);
         assert!(!root.exists());
     }
 }

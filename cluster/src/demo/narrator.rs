@@ -23,7 +23,7 @@ impl<'a> Narrator<'a> {
     }
 
     /// Prints `text` as a line without a timestamp.
-    pub(super) fn say(&mut self, text: &str) -> Result<(), DemoError> {
+    pub(super) fn print_line(&mut self, text: &str) -> Result<(), DemoError> {
         Ok(tell(self.output, &format!("{text}\n"))?)
     }
 
@@ -31,6 +31,6 @@ impl<'a> Narrator<'a> {
     pub(super) fn event(&mut self, text: &str) -> Result<(), DemoError> {
         let tenths = (Now::read().mono_ns - self.began_ns) / 100_000_000;
         let (seconds, tenth) = (tenths / 10, tenths % 10);
-        self.say(&format!("{seconds:>4}.{tenth} s  {text}"))
+        self.print_line(&format!("{seconds:>4}.{tenth} s  {text}"))
     }
 }

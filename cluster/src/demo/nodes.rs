@@ -20,7 +20,7 @@ use super::error::DemoError;
 /// How long the nodes may take to exit after `SIGTERM`.
 const STOP_TIMEOUT_NS: i64 = 15_000_000_000;
 /// The interval at which a stopping process is polled.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The number of output lines that are shown for a failed node.
 const LAST_LINES: usize = 12;
 
@@ -76,7 +76,7 @@ impl Nodes {
             .append(true)
             .open(&node.output)
             .map_err(DemoError::system(said.clone()))?;
-        let complaints = output.try_clone().map_err(DemoError::system(said))?;
+        let error_output = output.try_clone().map_err(DemoError::system(said))?;
         let mut command = Command::new(&program);
         command
             .arg("node")
@@ -86,7 +86,7 @@ impl Nodes {
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(output)
-            .stderr(complaints);
+            .stderr(error_output);
         end_with_this_thread(&mut command);
         let child = command
             .spawn()
@@ -185,7 +185,7 @@ impl Nodes {
                         seen: format!("output of node {member}:\n{}", last_lines(&node.output)),
                     });
                 }
-                thread::park_timeout(LOOK_AGAIN);
+                thread::park_timeout(POLL_INTERVAL);
             };
             node.child = None;
             if !status.success() {

@@ -16,16 +16,16 @@ use super::{
         self, CANVASS_TIMEOUT, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT, NEW_LEADER_TIMEOUT, NODES,
         SNAPSHOTS_KEPT,
     },
+    directories::Directories,
     error::DemoError,
     floor,
     narrator::Narrator,
     nodes::Nodes,
     options::{Options, Sizes},
-    places::Places,
     report::{Report, millis},
     schedule::Schedule,
     verify::{ServiceState, verify},
-    views::{Shown, View},
+    views::{CounterView, NodeCounters},
     workload::Workload,
 };
 use crate::{
@@ -45,14 +45,14 @@ const SETTLE_NS: i64 = 30_000_000_000;
 /// The time after which an unanswered bid is resent even though the session is still connected.
 const STUCK_NS: i64 = 5_000_000_000;
 /// The interval between checks of processes, signals and counters.
-const LOOK_NS: i64 = 5_000_000;
+const CHECK_INTERVAL_NS: i64 = 5_000_000;
 const PROGRESS_NS: i64 = 1_000_000_000;
 /// The maximum number of bids sent in one duty cycle.
 const BURST: usize = 32;
 /// The longest wait for input, which bounds how late timed work can be.
 const WAIT_NS: i64 = 1_000_000;
 /// The delay before a bid is offered again after a failed offer.
-const AGAIN_NS: i64 = 100_000;
+const RETRY_NS: i64 = 100_000;
 /// The number of samples used to measure the machine's latency floor.
 const FLOOR_SAMPLES: usize = 500;
 
@@ -68,20 +68,23 @@ pub fn run(
     output: &mut dyn Write,
 ) -> Result<Report, DemoError> {
     end_waits_on_time();
-    let places = Places::make(options.dir.as_deref())?;
+    let directories = Directories::make(options.dir.as_deref())?;
     // Prepare the JSON file after the directories, because it may be inside one of them.
     let json = options.json.as_deref().map(prepare).transpose()?;
-    let mut client = Client::start(&configs::driver(&places.client()), options.signals.clone())?;
-    let mut stage = Stage::new((options, application), output, &mut client);
-    stage.introduce(&places)?;
+    let mut client = Client::start(
+        &configs::driver(&directories.client()),
+        options.signals.clone(),
+    )?;
+    let mut supervisor = Supervisor::new((options, application), output, &mut client);
+    supervisor.introduce(&directories)?;
     let mut report = Report::default();
-    let mut load = stage.begin(&places, &mut report)?;
+    let mut load = supervisor.begin(&directories, &mut report)?;
     load.run(&mut report)?;
-    let mut stage = load.end(&mut report)?;
+    let mut supervisor = load.end(&mut report)?;
     let floor = floor::four_hops(FLOOR_SAMPLES).map_err(DemoError::system("UDP sockets"))?;
     report.take_floor(&floor);
     // Print the report first, so that it is shown even if the JSON file cannot be written.
-    stage.narrator.say(&report.to_text())?;
+    supervisor.narrator.print_line(&report.to_text())?;
     if let (Some(json), Some(path)) = (json, &options.json) {
         json.write(&report.to_json()).map_err(of_json(path))?;
     }
@@ -97,18 +100,18 @@ fn of_json(path: &Path) -> impl FnOnce(io::Error) -> DemoError {
 }
 
 /// The supervisor that starts and monitors the demo's nodes.
-pub(super) struct Stage<'a> {
+pub(super) struct Supervisor<'a> {
     options: &'a Options,
     application: &'a Application,
     pub(super) narrator: Narrator<'a>,
     pub(super) nodes: Nodes,
     pids: Vec<u32>,
-    views: Vec<View>,
+    views: Vec<CounterView>,
     client: &'a mut Client,
-    next_look_ns: i64,
+    next_check_ns: i64,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> Supervisor<'a> {
     /// Creates a supervisor without starting any nodes.
     pub(super) fn new(
         (options, application): (&'a Options, &'a Application),
@@ -123,31 +126,31 @@ impl<'a> Stage<'a> {
             pids: Vec::new(),
             views: Vec::new(),
             client,
-            next_look_ns: 0,
+            next_check_ns: 0,
         }
     }
 
     /// Starts all nodes, and connects the client once they have elected a leader.
     pub(super) fn begin(
         mut self,
-        places: &Places,
+        directories: &Directories,
         report: &mut Report,
     ) -> Result<Load<'a>, DemoError> {
-        let endpoints = self.start_nodes(places)?;
+        let endpoints = self.start_nodes(directories)?;
         let began_ns = Now::read().mono_ns;
         let leader = self.await_leader()?;
         report.election_ms = since_ms(began_ns);
         report.first_leader = leader;
         let took = millis(report.election_ms);
-        self.tell(&format!("node {leader} was elected leader after {took}"))?;
-        self.await_that("all nodes to join the cluster", |stage| {
-            Ok(stage.are_all_in().then_some(()))
+        self.print_event(&format!("node {leader} was elected leader after {took}"))?;
+        self.await_that("all nodes to join the cluster", |supervisor| {
+            Ok(supervisor.have_all_joined().then_some(()))
         })?;
         let session = self.connect(&endpoints)?;
         Ok(Load::new(self, session))
     }
 
-    fn introduce(&mut self, places: &Places) -> Result<(), DemoError> {
+    fn introduce(&mut self, directories: &Directories) -> Result<(), DemoError> {
         let Options {
             messages,
             rate,
@@ -155,41 +158,44 @@ impl<'a> Stage<'a> {
             ..
         } = self.options;
         let (messages, rate) = (grouped((*messages).into()), grouped((*rate).into()));
-        self.narrator.say(&format!(
+        self.narrator.print_line(&format!(
             "Three nodes on this machine elect a leader and process {messages} bids. Halfway through, the leader is killed.\n\n\
              \x20 bids         {rate} per second, {min} to {max} bytes each\n\
              \x20 timeouts     leader heartbeat {HEARTBEAT_TIMEOUT}, election {ELECTION_TIMEOUT}, startup canvass {CANVASS_TIMEOUT}; \
              the client waits {NEW_LEADER_TIMEOUT} for a new leader\n\
              \x20 directories  {}\n",
-            places.describe()
+            directories.describe()
         ))
     }
 
     /// Starts all nodes and returns their ingress endpoints.
-    fn start_nodes(&mut self, places: &Places) -> Result<String, DemoError> {
+    fn start_nodes(&mut self, directories: &Directories) -> Result<String, DemoError> {
         let members = configs::members()?;
         for member in 0..NODES {
-            let settings = configs::node(places, &members, member);
-            self.nodes.add(&places.node(member), &settings.to_toml())?;
-            self.views
-                .push(View::new(&places.aeron(member), self.application.counters));
+            let settings = configs::node(directories, &members, member);
+            self.nodes
+                .add(&directories.node(member), &settings.to_toml())?;
+            self.views.push(CounterView::new(
+                &directories.aeron(member),
+                self.application.counters,
+            ));
             let pid = self.nodes.start(member)?;
             self.pids.push(pid);
-            self.tell(&format!("node {member} started, process {pid}"))?;
+            self.print_event(&format!("node {member} started, process {pid}"))?;
         }
         Ok(members.ingress_endpoints())
     }
 
     fn await_leader(&mut self) -> Result<usize, DemoError> {
-        self.await_that("a leader to be elected", |stage| {
-            Ok((0..NODES).find(|member| stage.look(*member).is_leader()))
+        self.await_that("a leader to be elected", |supervisor| {
+            Ok((0..NODES).find(|member| supervisor.read_counters(*member).is_leader()))
         })
     }
 
     fn connect(&mut self, endpoints: &str) -> Result<Session, DemoError> {
         let mut connect = self.client.connect(endpoints)?;
-        self.await_that("a session with the cluster", |stage| {
-            stage.client.poll(&mut connect)
+        self.await_that("a session with the cluster", |supervisor| {
+            supervisor.client.poll(&mut connect)
         })
     }
 
@@ -209,7 +215,7 @@ impl<'a> Stage<'a> {
             if now_ns > deadline_ns {
                 return Err(self.timeout(waiting_for));
             }
-            if self.client.turn() == 0 {
+            if self.client.do_work() == 0 {
                 self.client.wait(WAIT_NS);
             }
         }
@@ -217,27 +223,27 @@ impl<'a> Stage<'a> {
 
     /// Checks for signals and exited nodes if a check is due, and returns whether it was.
     fn watch(&mut self, now_ns: i64) -> Result<bool, DemoError> {
-        if now_ns < self.next_look_ns {
+        if now_ns < self.next_check_ns {
             return Ok(false);
         }
-        self.next_look_ns = now_ns + LOOK_NS;
+        self.next_check_ns = now_ns + CHECK_INTERVAL_NS;
         self.client.check()?;
         self.nodes.check()?;
         Ok(true)
     }
 
-    fn look(&mut self, member: usize) -> Shown {
+    fn read_counters(&mut self, member: usize) -> NodeCounters {
         match (self.views.get_mut(member), self.pids.get(member)) {
-            (Some(view), Some(pid)) => view.look(*pid),
-            _ => Shown::default(),
+            (Some(view), Some(pid)) => view.read_counters(*pid),
+            _ => NodeCounters::default(),
         }
     }
 
     /// Returns whether every node has finished its election. A node that has not joined yet has no
     /// log. If the leader were killed, that node would look like one that lost its disk, and could
     /// not be counted on to elect a new leader.
-    fn are_all_in(&mut self) -> bool {
-        (0..NODES).all(|member| self.look(member).is_in())
+    fn have_all_joined(&mut self) -> bool {
+        (0..NODES).all(|member| self.read_counters(member).has_joined())
     }
 
     fn restart(&mut self, member: usize) -> Result<(), DemoError> {
@@ -259,20 +265,20 @@ impl<'a> Stage<'a> {
     /// Describes each node's counters and its last lines of output.
     fn seen(&mut self) -> String {
         let mut seen: Vec<_> = (0..NODES)
-            .map(|member| format!("node {member}: {}", self.look(member).describe()))
+            .map(|member| format!("node {member}: {}", self.read_counters(member).describe()))
             .collect();
         seen.push(self.nodes.said());
         seen.join("\n")
     }
 
-    fn tell(&mut self, text: &str) -> Result<(), DemoError> {
+    fn print_event(&mut self, text: &str) -> Result<(), DemoError> {
         self.narrator.event(text)
     }
 }
 
 /// The load generator, which keeps sending bids while the demo injects failures.
 pub(super) struct Load<'a> {
-    pub(super) stage: Stage<'a>,
+    pub(super) supervisor: Supervisor<'a>,
     session: Session,
     workload: Workload,
     pub(super) bids: Bids,
@@ -293,18 +299,18 @@ pub(super) struct Load<'a> {
 }
 
 impl<'a> Load<'a> {
-    fn new(stage: Stage<'a>, session: Session) -> Self {
+    fn new(supervisor: Supervisor<'a>, session: Session) -> Self {
         let now_ns = Now::read().mono_ns;
         let Options {
             messages,
             rate,
             sizes,
             ..
-        } = *stage.options;
+        } = *supervisor.options;
         Self {
-            workload: Workload::new(*stage.application, sizes),
+            workload: Workload::new(*supervisor.application, sizes),
             bids: Bids::new(messages as usize, Schedule::new(now_ns, rate)),
-            stage,
+            supervisor,
             session,
             staged: None,
             newest: 0,
@@ -321,8 +327,8 @@ impl<'a> Load<'a> {
         self.bids.hold_from(self.bids.count() - half / 2);
         let killed = self.work_until("half of the bids to be answered", |load| {
             let leader = load.session.leader();
-            let is_time = load.bids.acknowledged() >= half && load.stage.are_all_in();
-            (is_time && load.stage.look(leader).is_leader()).then_some(leader)
+            let is_time = load.bids.acknowledged() >= half && load.supervisor.have_all_joined();
+            (is_time && load.supervisor.read_counters(leader).is_leader()).then_some(leader)
         })?;
         self.kill_and_return(killed, report)?;
         self.finish_bids()?;
@@ -335,14 +341,14 @@ impl<'a> Load<'a> {
 
     /// Returns the application and the workload, which [`verify`] needs.
     pub(super) const fn work(&self) -> (&Application, &Workload) {
-        (self.stage.application, &self.workload)
+        (self.supervisor.application, &self.workload)
     }
 
     /// Closes the session, adds the bid statistics to `report` and stops the nodes.
-    pub(super) fn end(self, report: &mut Report) -> Result<Stage<'a>, DemoError> {
+    pub(super) fn end(self, report: &mut Report) -> Result<Supervisor<'a>, DemoError> {
         let Load {
             session,
-            mut stage,
+            mut supervisor,
             bids,
             workload,
             ..
@@ -350,13 +356,13 @@ impl<'a> Load<'a> {
         session.close();
         report.take_bids(&bids);
         report.bytes = workload.bytes(bids.count());
-        let Stage { nodes, client, .. } = &mut stage;
+        let Supervisor { nodes, client, .. } = &mut supervisor;
         let stopped = nodes.stop(|| {
-            client.turn();
+            client.do_work();
             client.check()
         });
         match stopped {
-            Ok(()) => stage.tell("all nodes shut down cleanly")?,
+            Ok(()) => supervisor.print_event("all nodes shut down cleanly")?,
             Err(error @ DemoError::Interrupted(_)) => return Err(error),
             // Record the failure as a difference, so that the earlier results are still reported.
             Err(error) => report
@@ -364,14 +370,15 @@ impl<'a> Load<'a> {
                 .differences
                 .push(format!("not all nodes shut down cleanly: {error}")),
         }
-        Ok(stage)
+        Ok(supervisor)
     }
 
     /// Waits until all nodes have joined, then kills and restarts the leader.
     pub(super) fn kill_and_restart(&mut self, report: &mut Report) -> Result<(), DemoError> {
         let leader = self.work_until("all nodes to join the cluster", |load| {
             let leader = load.session.leader();
-            let are_there = load.stage.are_all_in() && load.stage.look(leader).is_leader();
+            let are_there = load.supervisor.have_all_joined()
+                && load.supervisor.read_counters(leader).is_leader();
             are_there.then_some(leader)
         })?;
         self.kill_and_return(leader, report)
@@ -382,18 +389,18 @@ impl<'a> Load<'a> {
         report.killed = killed;
         self.kill_leader(killed, report)?;
         let began_ns = Now::read().mono_ns;
-        self.stage.restart(killed)?;
-        self.stage
-            .tell(&format!("node {killed} restarted with its existing files"))?;
-        let mut leader = Shown::default();
+        self.supervisor.restart(killed)?;
+        self.supervisor
+            .print_event(&format!("node {killed} restarted with its existing files"))?;
+        let mut leader = NodeCounters::default();
         self.work_until("the killed node to catch up", |load| {
-            let shown = load.stage.look(killed);
+            let shown = load.supervisor.read_counters(killed);
             let has_caught_up = shown.has_caught_up(&leader);
-            leader = load.stage.look(load.session.leader());
+            leader = load.supervisor.read_counters(load.session.leader());
             has_caught_up.then_some(())
         })?;
         report.catchup_ms = since_ms(began_ns);
-        self.stage.tell(&format!(
+        self.supervisor.print_event(&format!(
             "node {killed} caught up in {}",
             millis(report.catchup_ms)
         ))
@@ -403,25 +410,25 @@ impl<'a> Load<'a> {
         self.work_until("all bids to be answered", |load| {
             load.bids.is_done().then_some(())
         })?;
-        self.stage.tell("all bids are answered")
+        self.supervisor.print_event("all bids are answered")
     }
 
     /// Kills the leader to simulate a crash, and returns once a new leader has committed a bid.
     fn kill_leader(&mut self, killed: usize, report: &mut Report) -> Result<(), DemoError> {
         let answered = grouped(self.bids.acknowledged() as u64);
         let began_ns = Now::read().mono_ns;
-        self.stage.nodes.kill(killed)?;
+        self.supervisor.nodes.kill(killed)?;
         self.bids.on_leader_lost();
         self.bids.hold_from(self.bids.count());
         (self.is_disturbed, self.is_leaderless) = (true, true);
-        self.stage.tell(&format!(
+        self.supervisor.print_event(&format!(
             "{answered} bids answered; node {killed}, the leader, was killed"
         ))?;
         // The dead leader's counters are still readable. The bids that it applied were committed
         // before the kill.
         let applied = self
-            .stage
-            .look(killed)
+            .supervisor
+            .read_counters(killed)
             .service
             .map_or(0, |service| service.count);
         let before = applied.max(self.newest);
@@ -431,7 +438,7 @@ impl<'a> Load<'a> {
         report.failover_ms = since_ms(began_ns);
         self.is_leaderless = false;
         report.second_leader = self.session.leader();
-        self.stage.tell(&format!(
+        self.supervisor.print_event(&format!(
             "node {} is the new leader; first new bid committed {} after the kill",
             report.second_leader,
             millis(report.failover_ms)
@@ -447,38 +454,41 @@ impl<'a> Load<'a> {
         }
         let deadline_ns = Now::read().mono_ns + PURGE_NS;
         report.is_from_snapshot = self.work_until("the log to be purged", |load| {
-            let is_purged = !load.stage.nodes.has_first_segment(leader);
+            let is_purged = !load.supervisor.nodes.has_first_segment(leader);
             (is_purged || Now::read().mono_ns > deadline_ns).then_some(is_purged)
         })?;
         let wiped = (leader + 1) % NODES;
-        self.stage.nodes.kill(wiped)?;
-        self.stage.nodes.wipe(wiped)?;
-        self.stage.tell(&format!(
+        self.supervisor.nodes.kill(wiped)?;
+        self.supervisor.nodes.wipe(wiped)?;
+        self.supervisor.print_event(&format!(
             "node {wiped} was killed and its files were deleted"
         ))?;
         let began_ns = Now::read().mono_ns;
-        self.stage.restart(wiped)?;
+        self.supervisor.restart(wiped)?;
         self.work_until("the wiped node to recover", |load| {
-            if let Some(view) = load.stage.views.get_mut(wiped) {
+            if let Some(view) = load.supervisor.views.get_mut(wiped) {
                 view.reopen();
             }
-            let (shown, leader) = (load.stage.look(wiped), load.stage.look(leader));
+            let (shown, leader) = (
+                load.supervisor.read_counters(wiped),
+                load.supervisor.read_counters(leader),
+            );
             shown.has_caught_up(&leader).then_some(())
         })?;
         (report.wiped, report.healing_ms) = (wiped, since_ms(began_ns));
         let (took, source) = (millis(report.healing_ms), report.source());
-        self.stage
-            .tell(&format!("node {wiped} recovered in {took} from {source}"))
+        self.supervisor
+            .print_event(&format!("node {wiped} recovered in {took} from {source}"))
     }
 
     /// Asks the leader to take a snapshot and waits for it. Clients, including this one, pause
     /// briefly.
     pub(super) fn take_snapshot(&mut self) -> Result<(), DemoError> {
-        let view = self.stage.views.get(self.session.leader());
-        let aeron_dir = view.map_or_else(|| Path::new(""), View::aeron_dir);
+        let view = self.supervisor.views.get(self.session.leader());
+        let aeron_dir = view.map_or_else(|| Path::new(""), CounterView::aeron_dir);
         let node = operator::Member::find(aeron_dir, None)?;
         let said = node.order(Order::Snapshot, SNAPSHOT_TIMEOUT)?;
-        self.stage.tell(&said)
+        self.supervisor.print_event(&said)
     }
 
     /// Waits until the services agree or the timeout expires, and returns their states.
@@ -487,7 +497,7 @@ impl<'a> Load<'a> {
         let acknowledged = i64::try_from(self.bids.acknowledged()).unwrap_or(i64::MAX);
         self.work_until("the members' counters", |load| {
             let members: Vec<_> = (0..NODES)
-                .map(|member| load.stage.look(member).service)
+                .map(|member| load.supervisor.read_counters(member).service)
                 .collect();
             let first = members.first().copied().flatten();
             let agree = first.is_some_and(|state| state.count >= acknowledged)
@@ -505,11 +515,11 @@ impl<'a> Load<'a> {
     ) -> Result<T, DemoError> {
         let mut progress = (self.bids.acknowledged(), Now::read().mono_ns);
         loop {
-            let driven = self.stage.client.turn();
+            let driven = self.supervisor.client.do_work();
             let now = Now::read();
-            let work = driven + self.turn(now)?;
-            if self.stage.watch(now.mono_ns)? {
-                self.mind(now.mono_ns)?;
+            let work = driven + self.do_work(now)?;
+            if self.supervisor.watch(now.mono_ns)? {
+                self.track_progress(now.mono_ns)?;
                 if let Some(there) = there(self) {
                     return Ok(there);
                 }
@@ -518,10 +528,10 @@ impl<'a> Load<'a> {
                 progress = (self.bids.acknowledged(), now.mono_ns);
             }
             if now.mono_ns - progress.1 > TIMEOUT_NS {
-                return Err(self.stage.timeout(waiting_for));
+                return Err(self.supervisor.timeout(waiting_for));
             }
             if work == 0 {
-                self.stage.client.wait(self.pause_ns(now));
+                self.supervisor.client.wait(self.pause_ns(now));
             }
         }
     }
@@ -530,20 +540,22 @@ impl<'a> Load<'a> {
     fn pause_ns(&self, now: Now) -> i64 {
         match self.bids.next_due_ns() {
             Some(due_ns) if due_ns > now.mono_ns => WAIT_NS.min(due_ns - now.mono_ns),
-            Some(_) => AGAIN_NS,
+            Some(_) => RETRY_NS,
             None => WAIT_NS,
         }
     }
 
-    fn turn(&mut self, now: Now) -> Result<usize, DemoError> {
+    fn do_work(&mut self, now: Now) -> Result<usize, DemoError> {
         let (bids, newest) = (&mut self.bids, &mut self.newest);
-        let polled = self.session.poll(now, self.stage.application, |answer| {
-            bids.on_answer(answer.id, answer.number, now.mono_ns);
-            *newest = answer.number.max(*newest);
-        });
+        let polled = self
+            .session
+            .poll(now, self.supervisor.application, |answer| {
+                bids.on_answer(answer.id, answer.number, now.mono_ns);
+                *newest = answer.number.max(*newest);
+            });
         let polled = polled.map_err(|cause| DemoError::Session {
             cause,
-            seen: self.stage.seen(),
+            seen: self.supervisor.seen(),
         })?;
         if polled.has_new_leader {
             self.bids.send_again();
@@ -568,7 +580,7 @@ impl<'a> Load<'a> {
     }
 
     /// Tracks the loss of the leader, resends bids that remain unanswered, and prints progress.
-    fn mind(&mut self, now_ns: i64) -> Result<(), DemoError> {
+    fn track_progress(&mut self, now_ns: i64) -> Result<(), DemoError> {
         let is_connected = self.session.is_connected();
         if !is_connected && !self.is_disturbed {
             self.bids.on_leader_lost();
@@ -597,8 +609,8 @@ impl<'a> Load<'a> {
                     ""
                 };
                 let (answered, all) = (grouped(answered), grouped(all));
-                self.stage
-                    .tell(&format!("{answered} of {all} bids answered{others}"))?;
+                self.supervisor
+                    .print_event(&format!("{answered} of {all} bids answered{others}"))?;
             }
         }
         Ok(())

@@ -12,11 +12,11 @@ use super::{
     application::Application,
     client::Client,
     configs::{self, NODES, SNAPSHOTS_KEPT},
+    directories::Directories,
     error::DemoError,
     options::Options,
-    places::Places,
     report::{Report, millis},
-    run::{Load, Stage},
+    run::{Load, Supervisor},
     verify::{Verdict, verify},
 };
 use crate::command_line::{bytes, grouped};
@@ -65,17 +65,20 @@ pub fn soak(
     output: &mut dyn Write,
 ) -> Result<SoakReport, DemoError> {
     end_waits_on_time();
-    let places = Places::make(options.dir.as_deref())?;
-    let mut client = Client::start(&configs::driver(&places.client()), options.signals.clone())?;
-    let mut stage = Stage::new((options, application), output, &mut client);
+    let directories = Directories::make(options.dir.as_deref())?;
+    let mut client = Client::start(
+        &configs::driver(&directories.client()),
+        options.signals.clone(),
+    )?;
+    let mut supervisor = Supervisor::new((options, application), output, &mut client);
     let rate = grouped(options.rate.into());
-    stage.narrator.say(&format!(
+    supervisor.narrator.print_line(&format!(
         "Three nodes process {rate} bids per second for {minutes} minutes. Every minute the leader is killed and restarted.\n\n\
          \x20 directories  {}\n",
-        places.describe()
+        directories.describe()
     ))?;
     let mut unused = Report::default();
-    let mut load = stage.begin(&places, &mut unused)?;
+    let mut load = supervisor.begin(&directories, &mut unused)?;
     load.progress_ns = SAMPLE_NS;
     let paced = options.rate.saturating_mul(minutes.saturating_mul(60));
     let at_once = options.messages.saturating_sub(paced) as usize;
@@ -86,12 +89,12 @@ pub fn soak(
     let mut soak = Soak::new(minutes);
     soak.run(&mut load)?;
     let mut report = soak.conclude(&mut load)?;
-    let mut stage = load.end(&mut unused)?;
+    let mut supervisor = load.end(&mut unused)?;
     report
         .verdict
         .differences
         .append(&mut unused.verdict.differences);
-    stage.narrator.say(&report.to_text())?;
+    supervisor.narrator.print_line(&report.to_text())?;
     Ok(report)
 }
 
@@ -194,7 +197,7 @@ impl Soak {
 impl Load<'_> {
     fn sample(&mut self, at_ns: i64) -> Sample {
         let nodes = 0..NODES;
-        let sizes = nodes.map(|member| self.stage.nodes.sizes(member));
+        let sizes = nodes.map(|member| self.supervisor.nodes.sizes(member));
         sizes.fold(
             Sample {
                 at_ns,

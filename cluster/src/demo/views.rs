@@ -23,7 +23,7 @@ const NO_ELECTION: i64 = 17;
 
 /// A reader of a node's counters, which maps the node's CnC file as an external tool would.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct CounterView {
     aeron_dir: PathBuf,
     types: CounterTypes,
     /// The id of the process that currently owns the directory, and its counters.
@@ -32,14 +32,14 @@ pub(super) struct View {
 
 /// The values of a node's counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Shown {
+pub(super) struct NodeCounters {
     pub(super) role: Option<i64>,
     pub(super) election: Option<i64>,
     pub(super) commit_position: Option<i64>,
     pub(super) service: Option<ServiceState>,
 }
 
-impl View {
+impl CounterView {
     pub(super) fn new(aeron_dir: &Path, types: CounterTypes) -> Self {
         Self {
             aeron_dir: aeron_dir.to_owned(),
@@ -61,14 +61,14 @@ impl View {
 
     /// Reads the counters of the node with process id `pid`. All values are `None` until its driver
     /// has started.
-    pub(super) fn look(&mut self, pid: u32) -> Shown {
+    pub(super) fn read_counters(&mut self, pid: u32) -> NodeCounters {
         if self.opened.as_ref().is_none_or(|(owner, _)| *owner != pid) {
             self.opened = open(&self.aeron_dir, pid).map(|counters| (pid, counters));
         }
         let Some((_, counters)) = &self.opened else {
-            return Shown::default();
+            return NodeCounters::default();
         };
-        let mut shown = Shown::default();
+        let mut shown = NodeCounters::default();
         let (mut count, mut digest, mut position) = (None, None, None);
         let types = self.types;
         // The service updates its count last, so read the count first.
@@ -97,14 +97,14 @@ impl View {
     }
 }
 
-impl Shown {
+impl NodeCounters {
     /// Returns whether the node is the leader and has finished its election.
     pub(super) fn is_leader(&self) -> bool {
-        self.role == Some(LEADER) && self.is_in()
+        self.role == Some(LEADER) && self.has_joined()
     }
 
     /// Returns whether the node has finished its election, as either leader or follower.
-    pub(super) fn is_in(&self) -> bool {
+    pub(super) fn has_joined(&self) -> bool {
         self.election == Some(NO_ELECTION)
     }
 
@@ -112,7 +112,7 @@ impl Shown {
     /// bid count in `leader`.
     pub(super) fn has_caught_up(&self, leader: &Self) -> bool {
         let applied = |shown: &Self| shown.service.map(|service| service.count);
-        self.is_in()
+        self.has_joined()
             && leader.commit_position.is_some()
             && self.commit_position >= leader.commit_position
             && applied(self).is_some()
@@ -159,8 +159,8 @@ fn open(aeron_dir: &Path, pid: u32) -> Option<CountersReader> {
 mod tests {
     use super::*;
 
-    fn shown(election: i64, commit_position: i64, count: i64) -> Shown {
-        Shown {
+    fn shown(election: i64, commit_position: i64, count: i64) -> NodeCounters {
+        NodeCounters {
             role: Some(0),
             election: Some(election),
             commit_position: Some(commit_position),
@@ -179,9 +179,9 @@ mod tests {
         assert!(!shown(13, 1_000, 10).has_caught_up(&leader));
         assert!(!shown(NO_ELECTION, 999, 10).has_caught_up(&leader));
         assert!(!shown(NO_ELECTION, 1_000, 9).has_caught_up(&leader));
-        assert!(!Shown::default().has_caught_up(&leader));
-        assert!(!leader.has_caught_up(&Shown::default()));
-        let leading = Shown {
+        assert!(!NodeCounters::default().has_caught_up(&leader));
+        assert!(!leader.has_caught_up(&NodeCounters::default()));
+        let leading = NodeCounters {
             role: Some(LEADER),
             ..leader
         };

@@ -18,7 +18,7 @@ pub(crate) const DIRECTORY: &str = "/cluster";
 const SECTOR: u64 = 512;
 
 /// A file whose writes are driven by an agent's duty cycle.
-pub(crate) trait Written {
+pub(crate) trait AsyncFile {
     fn work(&mut self, files: &mut FileOps, chores: &mut BlockingOps)
     -> Result<usize, WriteFailed>;
     fn take(
@@ -29,7 +29,7 @@ pub(crate) trait Written {
     ) -> Option<Completion>;
 }
 
-impl<D> Written for FileWriter<D> {
+impl<D> AsyncFile for FileWriter<D> {
     fn work(
         &mut self,
         files: &mut FileOps,
@@ -51,7 +51,7 @@ impl<D> Written for FileWriter<D> {
 /// A crash point. The first `after` operations complete and are reported. If the next one is a
 /// write, only its first `torn` bytes reach the file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Death {
+pub(crate) struct CrashPoint {
     pub(crate) after: usize,
     pub(crate) torn: usize,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Death {
 /// A harness that runs a writer's operations one at a time against an in-memory disk.
 pub(crate) struct Bench {
     pub(crate) disk: MemoryDisk,
-    desk: HeldQueues,
+    queues: HeldQueues,
     /// The path that writes go to. Between the creation and the renaming of a replacement file, it
     /// is the replacement's path.
     target: PathBuf,
@@ -69,14 +69,14 @@ impl Bench {
     pub(crate) fn new(disk: MemoryDisk, name: &str) -> Self {
         Self {
             disk,
-            desk: HeldQueues::new(),
+            queues: HeldQueues::new(),
             target: Path::new(DIRECTORY).join(name),
         }
     }
 
     /// Runs all queued writes to completion.
-    pub(crate) fn run(&mut self, file: &mut dyn Written) {
-        let never = Death {
+    pub(crate) fn run(&mut self, file: &mut dyn AsyncFile) {
+        let never = CrashPoint {
             after: usize::MAX,
             torn: 0,
         };
@@ -85,27 +85,31 @@ impl Bench {
 
     /// Runs operations up to the crash point. Returns the length of the interrupted write, 0 if
     /// another kind of operation was interrupted, or `None` if all operations completed first.
-    pub(crate) fn run_to(&mut self, file: &mut dyn Written, death: Death) -> Option<usize> {
+    pub(crate) fn run_to(
+        &mut self,
+        file: &mut dyn AsyncFile,
+        crash_point: CrashPoint,
+    ) -> Option<usize> {
         let mut told = 0;
         loop {
-            file.work(&mut self.desk.files, &mut self.desk.chores)
+            file.work(&mut self.queues.files, &mut self.queues.chores)
                 .unwrap();
-            let mut chores = self.desk.take_blocking_ops();
-            let mut ops = self.desk.take_file_ops();
+            let mut chores = self.queues.take_blocking_ops();
+            let mut ops = self.queues.take_file_ops();
             ops.retain(|op| !matches!(op, HeldOp::Adopt { .. }));
             assert!(chores.len() + ops.len() <= 1, "one operation at a time");
             if chores.is_empty() && ops.is_empty() {
                 return None;
             }
-            if told == death.after {
-                return Some(ops.pop().map_or(0, |op| self.tear(&op, death.torn)));
+            if told == crash_point.after {
+                return Some(ops.pop().map_or(0, |op| self.tear(&op, crash_point.torn)));
             }
             let (ticket, outcome) = match (chores.pop(), ops.pop()) {
                 (Some((ticket, blocking_op)), _) => (ticket, self.blocking_op(blocking_op)),
                 (_, Some(op)) => self.whole(&op),
                 (None, None) => return None,
             };
-            let HeldQueues { files, chores } = &mut self.desk;
+            let HeldQueues { files, chores } = &mut self.queues;
             let completion = Completion { ticket, outcome };
             assert!(file.take(completion, files, chores).is_none());
             told += 1;
@@ -177,11 +181,11 @@ impl Bench {
 
 /// Calls `live` with each crash point in turn, until it returns `None` to show that all its writes
 /// completed.
-pub(crate) fn deaths(mut live: impl FnMut(Death) -> Option<usize>) {
+pub(crate) fn for_each_crash_point(mut live: impl FnMut(CrashPoint) -> Option<usize>) {
     for after in 0.. {
         let mut torn = 0;
         loop {
-            match live(Death { after, torn }) {
+            match live(CrashPoint { after, torn }) {
                 None => return,
                 Some(len) if torn >= len => break,
                 // Try every prefix of a short write, but only a sample for a long one.

@@ -73,7 +73,7 @@ pub(crate) struct FileWriter<D> {
     /// The open file. It is opened for the first write.
     file: Option<File>,
     jobs: VecDeque<Job<D>>,
-    said: VecDeque<D>,
+    completed: VecDeque<D>,
     state: State,
 }
 
@@ -82,12 +82,12 @@ enum State {
     Idle,
     /// An operation is in progress. It has no ticket if the queue was full, and is then
     /// resubmitted.
-    Busy(Doing, Option<Ticket>),
+    Busy(Operation, Option<Ticket>),
     Failed(WriteFailed),
 }
 
 #[derive(Debug)]
-enum Doing {
+enum Operation {
     Open,
     Write(Transfer),
     /// Removes any temporary file that an earlier replacement left behind.
@@ -115,7 +115,7 @@ impl<D> FileWriter<D> {
             name,
             file: None,
             jobs: VecDeque::new(),
-            said: VecDeque::new(),
+            completed: VecDeque::new(),
             state: State::Idle,
         }
     }
@@ -127,12 +127,12 @@ impl<D> FileWriter<D> {
             steps: steps.into(),
             done,
         });
-        self.say_finished();
+        self.complete_finished_jobs();
     }
 
     /// Returns the value of the next completed job, in the order in which the jobs were queued.
     pub(crate) fn next_done(&mut self) -> Option<D> {
-        self.said.pop_front()
+        self.completed.pop_front()
     }
 
     /// Returns whether all jobs have completed or the writer has failed.
@@ -159,9 +159,9 @@ impl<D> FileWriter<D> {
                 self.state = State::Busy(doing, Some(ticket));
                 Ok(0)
             }
-            State::Busy(doing, None) => Ok(self.go(doing, files, chores)),
+            State::Busy(doing, None) => Ok(self.start_operation(doing, files, chores)),
             State::Idle => match self.next_step() {
-                Some(doing) => Ok(self.go(doing, files, chores)),
+                Some(doing) => Ok(self.start_operation(doing, files, chores)),
                 None => Ok(0),
             },
         }
@@ -177,7 +177,7 @@ impl<D> FileWriter<D> {
         match mem::replace(&mut self.state, State::Idle) {
             State::Busy(doing, Some(ticket)) if ticket == completion.ticket => {
                 match self.next(doing, completion.outcome, files) {
-                    Ok(Some(doing)) => _ = self.go(doing, files, chores),
+                    Ok(Some(doing)) => _ = self.start_operation(doing, files, chores),
                     Ok(None) => self.step_done(files, chores),
                     Err(failed) => self.state = State::Failed(failed),
                 }
@@ -190,25 +190,35 @@ impl<D> FileWriter<D> {
         }
     }
 
-    fn go(&mut self, doing: Doing, files: &mut FileOps, chores: &mut BlockingOps) -> usize {
+    fn start_operation(
+        &mut self,
+        doing: Operation,
+        files: &mut FileOps,
+        chores: &mut BlockingOps,
+    ) -> usize {
         let ticket = self.ask(&doing, files, chores);
         self.state = State::Busy(doing, ticket);
         usize::from(ticket.is_some())
     }
 
-    fn ask(&self, doing: &Doing, files: &mut FileOps, chores: &mut BlockingOps) -> Option<Ticket> {
+    fn ask(
+        &self,
+        doing: &Operation,
+        files: &mut FileOps,
+        chores: &mut BlockingOps,
+    ) -> Option<Ticket> {
         let blocking_op = match doing {
-            Doing::Write(transfer) | Doing::Fill(transfer) => return transfer.stage(files),
-            Doing::Close(file) => return Some(files.release(*file)),
-            Doing::Open => opening(self.path.clone(), Opening::Existing),
-            Doing::Clear(_) => BlockingOp::Unlink {
+            Operation::Write(transfer) | Operation::Fill(transfer) => return transfer.stage(files),
+            Operation::Close(file) => return Some(files.release(*file)),
+            Operation::Open => opening(self.path.clone(), Opening::Existing),
+            Operation::Clear(_) => BlockingOp::Unlink {
                 path: self.replacement(),
             },
-            Doing::Create(image) => {
+            Operation::Create(image) => {
                 let len = image.len() as u64;
                 opening(self.replacement(), Opening::New { len })
             }
-            Doing::Rename(_) => BlockingOp::Rename {
+            Operation::Rename(_) => BlockingOp::Rename {
                 from: self.replacement(),
                 to: self.path.clone(),
             },
@@ -223,10 +233,10 @@ impl<D> FileWriter<D> {
     /// Returns the operation that follows a completed one, or `None` if the step is finished.
     fn next(
         &mut self,
-        doing: Doing,
+        doing: Operation,
         outcome: Outcome,
         files: &mut FileOps,
-    ) -> Result<Option<Doing>, WriteFailed> {
+    ) -> Result<Option<Operation>, WriteFailed> {
         let what = doing.name();
         let failed = |failure| WriteFailed {
             file: self.name,
@@ -234,36 +244,38 @@ impl<D> FileWriter<D> {
             failure,
         };
         Ok(match (doing, outcome) {
-            (Doing::Open, Outcome::File(token)) => {
+            (Operation::Open, Outcome::File(token)) => {
                 // Other members wait on this agent, so it must never block on a write.
                 let adopted = files.adopt(token.patient());
                 self.file = Some(adopted.map_err(|_| failed(TOO_MANY_FILES))?);
                 self.next_step()
             }
-            (Doing::Write(mut transfer), Outcome::Moved(count)) => {
+            (Operation::Write(mut transfer), Outcome::Moved(count)) => {
                 let is_whole = transfer.moved(count).map_err(failed)?;
-                (!is_whole).then_some(Doing::Write(transfer))
+                (!is_whole).then_some(Operation::Write(transfer))
             }
-            (Doing::Clear(image), Outcome::Done) => Some(Doing::Create(image)),
-            (Doing::Create(image), Outcome::File(token)) => {
+            (Operation::Clear(image), Outcome::Done) => Some(Operation::Create(image)),
+            (Operation::Create(image), Outcome::File(token)) => {
                 let adopted = files.adopt(token.patient());
                 let file = adopted.map_err(|_| failed(TOO_MANY_FILES))?;
                 Some(if image.is_empty() {
-                    Doing::Rename(file)
+                    Operation::Rename(file)
                 } else {
-                    Doing::Fill(Transfer::new(file, 0, &image, Durability::OnDisk))
+                    Operation::Fill(Transfer::new(file, 0, &image, Durability::OnDisk))
                 })
             }
-            (Doing::Fill(mut transfer), Outcome::Moved(count)) => {
+            (Operation::Fill(mut transfer), Outcome::Moved(count)) => {
                 let is_whole = transfer.moved(count).map_err(failed)?;
                 Some(if is_whole {
-                    Doing::Rename(transfer.file)
+                    Operation::Rename(transfer.file)
                 } else {
-                    Doing::Fill(transfer)
+                    Operation::Fill(transfer)
                 })
             }
-            (Doing::Rename(file), Outcome::Done) => self.file.replace(file).map(Doing::Close),
-            (Doing::Close(_), Outcome::Done) => None,
+            (Operation::Rename(file), Outcome::Done) => {
+                self.file.replace(file).map(Operation::Close)
+            }
+            (Operation::Close(_), Outcome::Done) => None,
             (_, Outcome::Failed(failure)) => return Err(failed(failure)),
             // An operation never completes with the outcome of another kind of operation.
             (_, _) => return Err(failed(UNEXPECTED)),
@@ -272,7 +284,7 @@ impl<D> FileWriter<D> {
 
     /// Returns the first operation of the next step. The step is removed from its job, unless the
     /// file has to be opened first.
-    fn next_step(&mut self) -> Option<Doing> {
+    fn next_step(&mut self) -> Option<Operation> {
         let steps = &mut self.jobs.front_mut()?.steps;
         Some(match (steps.pop_front()?, self.file) {
             (
@@ -282,35 +294,35 @@ impl<D> FileWriter<D> {
                     durability,
                 },
                 Some(file),
-            ) => Doing::Write(Transfer::new(file, at, &bytes, durability)),
+            ) => Operation::Write(Transfer::new(file, at, &bytes, durability)),
             (step @ Step::Write { .. }, None) => {
                 steps.push_front(step);
-                Doing::Open
+                Operation::Open
             }
-            (Step::Replace { image }, _) => Doing::Clear(image),
+            (Step::Replace { image }, _) => Operation::Clear(image),
         })
     }
 
     fn step_done(&mut self, files: &mut FileOps, chores: &mut BlockingOps) {
-        self.say_finished();
+        self.complete_finished_jobs();
         if let Some(doing) = self.next_step() {
-            self.go(doing, files, chores);
+            self.start_operation(doing, files, chores);
         }
     }
 
     /// Completes the leading jobs that have no steps left. Does nothing while a step is in
     /// progress.
-    fn say_finished(&mut self) {
+    fn complete_finished_jobs(&mut self) {
         while matches!(self.state, State::Idle)
             && self.jobs.front().is_some_and(|job| job.steps.is_empty())
             && let Some(job) = self.jobs.pop_front()
         {
-            self.said.extend(job.done);
+            self.completed.extend(job.done);
         }
     }
 }
 
-impl Doing {
+impl Operation {
     const fn name(&self) -> &'static str {
         match self {
             Self::Open => "opening",

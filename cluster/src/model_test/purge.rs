@@ -10,7 +10,7 @@ use super::member::Member;
 use super::snapshot::{Applied, Snapshot};
 use super::world::World;
 use crate::election::{Input, Outcome, Ticket};
-use crate::term_history::Planned;
+use crate::term_history::PlannedHistory;
 
 /// Snapshots that a member keeps.
 const KEPT: usize = 2;
@@ -151,7 +151,7 @@ impl Disk {
         let term = snapshot.state.term;
         let place = (term, source.term_history.entry(term)?.base);
         let last_term = self.term_history.last_term();
-        let term_history = Planned::of_snapshot(place, snapshot.position, last_term);
+        let term_history = PlannedHistory::of_snapshot(place, snapshot.position, last_term);
         let blocks = source.log.blocks.iter().copied();
         Some(Self {
             term_history: term_history.completed(),

@@ -18,7 +18,7 @@ use crate::{
     members::Members,
     rules::Rules,
     snapshot::Owner,
-    time_unit::Convention,
+    time_unit::LogCompatibility,
 };
 
 /// Services of a node at most, as in Aeron.
@@ -264,8 +264,8 @@ impl ModuleContext {
         format!("consensus-module-{}-{}", self.cluster_id, self.member_id)
     }
 
-    pub(super) const fn convention(&self) -> Convention {
-        Convention {
+    pub(super) const fn convention(&self) -> LogCompatibility {
+        LogCompatibility {
             app_version: self.app_version,
             time_unit: self.time_unit,
         }

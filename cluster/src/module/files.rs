@@ -15,7 +15,7 @@ use crate::{
     node_state::{self, NodeState, PageCache},
     proposed::TermProposed,
     recording_log::{RecordingLog, Stamp, layout},
-    term_history::{Change, Planned},
+    term_history::{Change, PlannedHistory},
 };
 
 /// The files, open.
@@ -87,8 +87,8 @@ impl ModuleFiles {
     }
 
     /// Whether bytes may be lost, or damaged, that were not forced.
-    pub(super) fn has_forgotten(&self) -> bool {
-        self.state.has_forgotten()
+    pub(super) fn may_have_lost_data(&self) -> bool {
+        self.state.may_have_lost_data()
     }
 
     pub(super) fn node_state(&self) -> Option<(TermProposed, NodeStateEntry)> {
@@ -173,7 +173,7 @@ impl ModuleFiles {
     pub(super) fn replace_term_history(
         &mut self,
         ticket: Ticket,
-        term_history: Planned,
+        term_history: PlannedHistory,
         recording_id: i64,
         timestamp: i64,
     ) {

@@ -22,7 +22,7 @@ use crate::{
     election,
     rules::Rules,
     term_history::TermEvent,
-    time_unit::Convention,
+    time_unit::LogCompatibility,
 };
 
 /// The log's streams.
@@ -203,7 +203,7 @@ impl Log {
         &mut self,
         limit: i64,
         fragment_limit: usize,
-        convention: Convention,
+        convention: LogCompatibility,
         (sessions, asked): (&mut Sessions, &mut Asked),
     ) -> Result<Read, ModuleError> {
         let Some(reading) = &mut self.reading else {
@@ -242,7 +242,7 @@ impl Log {
 /// What an event does to this member (09 §13.7).
 fn follow(
     event: &Fragment<'_>,
-    convention: Convention,
+    convention: LogCompatibility,
     (sessions, asked, time): (&mut Sessions, &mut Asked, &mut i64),
 ) -> Result<Option<Event>, ModuleError> {
     let log_position = event.header.position;
@@ -282,7 +282,10 @@ const fn time_of(event: &LogEvent<'_>) -> Option<i64> {
     }
 }
 
-fn begin(event: &NewLeadershipTermEvent, convention: Convention) -> Result<TermEvent, ModuleError> {
+fn begin(
+    event: &NewLeadershipTermEvent,
+    convention: LogCompatibility,
+) -> Result<TermEvent, ModuleError> {
     if event.time_unit != convention.time_unit {
         return Err(ModuleError::TimeUnit {
             theirs: format!("{:?}", event.time_unit),

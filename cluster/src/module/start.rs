@@ -446,7 +446,7 @@ impl Starting {
             snapshot: snapshot.map_or(0, |newest| newest.log_position),
             snapshot_term: snapshot.map_or(-1, |newest| newest.leadership_term_id),
             doubtful_from: (recovering.log)
-                .filter(|_| files.has_forgotten())
+                .filter(|_| files.may_have_lost_data())
                 .map(|log| log.forced()),
         };
         let mut sessions = Sessions::new(self.session_settings(), self.aeron.clone());
@@ -535,7 +535,7 @@ fn restore(
     let service_count = context.service_count;
     let term_history = files.log.term_history();
     // A torn file may have lost a term and not its snapshots. Where the log has everything, it is read from before them.
-    let has_gaps = files.has_forgotten() && log.is_some_and(|log| log.start_position == 0);
+    let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
     let of = |services| {
         let mut sets = files.log.snapshots(services);
         sets.retain(|set| {

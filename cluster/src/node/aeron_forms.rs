@@ -7,7 +7,7 @@ use taranis_runtime::{
 };
 
 /// Aeron's C function names and Java class names, each with the equivalent setting value here.
-const WORDS: [(&str, &str); 17] = [
+const AERON_ALIASES: [(&str, &str); 17] = [
     ("aeron_idle_strategy_sleeping", "sleep-ns"),
     ("aeron_idle_strategy_yielding", "yield"),
     ("aeron_idle_strategy_busy_spinning", "spin"),
@@ -29,14 +29,14 @@ const WORDS: [(&str, &str); 17] = [
 
 /// Wraps `lookup` to normalise a value that a setting of `S` would otherwise reject: it trims
 /// whitespace, converts hexadecimal to decimal, and translates Aeron's function and class names.
-pub(super) fn in_our_words<S: Settings + Default>(
+pub(super) fn with_normalised_values<S: Settings + Default>(
     lookup: impl Fn(&str) -> Option<String>,
 ) -> impl Fn(&str) -> Option<String> {
     move |variable| {
         let given = lookup(variable)?;
         let row = S::rows().iter().find(|row| row.env == Some(variable))?;
         let takes = |text: &str| text.is_empty() || S::default().set(row.key, text).is_ok();
-        let ours = respelled(given.trim());
+        let ours = normalise(given.trim());
         Some(if !takes(&given) && takes(&ours) {
             ours
         } else {
@@ -45,7 +45,7 @@ pub(super) fn in_our_words<S: Settings + Default>(
     }
 }
 
-fn respelled(text: &str) -> String {
+fn normalise(text: &str) -> String {
     if let Some(Ok(number)) = text
         .strip_prefix("0x")
         .map(|digits| u64::from_str_radix(digits, 16))
@@ -55,7 +55,7 @@ fn respelled(text: &str) -> String {
     let name = text
         .trim_start_matches("org.agrona.concurrent.")
         .trim_start_matches("io.aeron.driver.");
-    let word = WORDS.iter().find(|(theirs, _)| *theirs == name);
+    let word = AERON_ALIASES.iter().find(|(theirs, _)| *theirs == name);
     word.map_or(text, |(_, ours)| ours).to_owned()
 }
 

@@ -65,7 +65,7 @@ pub(crate) type Connected = (Aeron, ClientConductor);
 
 /// Credentials set by the application, which override those in the settings.
 #[derive(Default)]
-pub(crate) struct Shown {
+pub(crate) struct CredentialOverrides {
     pub(super) to_archives: Option<Credentials>,
     pub(super) to_members: Option<Credentials>,
 }
@@ -129,7 +129,7 @@ pub(crate) fn module(
     (aeron, conductor): Connected,
     (files, before, guards): (ModuleFiles, Predecessors, AccessControl),
     (halt, departure): (Halt, Departure),
-    shown: &Shown,
+    credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
@@ -141,7 +141,7 @@ pub(crate) fn module(
     let module = ConsensusModule::new(aeron, (context, archive), files, Some(mark))?;
     let module = module
         .with_archive_in(settings.archive.storage.dir.clone())
-        .with_archive_credentials(shown.to_archives.clone())
+        .with_archive_credentials(credential_overrides.to_archives.clone())
         .halting(halt)
         .departing(departure)
         .guarded_by(guards);
@@ -159,7 +159,7 @@ pub(super) fn backup(
     environment: &mut Environment,
     (aeron, conductor): Connected,
     (identity, before): (IdentityFiles, Predecessors),
-    shown: &Shown,
+    credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let context = settings.cluster.context.clone();
     let archive = archive_client(settings);
@@ -181,8 +181,8 @@ pub(super) fn backup(
     let contexts = (settings.backup.clone(), context, archive);
     let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
         .with_identity(identity)
-        .with_credentials(shown.to_members.clone())
-        .with_archive_credentials(shown.to_archives.clone());
+        .with_credentials(credential_overrides.to_members.clone())
+        .with_archive_credentials(credential_overrides.to_archives.clone());
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(backup)),
@@ -197,7 +197,7 @@ pub(crate) fn service(
     environment: &Environment,
     (aeron, conductor): Connected,
     (service, before, halt): (Box<dyn ClusteredService>, Predecessors, Halt),
-    shown: &Shown,
+    credential_overrides: &CredentialOverrides,
 ) -> Result<(Agents, MarkRelay), NodeError> {
     let (client_role, role) = service_roles(context.service_id);
     let spec = context.mark(&settings.aeron_dir());
@@ -207,7 +207,7 @@ pub(crate) fn service(
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
         .halting(halt)
-        .with_archive_credentials(shown.to_archives.clone())
+        .with_archive_credentials(credential_overrides.to_archives.clone())
         .with_archive(archive_client(settings))?;
     let agents: Agents = vec![
         (client_role, Box::new(conductor)),

@@ -23,9 +23,11 @@ use taranis_transport::{
 };
 
 use super::{
-    agents::{self, Agents, Connected, MODULE_ROLE, Shown, client_context, service_roles},
+    agents::{
+        self, Agents, Connected, CredentialOverrides, MODULE_ROLE, client_context, service_roles,
+    },
     cluster_settings::ModuleChoice,
-    directories::{Held, Role, hold},
+    directories::{LockedDirectory, Role, hold},
     environment::Environment,
     error::NodeError,
     settings::{NodeSettings, ProcessRole},
@@ -71,7 +73,7 @@ pub struct NodeBuilder {
     /// The access control for the next archive and the next consensus module to be added.
     archive_guards: AccessControl,
     cluster_guards: AccessControl,
-    shown: Shown,
+    credential_overrides: CredentialOverrides,
     /// The queue of the password verification worker. It is created when the first users file is
     /// loaded.
     passwords: Option<PasswordCounter>,
@@ -122,12 +124,15 @@ impl NodeBuilder {
 
     /// Creates a builder without components or signal handlers in the given environment.
     pub(crate) fn within(environment: Environment, halt: Halt) -> Self {
-        let (desk, chores) = BlockingWorker::new();
+        let (worker, chores) = BlockingWorker::new();
         let (resolver, chores) = chores.with_resolver();
         Self {
             halt,
             departure: crate::module::Departure::default(),
-            agents: vec![("chores", Box::new(desk)), ("resolver", Box::new(resolver))],
+            agents: vec![
+                ("chores", Box::new(worker)),
+                ("resolver", Box::new(resolver)),
+            ],
             chores,
             driver_directory: None,
             archive_directory: None,
@@ -138,7 +143,7 @@ impl NodeBuilder {
             environment,
             archive_guards: AccessControl::default(),
             cluster_guards: AccessControl::default(),
-            shown: Shown::default(),
+            credential_overrides: CredentialOverrides::default(),
             passwords: None,
         }
     }
@@ -200,8 +205,8 @@ impl NodeBuilder {
         if self.agents.iter().any(|(role, _)| *role == ROLE) {
             return;
         }
-        let (desk, chores) = self.chores.clone().with_flushes();
-        self.agents.push((ROLE, Box::new(desk)));
+        let (worker, chores) = self.chores.clone().with_flushes();
+        self.agents.push((ROLE, Box::new(worker)));
         self.chores = chores;
     }
 
@@ -265,13 +270,13 @@ impl NodeBuilder {
     /// An archive that replicates from another archive presents them too, but does not answer
     /// challenges.
     pub fn set_archive_credentials(&mut self, credentials: Credentials) {
-        self.shown.to_archives = Some(credentials);
+        self.credential_overrides.to_archives = Some(credentials);
     }
 
     /// Sets the credentials with which the backup that [`Self::add_backup`] adds later
     /// authenticates to members and answers their challenges. They override `backup.credentials`.
     pub fn set_backup_credentials(&mut self, credentials: Credentials) {
-        self.shown.to_members = Some(credentials);
+        self.credential_overrides.to_members = Some(credentials);
     }
 
     /// Adds an authenticator for the users in `file`, unless the application has set its own.
@@ -291,13 +296,13 @@ impl NodeBuilder {
         let read = self.environment.disk.read(file);
         let read = read.map_err(|error| refused(format!("{error}; expected a readable file")))?;
         let users = Users::parse(&read).map_err(|error| refused(error.to_string()))?;
-        let desk = self.passwords.take().unwrap_or_else(|| {
-            let (desk, counter) = PasswordWorker::new();
-            self.add("passwords", Box::new(desk));
+        let worker = self.passwords.take().unwrap_or_else(|| {
+            let (worker, counter) = PasswordWorker::new();
+            self.add("passwords", Box::new(worker));
             counter
         });
-        self.passwords = Some(desk.clone());
-        guards.authenticator = Some(Box::new(UserAuthenticator::new(users, desk)));
+        self.passwords = Some(worker.clone());
+        guards.authenticator = Some(Box::new(UserAuthenticator::new(users, worker)));
         Ok(guards)
     }
 
@@ -355,7 +360,7 @@ impl NodeBuilder {
             connected,
             (files, before, guards),
             (self.halt.clone(), self.departure.clone()),
-            &self.shown,
+            &self.credential_overrides,
         )?;
         self.add_marked(made);
         Ok(())
@@ -397,7 +402,7 @@ impl NodeBuilder {
             &mut self.environment,
             connected,
             (identity, before),
-            &self.shown,
+            &self.credential_overrides,
         )?;
         self.add_marked(made);
         Ok(())
@@ -495,7 +500,7 @@ impl NodeBuilder {
             &self.environment,
             connected,
             its,
-            &self.shown,
+            &self.credential_overrides,
         )?;
         self.add_marked(made);
         Ok(())
@@ -549,7 +554,7 @@ impl NodeBuilder {
     }
 
     fn hold_as(&mut self, directory: &Path, lock: &str) -> Result<Predecessors, NodeError> {
-        let Held { lock, before } = hold((directory, lock), &mut self.environment)?;
+        let LockedDirectory { lock, before } = hold((directory, lock), &mut self.environment)?;
         self.locks.extend(lock);
         Ok(before)
     }

@@ -13,8 +13,8 @@ use taranis_runtime::{
 use super::{environment::Environment, error::NodeError};
 use crate::recording_log;
 
-const CLEARED_UP_NS: i64 = 1_000_000_000;
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const LOCK_RELEASE_TIMEOUT_NS: i64 = 1_000_000_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A directory that this process owns until the lock is dropped or the process exits.
 pub(crate) struct LockedDirectory {
@@ -71,10 +71,10 @@ pub(super) fn hold(
 /// Locks a directory in the real file system. It retries for up to a second, because the lock of a
 /// killed process is released only after the kernel has cleaned up.
 pub(super) fn lock(directory: &Path, name: &str, me: Owner) -> Result<LockedDirectory, NodeError> {
-    let deadline_ns = Now::read().mono_ns + CLEARED_UP_NS;
+    let deadline_ns = Now::read().mono_ns + LOCK_RELEASE_TIMEOUT_NS;
     let mut locked = DirectoryLock::acquire_named(directory, name, me);
     while matches!(locked, Err(LockError::Held { .. })) && Now::read().mono_ns < deadline_ns {
-        thread::park_timeout(LOOK_AGAIN);
+        thread::park_timeout(POLL_INTERVAL);
         locked = DirectoryLock::acquire_named(directory, name, me);
     }
     match locked {

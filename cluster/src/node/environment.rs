@@ -11,12 +11,12 @@ use taranis_runtime::{
 };
 
 use super::{
-    directories::{self, Held},
+    directories::{self, LockedDirectory},
     error::NodeError,
 };
 
 /// The interval between polls while waiting for another process.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The only access that start-up code has to the outside world.
 pub(crate) struct Environment {
@@ -33,7 +33,7 @@ pub(crate) struct Environment {
 }
 
 /// A function that locks an existing directory, given the lock file's name and the new owner.
-pub(crate) type Lock = Box<dyn Fn(&Path, &str, Owner) -> Result<Held, NodeError>>;
+pub(crate) type Lock = Box<dyn Fn(&Path, &str, Owner) -> Result<LockedDirectory, NodeError>>;
 
 /// The clocks, and a way to wait for other processes.
 pub(crate) struct Time {
@@ -48,7 +48,7 @@ impl Environment {
     pub(super) fn of_system() -> Self {
         let time = Time {
             read: Box::new(Now::read),
-            pause: || thread::park_timeout(LOOK_AGAIN),
+            pause: || thread::park_timeout(POLL_INTERVAL),
         };
         Self {
             names: Arc::new(FileRegions),

@@ -16,7 +16,7 @@ use super::{error::NodeError, process::Process};
 
 /// The writer's role. The writer blocks on its output, so it has its own thread in every layout.
 pub(super) const ROLE: &str = "event-log";
-const LINES_PER_TURN: usize = 256;
+const LINES_PER_CYCLE: usize = 256;
 
 /// The agent that writes the driver's events.
 pub(super) struct EventWriter {
@@ -71,7 +71,7 @@ impl Agent for EventWriter {
     }
 
     fn do_work(&mut self, _cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let lines = std::iter::from_fn(|| self.events.poll()).take(LINES_PER_TURN);
+        let lines = std::iter::from_fn(|| self.events.poll()).take(LINES_PER_CYCLE);
         let text: String = lines.map(|line| line + "\n").collect();
         if text.is_empty() {
             return Ok(WorkStatus::Worked(0));

@@ -89,7 +89,7 @@ impl NodeBuilder {
         let known: Vec<_> = self.agents.iter().map(|(role, _)| *role).collect();
         let nobodys = roles
             .iter()
-            .filter(|role| !known.iter().any(|known| stands_for(role, known)));
+            .filter(|role| !known.iter().any(|known| matches_role(role, known)));
         let errors: Vec<_> = nobodys
             .map(|role| LayoutError::UnknownRole {
                 thread: "invoker".to_owned(),
@@ -100,7 +100,7 @@ impl NodeBuilder {
         if !errors.is_empty() {
             return Err(NodeError::Layout(errors));
         }
-        let is_mine = |role: &str| roles.iter().any(|entry| stands_for(entry, role));
+        let is_mine = |role: &str| roles.iter().any(|entry| matches_role(entry, role));
         let (mine, rest) = (self.agents.drain(..)).partition(|(role, _)| is_mine(role));
         self.agents = rest;
         Ok(mine)
@@ -142,7 +142,7 @@ impl Invoked {
 
     /// Requests an orderly shutdown. The caller must keep running duty cycles for it to complete.
     pub fn stop(&self, why: &str) {
-        self.running.ask_to_end(why);
+        self.running.request_shutdown(why);
     }
 
     /// Runs duty cycles until the node shuts down and the invoked agents have stopped. It then
@@ -165,7 +165,7 @@ impl Invoked {
 }
 
 /// Returns whether a layout entry, which may end in `*`, matches a role.
-fn stands_for(entry: &str, role: &str) -> bool {
+fn matches_role(entry: &str, role: &str) -> bool {
     match entry.strip_suffix('*') {
         Some(beginning) => role.starts_with(beginning),
         None => role == entry,

@@ -110,7 +110,7 @@ impl Agent for Server {
         }
         self.scrapes.retain_mut(|scrape| {
             let waits = scrape
-                .go_on(&self.stat, now)
+                .advance(&self.stat, now)
                 .is_err_and(|it| it.kind() == ErrorKind::WouldBlock);
             waits && now.mono_ns < scrape.deadline_ns
         });
@@ -142,7 +142,7 @@ impl Scrape {
     }
 
     /// Reads the request and writes the response, until done or until the socket would block.
-    fn go_on(&mut self, stat: &Stat, now: Now) -> io::Result<()> {
+    fn advance(&mut self, stat: &Stat, now: Now) -> io::Result<()> {
         while self.answer.is_empty() {
             let mut bytes = [0; REQUEST_MAX];
             let count = self.socket.read(&mut bytes[self.request.len()..])?;

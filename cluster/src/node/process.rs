@@ -92,7 +92,7 @@ impl ThreadingMode {
 
 /// Returns a sleeping thread for a single agent. The heartbeat agent needs one because it must run
 /// while other threads are stalled. The event log writer needs one because it may stall.
-fn apart(role: &str) -> ThreadSpec {
+fn own_thread(role: &str) -> ThreadSpec {
     ThreadSpec {
         name: role.to_owned(),
         roles: vec![role.to_owned()],
@@ -319,7 +319,7 @@ impl Process {
         for thread in &mut layout.threads {
             self.fit(thread);
         }
-        layout.threads.push(apart("pulse"));
+        layout.threads.push(own_thread("pulse"));
         Ok(layout)
     }
 
@@ -348,7 +348,7 @@ impl Process {
             .map_err(|error| NodeError::Settings(vec![error]))?;
         let roles: Vec<_> = agents.iter().map(|(role, _)| *role).collect();
         if roles.contains(&event_log::ROLE) {
-            layout.threads.push(apart(event_log::ROLE));
+            layout.threads.push(own_thread(event_log::ROLE));
         }
         layout.threads.extend(self.archive_workers());
         spread_services(&mut layout, &roles);
@@ -386,7 +386,7 @@ impl Process {
         let thread = |role, idle: Option<IdleStrategy>, core: i32| ThreadSpec {
             idle: idle.unwrap_or(self.archive_idle_strategy),
             core: usize::try_from(core).ok().map(Core),
-            ..apart(role)
+            ..own_thread(role)
         };
         [
             thread(recorder, self.recorder_idle_strategy, self.recorder_core),
@@ -451,9 +451,9 @@ mod tests {
 
     use super::*;
 
-    struct Nobody;
+    struct NoOpAgent;
 
-    impl Agent for Nobody {
+    impl Agent for NoOpAgent {
         fn name(&self) -> &str {
             "nobody"
         }
@@ -486,7 +486,7 @@ mod tests {
             };
             let agents = roles
                 .split(' ')
-                .map(|role| (role, Box::new(Nobody) as Box<dyn Agent>));
+                .map(|role| (role, Box::new(NoOpAgent) as Box<dyn Agent>));
             let groups = process.place(agents.collect(), &[]).unwrap();
             let threads = groups.iter().map(|group| {
                 let roles: Vec<_> = group.agents.iter().map(|(role, _)| *role).collect();

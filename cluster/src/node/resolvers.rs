@@ -22,9 +22,9 @@ pub(super) fn add_spares(groups: &mut Vec<AgentGroup>, chores: &BlockingOpCounte
         core: first.thread.core,
         idle: IDLE,
     };
-    let desks = (0..count).filter_map(|_| chores.spare_resolver());
-    groups.extend(desks.map(|desk| AgentGroup {
+    let workers = (0..count).filter_map(|_| chores.spare_resolver());
+    groups.extend(workers.map(|worker| AgentGroup {
         thread: thread.clone(),
-        agents: vec![(ROLE, Box::new(desk))],
+        agents: vec![(ROLE, Box::new(worker))],
     }));
 }

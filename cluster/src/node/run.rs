@@ -39,7 +39,7 @@ use crate::module::{Departure, NEEDS_RESTART, is_loss_of_service};
 /// threads that its agents depend on. All other roles belong to the driver's layer.
 const ABOVE_DRIVER: [&str; 3] = ["archive", "consensus", "service"];
 /// The interval between checks for a shutdown request or a failure.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running node. Dropping it stops the node, so the compiler warns if it is discarded:
 ///
@@ -56,10 +56,10 @@ pub struct Running {
     /// The threads, grouped by the layer of their lowest agent. The highest layer is first, so that
     /// it stops first, even on drop.
     layers: Vec<Layer>,
-    wish: Halt,
+    shutdown_request: Halt,
     departure: Departure,
     /// The cause of the shutdown, once the shutdown has begun.
-    ending: Option<Ending>,
+    ending: Option<ShutdownCause>,
     /// The first failure that occurred during the shutdown.
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
@@ -78,10 +78,10 @@ pub struct Running {
 }
 
 #[derive(Clone, Debug)]
-struct Ending {
+struct ShutdownCause {
     reason: HaltReason,
     /// Whether the shutdown was requested, rather than caused by a failure.
-    is_wished: bool,
+    is_requested_shutdown: bool,
 }
 
 struct Layer {
@@ -138,7 +138,7 @@ impl NodeBuilder {
             layers: (0..=ABOVE_DRIVER.len())
                 .map(|_| Layer::new(&wakers, &heartbeats))
                 .collect(),
-            wish: self.halt,
+            shutdown_request: self.halt,
             departure: self.departure,
             ending: None,
             unclean: Arc::default(),
@@ -223,7 +223,7 @@ impl Running {
 
     /// Returns the error or request that stops the node, or `None` while the node runs normally.
     pub fn reason(&self) -> Option<HaltReason> {
-        self.look_for_signals();
+        self.poll_signals();
         // Check this before reading the reasons: a thread sets its reason before it finishes.
         let is_over = self.layers.iter().all(|layer| layer.runners.is_finished());
         let by_itself = || HaltReason {
@@ -239,7 +239,7 @@ impl Running {
     /// # Errors
     /// As [`Self::wait`].
     pub fn stop(self) -> Result<(), NodeError> {
-        self.ask_to_end("requested the shutdown");
+        self.request_shutdown("requested the shutdown");
         self.wait().map(drop)
     }
 
@@ -258,9 +258,11 @@ impl Running {
         }
         // Another process may take the directories only after the clean-up.
         drop(self.locks);
-        let is_wished = self.ending.is_some_and(|ending| ending.is_wished);
+        let is_requested_shutdown = self
+            .ending
+            .is_some_and(|ending| ending.is_requested_shutdown);
         let fault = match self.unclean.get() {
-            _ if !is_wished => reason,
+            _ if !is_requested_shutdown => reason,
             // A client's request stops the driver first, so the others cannot stop cleanly then.
             Some(unclean) if reason.by != BY_CLIENT => unclean.clone(),
             _ => return Ok(reason),
@@ -301,18 +303,19 @@ impl Running {
             if let Some(reason) = self.reason()
                 && !self.awaits_departure()
             {
-                self.begin_to_end();
+                self.begin_shutdown();
                 self.stop_in_order(&reason);
                 return reason;
             }
-            thread::park_timeout(LOOK_AGAIN);
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 
     /// Returns whether a planned shutdown is still waiting for a leadership transfer. All agents
     /// keep running meanwhile.
     fn awaits_departure(&self) -> bool {
-        let is_planned = |ending: Ending| ending.is_wished && ending.reason.by != BY_CLIENT;
+        let is_planned =
+            |ending: ShutdownCause| ending.is_requested_shutdown && ending.reason.by != BY_CLIENT;
         self.ending.is_none()
             && self.cause().is_some_and(is_planned)
             && !self.departure.request(Now::read().mono_ns)
@@ -320,11 +323,11 @@ impl Running {
 
     /// Records and returns the cause of the shutdown, if there is one. After a failure, it also
     /// tells all threads to stop.
-    fn begin_to_end(&mut self) -> Option<&HaltReason> {
+    fn begin_shutdown(&mut self) -> Option<&HaltReason> {
         if self.ending.is_none() {
             self.ending = self.cause();
             let is_fault = self.layers.iter().any(|layer| layer.fault().is_some());
-            if let (Some(Ending { reason, .. }), true) = (&self.ending, is_fault) {
+            if let (Some(ShutdownCause { reason, .. }), true) = (&self.ending, is_fault) {
                 // After a failure no layer can rely on another, so all of them stop at once.
                 for layer in &self.layers {
                     layer.halt.request(&reason.by, &reason.why);
@@ -334,7 +337,7 @@ impl Running {
         self.ending.as_ref().map(|ending| &ending.reason)
     }
 
-    fn cause(&self) -> Option<Ending> {
+    fn cause(&self) -> Option<ShutdownCause> {
         if self.ending.is_some() {
             return self.ending.clone();
         }
@@ -342,13 +345,13 @@ impl Running {
         // exception is a consensus module that stops because a service has failed.
         let faults = self.layers.iter().rev().filter_map(Layer::fault);
         let fault = faults.min_by_key(|fault| is_loss_of_service(&fault.why));
-        let wish = self.wish.reason();
+        let shutdown_request = self.shutdown_request.reason();
         // On a client's termination request, the driver conductor records the request and then
         // stops as if it had failed. The request therefore takes precedence.
-        let asked = wish.filter(|wish| wish.by == BY_CLIENT);
-        let reason = asked.or(fault).or(wish)?.clone();
-        Some(Ending {
-            is_wished: asked.is_some() || fault.is_none(),
+        let asked = shutdown_request.filter(|shutdown_request| shutdown_request.by == BY_CLIENT);
+        let reason = asked.or(fault).or(shutdown_request)?.clone();
+        Some(ShutdownCause {
+            is_requested_shutdown: asked.is_some() || fault.is_none(),
             reason,
         })
     }
@@ -359,7 +362,7 @@ impl Running {
         if self.cause().is_none() || self.awaits_departure() {
             return;
         }
-        let Some(HaltReason { by, why }) = self.begin_to_end().cloned() else {
+        let Some(HaltReason { by, why }) = self.begin_shutdown().cloned() else {
             return;
         };
         for Layer { halt, runners } in &self.layers[..=layer] {
@@ -371,15 +374,15 @@ impl Running {
     }
 
     /// Checks for signals directly, because the signal agent's thread may be stalled.
-    fn look_for_signals(&self) {
+    fn poll_signals(&self) {
         if let Some(signal) = self.signals.as_ref().and_then(Signals::raised) {
-            self.wish.request(SignalAgent::NAME, signal);
+            self.shutdown_request.request(SignalAgent::NAME, signal);
         }
     }
 
     /// Requests a shutdown on behalf of the embedding application.
-    pub(super) fn ask_to_end(&self, why: &str) {
-        self.wish.request(BY_PROGRAM, why);
+    pub(super) fn request_shutdown(&self, why: &str) {
+        self.shutdown_request.request(BY_PROGRAM, why);
     }
 
     /// Stops one layer at a time, so that each component can close while its dependencies still
@@ -406,14 +409,14 @@ fn fault_handler(
     unclean: Arc<OnceLock<HaltReason>>,
     locks: Arc<Vec<DirectoryLock>>,
 ) -> FaultHandler {
-    let mut said = LogLimiter::default();
+    let mut limiter = LogLimiter::default();
     Box::new(move |agent: &str, fault: &Fault| {
         // Capture the locks, so that they are held for as long as the thread's agents exist.
         let _locks = &locks;
         match fault.class() {
             FaultClass::Count => {
                 let text = format!("{agent}: {fault}");
-                if let Some(again) = said.admit(&text, Now::read().mono_ns) {
+                if let Some(again) = limiter.admit(&text, Now::read().mono_ns) {
                     tracing::warn!("{text}{again}");
                 }
             }

@@ -15,7 +15,7 @@ use taranis_runtime::{
 use taranis_transport::{client::Context, driver::DriverSettings};
 
 use super::{
-    aeron_forms::in_our_words,
+    aeron_forms::with_normalised_values,
     archive_settings::ArchiveSection,
     cluster_settings::ClusterSettings,
     error::NodeError,
@@ -336,10 +336,10 @@ impl NodeSettings {
         origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
         origins.take_env::<ClusterSettings>(CLUSTER, lookup);
         origins.take_env::<BackupContext>(BACKUP, lookup);
-        let mut faults = apply_env(&mut self.process, in_our_words::<Process>(lookup));
+        let mut faults = apply_env(&mut self.process, with_normalised_values::<Process>(lookup));
         faults.extend(apply_env(
             &mut self.driver,
-            in_our_words::<DriverSettings>(lookup),
+            with_normalised_values::<DriverSettings>(lookup),
         ));
         faults.extend(apply_env(&mut self.archive, lookup));
         faults.extend(apply_env(&mut self.cluster, lookup));

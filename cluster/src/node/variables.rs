@@ -19,7 +19,7 @@ const PROTECTION: [&str; 2] = ["_AUTHENTICATOR_SUPPLIER", "_AUTHORISATION_SERVIC
 /// Aeron variables that can be ignored safely. They configure its batching, the idling of its
 /// helper threads, its timer implementation (09 §8), or only its clients (04 §4.2). Scripts written
 /// for Aeron set many of them.
-const NEEDLESS: &[&str] = &[
+const IGNORABLE: &[&str] = &[
     "AERON_CLIENT_IDLE_SLEEP_DURATION",
     "AERON_CLIENT_NAME",
     "AERON_CLIENT_PRE_TOUCH_MAPPED_MEMORY",
@@ -120,8 +120,8 @@ pub fn unused_variables(names: Vec<String>) -> Result<Vec<UnusedVariable>, NodeE
         return Err(NodeError::Settings(refused));
     }
     let judged = unused.into_iter().map(|name| UnusedVariable {
-        is_needless: NEEDLESS.contains(&name.as_str()),
-        nearest: meant(&name, &known),
+        is_needless: IGNORABLE.contains(&name.as_str()),
+        nearest: suggestion(&name, &known),
         name,
     });
     Ok(judged.collect())
@@ -151,7 +151,7 @@ fn rows() -> impl Iterator<Item = &'static Row> {
 }
 
 /// Suggests a known variable: one that differs only in its prefix, or else the most similar one.
-fn meant(name: &str, known: &[&'static str]) -> Option<&'static str> {
+fn suggestion(name: &str, known: &[&'static str]) -> Option<&'static str> {
     let rest = |name: &str| name.split_once('_').map(|(_, rest)| rest.to_owned());
     let same = known.iter().find(|other| rest(other) == rest(name));
     same.copied()
@@ -241,7 +241,7 @@ mod tests {
             "{refused}"
         );
         let taken = rows().filter_map(|row| row.env);
-        let both: Vec<_> = taken.filter(|name| NEEDLESS.contains(name)).collect();
+        let both: Vec<_> = taken.filter(|name| IGNORABLE.contains(name)).collect();
         assert!(both.is_empty(), "{both:?} are settings, and needed");
     }
 }

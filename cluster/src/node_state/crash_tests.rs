@@ -4,7 +4,7 @@
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
 use super::*;
-use crate::file_writer::bench::{Bench, DIRECTORY, deaths};
+use crate::file_writer::bench::{Bench, DIRECTORY, for_each_crash_point};
 
 const FLAG: NodeStateEntry = NodeStateEntry {
     impaired: true,
@@ -17,7 +17,7 @@ const INTENT: NodeStateEntry = NodeStateEntry {
     truncation: Some(Truncation { to: 960, term: 2 }),
 };
 
-type Found = Option<(i64, NodeStateEntry)>;
+type RecoveredState = Option<(i64, NodeStateEntry)>;
 
 fn open(disk: &MemoryDisk) -> NodeState {
     NodeState::open(
@@ -29,29 +29,33 @@ fn open(disk: &MemoryDisk) -> NodeState {
     .unwrap()
 }
 
-fn found(disk: &MemoryDisk) -> Found {
+fn found(disk: &MemoryDisk) -> RecoveredState {
     let recovered = open(disk).recovered();
     recovered.map(|(proposed, entry)| (proposed.candidate_term(), entry))
 }
 
 /// Queues the `asked` writes and crashes at every point. The recovered state must be one of
 /// `states`, and no older than the last write that was reported as complete.
-fn dies_anywhere(start: &MemoryDisk, asked: &[&dyn Fn(&mut NodeState)], states: &[Found]) {
+fn crash_at_every_point(
+    start: &MemoryDisk,
+    asked: &[&dyn Fn(&mut NodeState)],
+    states: &[RecoveredState],
+) {
     assert_eq!(states.len(), asked.len() + 1);
     assert_eq!(found(start), states[0]);
     let mut seen = vec![false; states.len()];
-    deaths(|death| {
+    for_each_crash_point(|crash_point| {
         let mut state = open(start);
         for ask in asked {
             ask(&mut state);
         }
         let mut bench = Bench::new(start.clone(), FILE_NAME);
-        let torn = bench.run_to(&mut state.writer, death);
+        let torn = bench.run_to(&mut state.writer, crash_point);
         let said = std::iter::from_fn(|| state.next_done()).count();
         let left = found(&bench.disk);
         let at = states.iter().rposition(|state| *state == left);
-        let at = at.unwrap_or_else(|| panic!("{death:?}: {left:?} of {states:?}"));
-        assert!(at >= said, "{death:?}: {said} said, {left:?}");
+        let at = at.unwrap_or_else(|| panic!("{crash_point:?}: {left:?} of {states:?}"));
+        assert!(at >= said, "{crash_point:?}: {said} said, {left:?}");
         seen[at] = true;
         // A leftover temporary file must not prevent later writes.
         let mut again = open(&bench.disk);
@@ -86,7 +90,7 @@ fn disk(term: i64, entry: NodeStateEntry) -> MemoryDisk {
 /// The terms 255 and 256 differ in both low bytes, so a torn write would be visible.
 #[test]
 fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
-    dies_anywhere(
+    crash_at_every_point(
         &disk(255, INTENT),
         &[&|state| state.propose(Ticket(1), 256, (3, 4)), &|state| {
             state.propose(Ticket(2), 511, (5, 6))
@@ -101,7 +105,7 @@ fn a_promise_that_was_said_is_never_forgotten_09_19_4_p() {
 
 #[test]
 fn our_entry_is_the_old_one_or_the_new_one() {
-    dies_anywhere(
+    crash_at_every_point(
         &disk(7, FLAG),
         &[&|state| state.write(Ticket(1), INTENT)],
         &[Some((7, FLAG)), Some((7, INTENT))],
@@ -111,7 +115,7 @@ fn our_entry_is_the_old_one_or_the_new_one() {
 /// Rule D: after a crash, an empty directory has either no file or one with the `impaired` flag.
 #[test]
 fn a_first_file_has_the_flag_or_is_none_09_19_4_d() {
-    dies_anywhere(
+    crash_at_every_point(
         &MemoryDisk::default(),
         &[&|state| state.write(Ticket(1), FLAG), &|state| {
             state.propose(Ticket(2), 5, (1, 2))

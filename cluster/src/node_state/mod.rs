@@ -85,7 +85,7 @@ struct Candidate {
 /// It is owned by the consensus module's agent.
 #[derive(Debug)]
 pub(crate) struct NodeState {
-    writer: FileWriter<(Ticket, Writing)>,
+    writer: FileWriter<(Ticket, PendingWrite)>,
     durability: Durability,
     /// The candidate term as it will be once all queued writes have completed.
     candidate: Candidate,
@@ -102,7 +102,7 @@ pub(crate) struct NodeState {
 
 /// A pending write, from which the proof is created when it completes.
 #[derive(Clone, Copy, Debug)]
-enum Writing {
+enum PendingWrite {
     Candidate(i64),
     Entry(NodeStateEntry),
 }
@@ -186,7 +186,7 @@ impl NodeState {
 
     /// Returns whether unsynced data may have been lost and the node has not yet recovered from
     /// that.
-    pub(crate) const fn has_forgotten(&self) -> bool {
+    pub(crate) const fn may_have_lost_data(&self) -> bool {
         self.lost.is_some()
     }
 
@@ -204,7 +204,7 @@ impl NodeState {
                 log_position,
             };
         }
-        let writing = Writing::Candidate(self.candidate.term);
+        let writing = PendingWrite::Candidate(self.candidate.term);
         let step = self.step(CANDIDATE_AT, self.candidate.encode(), self.durability);
         self.writer.stage(vec![step], Some((ticket, writing)));
     }
@@ -218,7 +218,7 @@ impl NodeState {
         let ours = encode_ours(Some(&entry), self.lost.unwrap_or(self.cache));
         let step = self.step(OURS_AT, ours, self.durability);
         self.writer
-            .stage(vec![step], Some((ticket, Writing::Entry(entry))));
+            .stage(vec![step], Some((ticket, PendingWrite::Entry(entry))));
     }
 
     /// Queues a write of the Taranis entry that is not synced and whose completion is not reported.
@@ -237,8 +237,8 @@ impl NodeState {
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         let (ticket, writing) = self.writer.next_done()?;
         let outcome = match writing {
-            Writing::Candidate(term) => Outcome::Proposed(TermProposed::completed(term)),
-            Writing::Entry(entry) => Outcome::Written(entry),
+            PendingWrite::Candidate(term) => Outcome::Proposed(TermProposed::completed(term)),
+            PendingWrite::Entry(entry) => Outcome::Written(entry),
         };
         Some((ticket, outcome))
     }

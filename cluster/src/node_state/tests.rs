@@ -138,7 +138,7 @@ fn starts_impaired(disk: &mut MemoryDisk, cache: PageCache, durability: Durabili
     let state = NodeState::open(disk, Path::new("/cluster"), durability, cache).unwrap();
     let (_, entry) = state.recovered().unwrap();
     assert_eq!((entry.commit, entry.strict_from), (4_096, 3));
-    assert_eq!(state.has_forgotten(), entry.impaired);
+    assert_eq!(state.may_have_lost_data(), entry.impaired);
     entry.impaired
 }
 

@@ -15,7 +15,7 @@ use taranis_transport::{
     counters::type_id,
 };
 
-use super::{CLOSED, error::OperatorError, outcome::Seen};
+use super::{CLOSED, error::OperatorError, outcome::CounterReading};
 use crate::module::{ORDER_OUTCOME, OrderOutcome};
 
 /// The leader's value of the node role counter (type 201), and the value of the election state
@@ -24,7 +24,7 @@ const LEADER: i64 = 2;
 const ELECTED: i64 = 17;
 
 /// The heartbeat age at which a driver is considered dead.
-const SILENCE_MS: i64 = 10_000;
+const DRIVER_TIMEOUT_MS: i64 = 10_000;
 
 /// The counters of a consensus module, or of a backup.
 #[derive(Debug)]
@@ -99,9 +99,9 @@ impl View {
 
     /// Reads the counters that show an admin command's progress. The module writes the outcome
     /// before the toggle and the state, and ends its term last, so they are read in this order.
-    pub(super) fn look(&self) -> Seen {
+    pub(super) fn read_counters(&self) -> CounterReading {
         let (state, toggle) = (self.state(), self.toggle());
-        Seen {
+        CounterReading {
             state,
             toggle,
             has_ended: state == CLOSED || !self.is_there(),
@@ -226,7 +226,7 @@ pub(super) fn role_name(role: i64) -> &'static str {
 
 /// Returns whether the driver's heartbeat is recent. A killed driver leaves its files behind.
 fn is_alive(heartbeat_ms: i64) -> bool {
-    Now::read().epoch_ms().saturating_sub(heartbeat_ms) < SILENCE_MS
+    Now::read().epoch_ms().saturating_sub(heartbeat_ms) < DRIVER_TIMEOUT_MS
 }
 
 pub(super) fn cluster_of(key: &[u8]) -> i32 {

@@ -11,7 +11,7 @@ use taranis_runtime::{clock::Now, sbe::Message as _};
 use taranis_transport::client::{Client, Context, Handlers, Publication, Subscription};
 
 use super::{
-    LOOK,
+    POLL_INTERVAL,
     error::OperatorError,
     table::{Cell, Table},
 };
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The interval at which the query is resent. A member in an election may miss a query.
-const AGAIN_NS: i64 = 200_000_000;
+const RESEND_INTERVAL_NS: i64 = 200_000_000;
 const HEADS: [&str; 7] = [
     "id",
     "leads",
@@ -75,14 +75,14 @@ impl Default for Control {
 }
 
 /// A connection to a member, for sending one membership query at a time.
-pub(super) struct Asker {
+pub(super) struct MembersQueryClient {
     aeron_dir: PathBuf,
     answers: Subscription,
     questions: Publication,
     client: Client,
 }
 
-impl Asker {
+impl MembersQueryClient {
     pub(super) fn connect(aeron_dir: &Path, control: &Control) -> Result<Self, OperatorError> {
         let mut client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
         Ok(Self {
@@ -111,7 +111,7 @@ impl Asker {
         loop {
             let now_ns = Now::read().mono_ns;
             if now_ns >= next_ns && questions.offer(&question).is_ok() {
-                next_ns = now_ns + AGAIN_NS;
+                next_ns = now_ns + RESEND_INTERVAL_NS;
             }
             answers.poll(10, |message| {
                 if let Ok(ServiceControl::ClusterMembersExtendedResponse(answer)) =
@@ -131,7 +131,7 @@ impl Asker {
                     waited_ms: waited_ns / 1_000_000,
                 });
             }
-            thread::park_timeout(LOOK);
+            thread::park_timeout(POLL_INTERVAL);
         }
     }
 }
@@ -147,7 +147,7 @@ impl Members {
         control: &Control,
         timeout: Duration,
     ) -> Result<Self, OperatorError> {
-        Asker::connect(aeron_dir, control)?.ask(timeout)
+        MembersQueryClient::connect(aeron_dir, control)?.ask(timeout)
     }
 
     /// Returns the reason, if any, why the queried member cannot transfer the leadership to `to`.
@@ -172,7 +172,7 @@ impl Members {
 
     /// Describes the log position and the time since the last report of the leader and of each
     /// possible successor.
-    pub(super) fn standing(&self, to: Option<i32>) -> String {
+    pub(super) fn describe_progress(&self, to: Option<i32>) -> String {
         let rows = (self.table.numbers(ID))
             .zip(self.table.numbers(LOG_POSITION))
             .zip(self.table.numbers(SILENT_MS));

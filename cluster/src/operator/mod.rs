@@ -38,7 +38,7 @@ pub use stopped::Stopped;
 pub use table::{Cell, Table};
 
 /// The interval between polls while waiting for a result.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Values of the control toggle, and state codes of a consensus module (08 §6.1).
 const NEUTRAL: i64 = 1;
 const ACTIVE: i64 = 1;
@@ -182,7 +182,7 @@ impl Member {
             });
         }
         self.check_state(order.name(), order.needs())?;
-        let before = self.view.look();
+        let before = self.view.read_counters();
         let toggle = match order {
             Order::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
             _ => NEUTRAL,
@@ -195,7 +195,7 @@ impl Member {
         }
         let began = Now::read();
         loop {
-            if let Some(done) = self.view.look().outcome_of(order, &before) {
+            if let Some(done) = self.view.read_counters().outcome_of(order, &before) {
                 let took_ms = (Now::read().mono_ns - began.mono_ns) / 1_000_000;
                 return done.map(|what| format!("{what} after {took_ms} ms"));
             }
@@ -224,7 +224,7 @@ fn wait(order: &'static str, began_ns: i64, timeout: Duration) -> Result<(), Ope
             waited_ms: waited_ns / 1_000_000,
         });
     }
-    thread::park_timeout(LOOK);
+    thread::park_timeout(POLL_INTERVAL);
     Ok(())
 }
 

@@ -17,11 +17,11 @@ impl Member {
     /// As [`Self::order`].
     pub fn validate_recording_log(&self, timeout: Duration) -> Result<&'static str, OperatorError> {
         let order = ("VALIDATE_RECORDING_LOG", NodeToggle::ValidateRecordingLog);
-        let has_complained = self.order_node(order, timeout)?;
+        let has_logged_error = self.order_node(order, timeout)?;
         if OrderOutcome::of(self.view.value(VALIDATION_OUTCOME)) == OrderOutcome::Failed {
             return Err(OperatorError::Failed { order: order.0 });
         }
-        Ok(if has_complained {
+        Ok(if has_logged_error {
             "the recording log is validated; run `taranis cluster errors` for the findings"
         } else {
             "the recording log is validated"
@@ -39,9 +39,9 @@ impl Member {
     ) -> Result<&'static str, OperatorError> {
         let order = "REPLICATE_STANDBY_SNAPSHOT";
         let before = self.view.snapshots();
-        let has_complained =
+        let has_logged_error =
             self.order_node((order, NodeToggle::ReplicateStandbySnapshot), timeout)?;
-        match (self.view.snapshots() > before, has_complained) {
+        match (self.view.snapshots() > before, has_logged_error) {
             (true, _) => Ok("the node has a new snapshot"),
             (false, false) => {
                 Ok("the node has copied nothing: no standby snapshot is newer than its own")

@@ -5,7 +5,7 @@ use crate::module::OrderOutcome;
 
 /// One reading of a member's counters.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seen {
+pub(super) struct CounterReading {
     pub(super) state: i64,
     pub(super) toggle: i64,
     pub(super) has_ended: bool,
@@ -20,7 +20,7 @@ pub(super) struct Seen {
 
 type Verdict = Result<&'static str, OperatorError>;
 
-impl Seen {
+impl CounterReading {
     /// Returns the result of an admin command, or `None` while it is in progress. `before` is the
     /// reading from before the command was sent.
     pub(super) fn outcome_of(&self, order: Order, before: &Self) -> Option<Verdict> {
@@ -74,7 +74,7 @@ impl Seen {
 mod tests {
     use super::*;
 
-    const BEFORE: Seen = Seen {
+    const BEFORE: CounterReading = CounterReading {
         state: ACTIVE,
         toggle: NEUTRAL,
         has_ended: false,
@@ -86,8 +86,12 @@ mod tests {
 
     /// Returns whether the command counts as a success in a cluster that keeps committing and
     /// snapshotting.
-    fn succeeds(order: Order, outcome: OrderOutcome, change: impl Fn(&mut Seen)) -> Option<bool> {
-        let mut seen = Seen {
+    fn succeeds(
+        order: Order,
+        outcome: OrderOutcome,
+        change: impl Fn(&mut CounterReading),
+    ) -> Option<bool> {
+        let mut seen = CounterReading {
             outcome: Some(outcome),
             snapshots: 2,
             commit_position: 960,
@@ -105,7 +109,7 @@ mod tests {
             (Order::StandbySnapshot, ACTIVE),
             (Order::Snapshot, ACTIVE),
         ] {
-            let enter = |seen: &mut Seen| seen.state = state;
+            let enter = |seen: &mut CounterReading| seen.state = state;
             assert_eq!(succeeds(order, OrderOutcome::Pending, enter), None);
             assert_eq!(succeeds(order, OrderOutcome::Done, enter), Some(true));
         }
@@ -119,7 +123,7 @@ mod tests {
 
     #[test]
     fn an_election_between_two_readings_is_noticed() {
-        let elect = |seen: &mut Seen| seen.led_term = Some(4);
+        let elect = |seen: &mut CounterReading| seen.led_term = Some(4);
         let verdict = succeeds(Order::StandbySnapshot, OrderOutcome::Done, elect);
         assert_eq!(verdict, Some(false));
     }
@@ -127,7 +131,7 @@ mod tests {
     #[test]
     fn a_shutdown_needs_a_majority_and_its_snapshot() {
         for code in 0..=7 {
-            let end = |seen: &mut Seen| seen.has_ended = true;
+            let end = |seen: &mut CounterReading| seen.has_ended = true;
             let verdict = succeeds(Order::Shutdown, OrderOutcome::of(code), end);
             assert_eq!(verdict, Some(matches!(code, 3 | 4)), "{code}");
         }

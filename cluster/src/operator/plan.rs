@@ -19,12 +19,12 @@ use super::{
 use crate::recording_log::{RecordingLog, SnapshotSet};
 
 /// The catalog of a running or stopped archive, as read from its file.
-pub(super) struct Archived {
+pub(super) struct ArchiveCatalog {
     path: PathBuf,
     catalog: Catalog,
 }
 
-impl Archived {
+impl ArchiveCatalog {
     pub(super) fn read(archive_dir: &Path) -> Result<Self, OperatorError> {
         let path = archive_dir.join(layout::FILE_NAME);
         let file = fs::read(&path).map_err(of_file(&path))?;
@@ -68,7 +68,7 @@ pub fn recovery_plan(
     entries_in(cluster_dir)?;
     let files = RecordingLog::open(&mut OsDisk, cluster_dir, Durability::Taken);
     let files = files.map_err(of_file(cluster_dir))?;
-    let archive = Archived::read(archive_dir)?;
+    let archive = ArchiveCatalog::read(archive_dir)?;
     let log = files.recording_id().map(|id| archive.log(id)).transpose()?;
     let end = log.map_or(Some(0), |log| log.stop.map(|stop| stop.position));
     let snapshot = files.snapshots(services).into_iter().find(|set| {

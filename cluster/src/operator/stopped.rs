@@ -18,14 +18,14 @@ use taranis_runtime::{
 use super::{
     error::{OperatorError, of_file},
     files::{MODULE_MARK, entries_in, mark_at},
-    plan::Archived,
+    plan::ArchiveCatalog,
     table::{Cell, Table},
 };
 use crate::{
     mark::LIVENESS_MS,
     recording_log::{
-        by_hand,
         layout::{Entry, FILE_NAME, image},
+        offline_edits,
     },
 };
 
@@ -97,7 +97,7 @@ impl Stopped {
     /// # Errors
     /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
     pub fn invalidate_latest_snapshot(mut self) -> Result<Table, OperatorError> {
-        let position = by_hand::invalidate_latest(&mut self.entries);
+        let position = offline_edits::invalidate_latest(&mut self.entries);
         self.write(&["changed", "invalidated"], &[self.found(position)?])
     }
 
@@ -107,7 +107,7 @@ impl Stopped {
     /// # Errors
     /// [`OperatorError::NoSnapshot`], [`OperatorError::File`].
     pub fn seed_from_snapshot(mut self) -> Result<Table, OperatorError> {
-        let position = by_hand::seed(&mut self.entries);
+        let position = offline_edits::seed(&mut self.entries);
         self.write(&["changed", "seeds"], &[self.found(position)?])
     }
 
@@ -116,7 +116,7 @@ impl Stopped {
     /// # Errors
     /// [`OperatorError::File`].
     pub fn sort(mut self) -> Result<Table, OperatorError> {
-        by_hand::sort(&mut self.entries);
+        offline_edits::sort(&mut self.entries);
         let mut table = Table::new(&["changed"]);
         table.add(vec![Cell::Is(self.store()?)]);
         Ok(table)
@@ -128,12 +128,12 @@ impl Stopped {
     /// # Errors
     /// [`OperatorError::File`], also if the archive does not contain this node's log.
     pub fn repair(mut self, archive_dir: &Path) -> Result<Table, OperatorError> {
-        let archive = Archived::read(archive_dir)?;
+        let archive = ArchiveCatalog::read(archive_dir)?;
         if let Some(term) = self.entries.iter().find(|entry| entry.is_valid_term()) {
             archive.log(term.recording_id)?;
         }
         let is_lost = |entry: &Entry| !archive.has(entry.recording_id, entry.end);
-        let lost = by_hand::invalidate_lost(&mut self.entries, is_lost);
+        let lost = offline_edits::invalidate_lost(&mut self.entries, is_lost);
         self.write(&["changed", "invalidated"], &lost)
     }
 

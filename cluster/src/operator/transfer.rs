@@ -7,7 +7,7 @@ use taranis_runtime::clock::Now;
 use super::{
     ACTIVE, Member, NEUTRAL,
     error::OperatorError,
-    members::{Asker, Control},
+    members::{Control, MembersQueryClient},
     wait,
 };
 use crate::module::transfer_toggle;
@@ -33,8 +33,8 @@ impl Member {
         }
         self.check_state(ORDER, ACTIVE)?;
         // Connect only once: connecting takes CPU time from the members during the transfer.
-        let mut asker = Asker::connect(&self.view.aeron_dir, control)?;
-        let members = asker.ask(timeout)?;
+        let mut query_client = MembersQueryClient::connect(&self.view.aeron_dir, control)?;
+        let members = query_client.ask(timeout)?;
         if let Some(why) = members.objection(to) {
             return Err(OperatorError::NotTransferred { to, why });
         }
@@ -50,13 +50,13 @@ impl Member {
             if self.view.toggle() == NEUTRAL {
                 // The member may have stepped down between the two reads, and another command
                 // arrived.
-                let why = asker.ask(timeout)?.standing(to);
+                let why = query_client.ask(timeout)?.describe_progress(to);
                 return Err(OperatorError::NotTransferred { to, why });
             }
             wait(ORDER, began_ns, timeout)?;
         }
         loop {
-            let leader = asker.ask(timeout)?.leader;
+            let leader = query_client.ask(timeout)?.leader;
             match (leader, to) {
                 (Some(leader), _) if leader == members.member_id => {
                     let why = format!("member {leader} was elected again");

@@ -4,16 +4,16 @@
 use taranis_runtime::{io::MemoryDisk, testing::forgetful::ForgetfulDisk};
 
 use super::*;
-use crate::file_writer::bench::{Bench, DIRECTORY, Death, deaths};
+use crate::file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point};
 
 const STAMP: Stamp = Stamp {
     recording_id: 7,
     timestamp: 1_000,
 };
 
-type Shown = Vec<(i64, i64, Option<i64>)>;
+type TermTuples = Vec<(i64, i64, Option<i64>)>;
 
-fn shown(term_history: &Planned) -> Shown {
+fn term_tuples(term_history: &PlannedHistory) -> TermTuples {
     let entries = term_history.entries().iter();
     entries
         .map(|entry| (entry.term, entry.base, entry.end))
@@ -43,36 +43,36 @@ fn disk(terms: &[(i64, i64)]) -> MemoryDisk {
 /// Crashes at every point of the change that `ask` queues, and reopens the file. A change that was
 /// reported as complete must be there. Otherwise the file may have the old state, the new state or
 /// one that `allowed` accepts. Repeating the change must complete it.
-fn dies_anywhere(
+fn crash_at_every_point(
     terms: &[(i64, i64)],
     ask: &dyn Fn(&mut RecordingLog),
-    allowed: &dyn Fn(&Shown) -> bool,
+    allowed: &dyn Fn(&TermTuples) -> bool,
 ) {
     let start = disk(terms);
-    let old = shown(&open(&mut start.clone()).planned);
+    let old = term_tuples(&open(&mut start.clone()).planned);
     let mut log = open(&mut start.clone());
     ask(&mut log);
-    let new = shown(&log.planned);
+    let new = term_tuples(&log.planned);
     assert_ne!(old, new, "the change has no effect");
     let mut seen = Vec::new();
-    deaths(|death: Death| {
+    for_each_crash_point(|crash_point: CrashPoint| {
         let mut log = open(&mut start.clone());
         ask(&mut log);
         let mut bench = Bench::new(start.clone(), FILE_NAME);
-        let torn = bench.run_to(&mut log.writer, death);
-        let is_said = log.next_done().is_some();
-        assert!(is_said || torn.is_some(), "everything is written");
+        let torn = bench.run_to(&mut log.writer, crash_point);
+        let is_reported = log.next_done().is_some();
+        assert!(is_reported || torn.is_some(), "everything is written");
         let mut again = open(&mut bench.disk);
-        let left = shown(&again.planned);
+        let left = term_tuples(&again.planned);
         assert!(
-            left == new || (!is_said && (left == old || allowed(&left))),
-            "{death:?}, said: {is_said}: {old:?} .. {new:?}: {left:?}"
+            left == new || (!is_reported && (left == old || allowed(&left))),
+            "{crash_point:?}, said: {is_reported}: {old:?} .. {new:?}: {left:?}"
         );
         ask(&mut again);
         let mut bench = Bench::new(bench.disk, FILE_NAME);
         bench.run(&mut again.writer);
-        let whole = shown(&open(&mut bench.disk).planned);
-        assert_eq!(whole, new, "asked again after {death:?}");
+        let whole = term_tuples(&open(&mut bench.disk).planned);
+        assert_eq!(whole, new, "asked again after {crash_point:?}");
         seen.push(left);
         torn
     });
@@ -91,15 +91,15 @@ const CLOSED: [(i64, i64, Option<i64>); 3] = [
 #[test]
 fn a_term_is_there_with_all_before_it_or_a_beginning_of_them_is_09_19_4_f() {
     let at = 9_600;
-    let between = |left: &Shown| {
+    let between = |left: &TermTuples| {
         let closed = [&CLOSED[..], &[(3, 8_192, Some(at))]].concat();
         let gap: Vec<_> = (4..9).map(|term| (term, at, Some(at))).collect();
         (0..=gap.len()).any(|count| *left == [&closed, &gap[..count]].concat())
     };
     let term = |term| move |log: &mut RecordingLog| change(log, Change::Term { term, base: at });
-    dies_anywhere(&TERM_HISTORY, &term(4), &between);
-    dies_anywhere(&TERM_HISTORY, &term(9), &between);
-    dies_anywhere(
+    crash_at_every_point(&TERM_HISTORY, &term(4), &between);
+    crash_at_every_point(&TERM_HISTORY, &term(9), &between);
+    crash_at_every_point(
         &[],
         &|log| change(log, Change::Term { term: 2, base: 0 }),
         &|left| {
@@ -116,19 +116,19 @@ fn aerons_term_is_there_with_its_end_or_not_09_16_4() {
         change(log, Change::AeronTerm { term, base, end });
     };
     let closed = [&CLOSED[..], &[(3, 8_192, Some(9_600))]].concat();
-    dies_anywhere(&TERM_HISTORY, &ask, &|left| *left == closed);
+    crash_at_every_point(&TERM_HISTORY, &ask, &|left| *left == closed);
 }
 
 #[test]
 fn an_end_is_the_old_one_or_the_new_one() {
     let end = |end| move |log: &mut RecordingLog| change(log, Change::End { term: 3, end });
-    dies_anywhere(&TERM_HISTORY, &end(9_600), &|_| false);
+    crash_at_every_point(&TERM_HISTORY, &end(9_600), &|_| false);
     // Every byte of this end position differs from the old one.
-    dies_anywhere(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
+    crash_at_every_point(&TERM_HISTORY, &end(0x0102_0304_0506_0700), &|_| false);
 }
 
 /// Entries are clamped one at a time. After a crash, the stored truncation intent makes the node
-/// repeat the clamp, as `dies_anywhere` does here.
+/// repeat the clamp, as `crash_at_every_point` does here.
 #[test]
 fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
     let clamped = |term: i64, base: i64, end| match (base > 2_048, end) {
@@ -136,9 +136,9 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
         (false, Some(end)) => (term, base, Some(2_048.min(end))),
         (false, None) => (term, base, None),
     };
-    let old: Shown = [&CLOSED[..], &[(3, 8_192, None)]].concat();
+    let old: TermTuples = [&CLOSED[..], &[(3, 8_192, None)]].concat();
     let ask = |log: &mut RecordingLog| change(log, Change::Clamp { to: 2_048 });
-    dies_anywhere(&TERM_HISTORY, &ask, &|left| {
+    crash_at_every_point(&TERM_HISTORY, &ask, &|left| {
         left.len() == old.len()
             && left
                 .iter()
@@ -151,9 +151,9 @@ fn a_clamp_is_finished_by_its_intent_09_19_4_r() {
 /// lead a follower across a gap in its history (09 §19.4 R).
 #[test]
 fn invalid_terms_go_from_the_highest_down_09_19_4_d() {
-    let old: Shown = [&CLOSED[..], &[(3, 8_192, None)]].concat();
+    let old: TermTuples = [&CLOSED[..], &[(3, 8_192, None)]].concat();
     let ask = |log: &mut RecordingLog| change(log, Change::Invalidate { above: 500 });
-    dies_anywhere(&TERM_HISTORY, &ask, &|left| {
+    crash_at_every_point(&TERM_HISTORY, &ask, &|left| {
         !left.is_empty() && old.starts_with(left)
     });
 }
@@ -173,7 +173,7 @@ fn a_rebuilt_term_history_is_the_old_one_or_the_new_one_09_19_4_r() {
         entry(3, 5_000, None),
     ]);
     let ask = |log: &mut RecordingLog| log.replace(Ticket(1), term_history.planned(), STAMP);
-    dies_anywhere(&TERM_HISTORY, &ask, &|_| false);
+    crash_at_every_point(&TERM_HISTORY, &ask, &|_| false);
 }
 
 /// Changes reach the disk, and are reported as complete, in the order in which they were queued.
@@ -205,19 +205,22 @@ fn changes_are_there_in_the_order_of_asking() {
         change(&mut log, one);
         after.push(last_term(&log));
     }
-    deaths(|death| {
+    for_each_crash_point(|crash_point| {
         let mut log = open(&mut start.clone());
         for (number, one) in changes.iter().enumerate() {
             log.write(Ticket(number as u32), *one, STAMP);
         }
         let mut bench = Bench::new(start.clone(), FILE_NAME);
-        let torn = bench.run_to(&mut log.writer, death);
+        let torn = bench.run_to(&mut log.writer, crash_point);
         let said: Vec<_> = std::iter::from_fn(|| log.next_done()).collect();
         let tickets: Vec<u32> = said.iter().map(|(ticket, _)| ticket.0).collect();
         assert_eq!(tickets, (0..said.len() as u32).collect::<Vec<_>>());
         let last = last_term(&open(&mut bench.disk));
         let told = after[said.len()];
-        assert!(last >= told, "{death:?}: {last:?} on disk, {told:?} said");
+        assert!(
+            last >= told,
+            "{crash_point:?}: {last:?} on disk, {told:?} said"
+        );
         torn
     });
 }
@@ -240,5 +243,8 @@ fn a_term_is_proven_once_it_is_written_and_not_before() {
 fn terms_whose_sync_had_failed_are_on_the_disk_once_they_are_read() {
     let mut after = ForgetfulDisk::new(disk(&TERM_HISTORY), disk(&TERM_HISTORY[..2]));
     let log = RecordingLog::open(&mut after, Path::new(DIRECTORY), Durability::OnDisk).unwrap();
-    assert_eq!(shown(&open(&mut after.device).planned), shown(&log.planned));
+    assert_eq!(
+        term_tuples(&open(&mut after.device).planned),
+        term_tuples(&log.planned)
+    );
 }

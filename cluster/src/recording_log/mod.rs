@@ -6,8 +6,8 @@
 //! valid file. When the writes complete, the caller receives a value which proves that the change
 //! is on disk.
 
-pub(crate) mod by_hand;
 pub mod layout;
+pub(crate) mod offline_edits;
 mod retention;
 mod snapshots;
 mod standby;
@@ -24,7 +24,7 @@ use taranis_runtime::io::{BlockingOps, Completion, Disk, Durability, FileOps};
 use crate::{
     election::{Outcome, Ticket},
     file_writer::{FileWriter, Step, WriteFailed, write_again},
-    term_history::{Change, Planned, TermEntry, TermHistory, TermHistoryWritten},
+    term_history::{Change, PlannedHistory, TermEntry, TermHistory, TermHistoryWritten},
 };
 pub(crate) use snapshots::{Part, SnapshotSet};
 
@@ -74,12 +74,12 @@ pub(crate) struct Stamp {
 /// It is owned by the consensus module's agent.
 #[derive(Debug)]
 pub struct RecordingLog {
-    writer: FileWriter<Writing>,
+    writer: FileWriter<PendingWrite>,
     durability: Durability,
     /// The file's contents as they will be once all queued writes have completed.
     content: Content,
     /// The term history as it will be once all queued writes have completed.
-    planned: Planned,
+    planned: PlannedHistory,
     /// The term history that is on disk now.
     term_history: TermHistory,
     /// The number of snapshots whose entries are still being written.
@@ -88,9 +88,9 @@ pub struct RecordingLog {
 
 /// A pending write, from which the proof is created when it completes.
 #[derive(Debug)]
-enum Writing {
+enum PendingWrite {
     Change(Ticket, Change),
-    Whole(Ticket, Planned),
+    Whole(Ticket, PlannedHistory),
     Snapshot,
 }
 
@@ -171,12 +171,12 @@ impl RecordingLog {
     pub(crate) fn write(&mut self, ticket: Ticket, change: Change, stamp: Stamp) {
         let steps = self.steps_of(change, stamp);
         self.writer
-            .stage(steps, Some(Writing::Change(ticket, change)));
+            .stage(steps, Some(PendingWrite::Change(ticket, change)));
     }
 
     /// Replaces the whole term history. It writes a new file, so a crash leaves either the old
     /// history or the new one.
-    pub(crate) fn replace(&mut self, ticket: Ticket, term_history: Planned, stamp: Stamp) {
+    pub(crate) fn replace(&mut self, ticket: Ticket, term_history: PlannedHistory, stamp: Stamp) {
         let is_same = same_terms(self.planned.entries(), term_history.entries());
         let mut steps = Vec::new();
         if !is_same {
@@ -185,7 +185,7 @@ impl RecordingLog {
         }
         self.planned = term_history.clone();
         self.writer
-            .stage(steps, Some(Writing::Whole(ticket, term_history)));
+            .stage(steps, Some(PendingWrite::Whole(ticket, term_history)));
     }
 
     /// Returns a step that replaces the file with the contents in memory.
@@ -199,16 +199,16 @@ impl RecordingLog {
     pub(crate) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         loop {
             return Some(match self.writer.next_done()? {
-                Writing::Change(ticket, change) => {
+                PendingWrite::Change(ticket, change) => {
                     let written = TermHistoryWritten::completed(change);
                     self.term_history.complete(written);
                     (ticket, Outcome::LadderWritten(written))
                 }
-                Writing::Whole(ticket, term_history) => {
+                PendingWrite::Whole(ticket, term_history) => {
                     self.term_history = term_history.completed();
                     (ticket, Outcome::LadderChecked(self.term_history.clone()))
                 }
-                Writing::Snapshot => {
+                PendingWrite::Snapshot => {
                     self.snapshots_under_way = self.snapshots_under_way.saturating_sub(1);
                     continue;
                 }
@@ -248,7 +248,7 @@ impl RecordingLog {
     /// positions of existing entries, then append new entries in term order, and finally invalidate
     /// entries from the highest term down. A crash in between therefore leaves a shorter history,
     /// never a gap. Each write lies within one sector.
-    fn steps_to(&mut self, term_history: &Planned, stamp: Stamp) -> Vec<Step> {
+    fn steps_to(&mut self, term_history: &PlannedHistory, stamp: Stamp) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut invalid = Vec::new();
         for entry in &mut self.content.entries {
@@ -362,7 +362,7 @@ fn same_terms(left: &[TermEntry], right: &[TermEntry]) -> bool {
 /// Returns `content` with its valid `TERM` entries replaced by those of `term_history`. Invalid
 /// `TERM` entries of another recording are dropped too, because all `TERM` entries in a file must
 /// refer to one recording.
-fn rewritten(content: &Content, term_history: &Planned, stamp: Stamp) -> Content {
+fn rewritten(content: &Content, term_history: &PlannedHistory, stamp: Stamp) -> Content {
     let is_kept = |entry: &&Entry| {
         let is_own = entry.recording_id == stamp.recording_id && !entry.is_valid;
         entry.kind != Kind::Term || is_own
@@ -372,11 +372,11 @@ fn rewritten(content: &Content, term_history: &Planned, stamp: Stamp) -> Content
         .entries()
         .iter()
         .map(|term| entry_of(term, stamp, (0, 0)));
-    laid_out(kept.chain(terms))
+    content_from_entries(kept.chain(terms))
 }
 
 /// Builds a file's contents from the entries, assigning them consecutive indexes and offsets.
-fn laid_out(entries: impl Iterator<Item = Entry>) -> Content {
+fn content_from_entries(entries: impl Iterator<Item = Entry>) -> Content {
     let mut content = Content::default();
     for entry in entries {
         let entry = Entry {

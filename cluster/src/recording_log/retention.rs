@@ -7,10 +7,10 @@
 use std::ops::Range;
 
 use super::{
-    RecordingLog, SnapshotSet, Stamp, Writing, entry_of, laid_out,
+    PendingWrite, RecordingLog, SnapshotSet, Stamp, content_from_entries, entry_of,
     layout::{Content, Entry, Kind},
 };
-use crate::term_history::{Planned, TermHistory};
+use crate::term_history::{PlannedHistory, TermHistory};
 
 impl RecordingLog {
     /// Returns the recording ids of the valid and invalid snapshots taken before `log_position`,
@@ -54,7 +54,7 @@ impl RecordingLog {
     pub(crate) fn forget_within(&mut self, stretch: &Range<i64>) {
         let entries = self.content.entries.iter();
         let kept = entries.filter(|entry| !is_within(entry, stretch));
-        self.content = laid_out(kept.cloned());
+        self.content = content_from_entries(kept.cloned());
         let steps = vec![self.whole_file()];
         self.writer.stage(steps, None);
     }
@@ -65,9 +65,9 @@ impl RecordingLog {
     pub(crate) fn take_over(&mut self, set: &SnapshotSet, base: i64, stamp: Stamp) {
         let last_term = self.planned.entries().last().map_or(-1, |last| last.term);
         let term = (set.at.leadership_term_id, base);
-        self.planned = Planned::of_snapshot(term, set.at.log_position, last_term);
+        self.planned = PlannedHistory::of_snapshot(term, set.at.log_position, last_term);
         let terms = self.planned.entries().iter();
-        self.content = laid_out(terms.map(|term| entry_of(term, stamp, (0, 0))));
+        self.content = content_from_entries(terms.map(|term| entry_of(term, stamp, (0, 0))));
         self.write_anew_with(set);
     }
 
@@ -84,7 +84,7 @@ impl RecordingLog {
         drop(self.steps_of_snapshot(set));
         let steps = vec![self.whole_file()];
         self.snapshots_under_way += 1;
-        self.writer.stage(steps, Some(Writing::Snapshot));
+        self.writer.stage(steps, Some(PendingWrite::Snapshot));
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{
     RecordingLog, Stamp,
-    snapshot_tests::{SERVICES, dies_anywhere, disk, open, set},
+    snapshot_tests::{SERVICES, crash_at_every_point, disk, open, set},
 };
 
 #[test]
@@ -19,7 +19,7 @@ fn old_snapshots_go_at_one_stroke_and_the_terms_stay() {
         let sets = log.snapshots(SERVICES);
         sets.iter().map(|set| set.at.log_position).collect()
     };
-    dies_anywhere(&start, &|log| log.forget_before(4_096), &|left, _| {
+    crash_at_every_point(&start, &|log| log.forget_before(4_096), &|left, _| {
         assert_eq!(left.term_history().entries().len(), 1);
         let places = places(left);
         assert!([&[8_192, 4_096, 960][..], &[8_192, 4_096]].contains(&&places[..]));
@@ -41,9 +41,9 @@ fn a_leaders_snapshot_takes_the_place_of_everything_at_one_stroke() {
         timestamp: 1_000,
     };
     let ask = |log: &mut RecordingLog| log.take_over(&taken, 4_096, stamp);
-    dies_anywhere(&start, &ask, &|left, is_said| {
+    crash_at_every_point(&start, &ask, &|left, is_reported| {
         let has_taken = left.recording_id() == Some(17);
-        assert!(has_taken || !is_said);
+        assert!(has_taken || !is_reported);
         let first = left.term_history().entries()[0];
         let expected = if has_taken {
             (vec![taken.clone()], 4_096)

@@ -5,7 +5,7 @@ use taranis_runtime::io::MemoryDisk;
 
 use super::*;
 use crate::{
-    file_writer::bench::{Bench, DIRECTORY, Death, deaths},
+    file_writer::bench::{Bench, CrashPoint, DIRECTORY, for_each_crash_point},
     snapshot::At,
 };
 
@@ -51,22 +51,22 @@ pub(super) fn disk(sets: &[SnapshotSet]) -> MemoryDisk {
 
 /// Crashes at every point of the writes that `ask` queues. Passes `check` the reopened log and
 /// whether all snapshot writes were reported as complete.
-pub(super) fn dies_anywhere(
+pub(super) fn crash_at_every_point(
     start: &MemoryDisk,
     ask: &dyn Fn(&mut RecordingLog),
     check: &dyn Fn(&RecordingLog, bool),
 ) {
-    deaths(|death: Death| {
+    for_each_crash_point(|crash_point: CrashPoint| {
         let mut log = open(&mut start.clone());
         ask(&mut log);
         let mut bench = Bench::new(start.clone(), FILE_NAME);
-        let torn = bench.run_to(&mut log.writer, death);
+        let torn = bench.run_to(&mut log.writer, crash_point);
         assert!(
             log.next_done().is_none(),
             "snapshot writes are not reported to the election"
         );
-        let is_said = log.has_written_snapshots();
-        check(&open(&mut bench.disk), is_said);
+        let is_reported = log.has_written_snapshots();
+        check(&open(&mut bench.disk), is_reported);
         torn
     });
 }
@@ -82,18 +82,18 @@ fn a_snapshot_counts_with_its_last_entry_and_not_before() {
             |set: &SnapshotSet| set.parts.iter().map(|part| part.recording_id).collect();
         sets.iter().map(|set| (set.at, recordings(set))).collect()
     };
-    dies_anywhere(
+    crash_at_every_point(
         &start,
         &|log| log.write_snapshot(&second),
-        &|left, is_said| {
+        &|left, is_reported| {
             let left = left.snapshots(SERVICES);
-            let is_old = left == both[1..] && !is_said;
-            let is_new = if is_said {
+            let is_old = left == both[1..] && !is_reported;
+            let is_new = if is_reported {
                 left == both
             } else {
                 bare(&left) == bare(&both)
             };
-            assert!(is_old || is_new, "{is_said}: {left:?}");
+            assert!(is_old || is_new, "{is_reported}: {left:?}");
         },
     );
 }
@@ -102,7 +102,7 @@ fn a_snapshot_counts_with_its_last_entry_and_not_before() {
 fn a_snapshot_that_is_taken_again_has_one_entry_for_each_part() {
     let (first, again) = (set(960, 1), set(960, 4));
     let start = disk(std::slice::from_ref(&first));
-    dies_anywhere(&start, &|log| log.write_snapshot(&again), &|left, _| {
+    crash_at_every_point(&start, &|log| log.write_snapshot(&again), &|left, _| {
         let left = left.snapshots(SERVICES);
         // Both recordings hold the same state, so either is acceptable.
         assert_eq!(left.len(), 1);
@@ -124,7 +124,7 @@ fn a_snapshot_that_is_passed_over_leaves_the_one_before() {
     let (first, second) = (set(960, 1), set(4_096, 4));
     let start = disk(&[first.clone(), second.clone()]);
     let place = second.at;
-    dies_anywhere(&start, &|log| log.invalidate_snapshot(place), &|left, _| {
+    crash_at_every_point(&start, &|log| log.invalidate_snapshot(place), &|left, _| {
         let left = left.snapshots(SERVICES);
         let is_whole = left == [second.clone(), first.clone()];
         assert!(is_whole || left == [first.clone()], "{left:?}");

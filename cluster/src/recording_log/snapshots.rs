@@ -7,7 +7,7 @@
 use taranis_runtime::io::Durability;
 
 use super::{
-    RecordingLog, Writing,
+    PendingWrite, RecordingLog,
     layout::{self, Entry, Kind, NO_SERVICE},
     write,
 };
@@ -114,7 +114,7 @@ impl RecordingLog {
     pub(crate) fn write_snapshot(&mut self, set: &SnapshotSet) {
         let steps = self.steps_of_snapshot(set);
         self.snapshots_under_way += 1;
-        self.writer.stage(steps, Some(Writing::Snapshot));
+        self.writer.stage(steps, Some(PendingWrite::Snapshot));
     }
 
     /// Returns whether all queued snapshot entries have been written.

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use super::{
-    RecordingLog, SnapshotSet, laid_out,
+    RecordingLog, SnapshotSet, content_from_entries,
     layout::{Entry, Kind, NO_SERVICE},
 };
 
@@ -19,7 +19,7 @@ impl RecordingLog {
                 .any(|new| new.kind == old.kind && of(new) == of(old))
         };
         let kept = self.content.entries.iter().filter(|old| !is_replaced(old));
-        self.content = laid_out(kept.chain(parts).cloned());
+        self.content = content_from_entries(kept.chain(parts).cloned());
         let steps = vec![self.whole_file()];
         self.writer.stage(steps, None);
     }

@@ -42,7 +42,7 @@ impl Bench {
         }
         assert_eq!(
             term_history_of(&self.file),
-            shown(&self.log.planned),
+            term_tuples(&self.log.planned),
             "{change:?}"
         );
         self
@@ -62,17 +62,17 @@ fn apply(file: &mut Vec<u8>, step: &Step, most: usize) {
     }
 }
 
-type Shown = Vec<(i64, i64, Option<i64>)>;
+type TermTuples = Vec<(i64, i64, Option<i64>)>;
 
-fn shown(term_history: &Planned) -> Shown {
+fn term_tuples(term_history: &PlannedHistory) -> TermTuples {
     let entries = term_history.entries().iter();
     entries
         .map(|entry| (entry.term, entry.base, entry.end))
         .collect()
 }
 
-fn term_history_of(file: &[u8]) -> Shown {
-    shown(&Bench::of(file.to_vec()).log.planned)
+fn term_history_of(file: &[u8]) -> TermTuples {
+    term_tuples(&Bench::of(file.to_vec()).log.planned)
 }
 
 const fn term(term: i64, base: i64) -> Change {
@@ -212,9 +212,9 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_
             for earlier in history {
                 bench.change(*earlier);
             }
-            let before = shown(&bench.log.planned);
+            let before = term_tuples(&bench.log.planned);
             let steps = bench.steps(change);
-            let after = shown(&bench.log.planned);
+            let after = term_tuples(&bench.log.planned);
             let mut file = bench.file.clone();
             for step in &steps {
                 let Step::Write { at, bytes, .. } = step else {
@@ -234,7 +234,7 @@ fn a_crash_inside_a_change_leaves_entries_of_the_old_term_history_or_of_the_new_
     }
 }
 
-fn assert_between(before: &Shown, after: &Shown, found: &Shown) {
+fn assert_between(before: &TermTuples, after: &TermTuples, found: &TermTuples) {
     for entry in found {
         assert!(
             before.contains(entry) || after.contains(entry),
@@ -243,7 +243,8 @@ fn assert_between(before: &Shown, after: &Shown, found: &Shown) {
     }
     let closed = found.iter().rev().skip(1).all(|entry| entry.2.is_some());
     assert!(closed, "only the last term may be open: {found:?}");
-    let terms = |term_history: &Shown| term_history.iter().map(|entry| entry.0).collect::<Vec<_>>();
+    let terms =
+        |term_history: &TermTuples| term_history.iter().map(|entry| entry.0).collect::<Vec<_>>();
     let (before, after, found) = (terms(before), terms(after), terms(found));
     for term in before.iter().filter(|term| after.contains(term)) {
         assert!(
@@ -266,7 +267,7 @@ fn a_clamp_that_was_cut_off_is_done_again() {
     let clamp = Change::Clamp { to: 2_048 };
     let start = bench.file.clone();
     let steps = bench.steps(clamp);
-    let expected = shown(&bench.log.planned);
+    let expected = term_tuples(&bench.log.planned);
     assert_eq!(
         expected,
         [

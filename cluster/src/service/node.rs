@@ -17,7 +17,7 @@ use super::{
 use crate::codecs::{ClusterTimeUnit, SessionMessageHeader};
 use crate::mark::ClusterMark;
 use crate::snapshot::{At, SERVICE_STREAM};
-use crate::time_unit::Convention;
+use crate::time_unit::LogCompatibility;
 
 /// A service's place in its cluster.
 pub(super) struct Node {
@@ -100,8 +100,8 @@ impl Node {
     }
 
     /// What its snapshots say. Whoever takes one has read a term's first event, or a snapshot.
-    pub(super) fn convention(&self) -> Convention {
-        Convention {
+    pub(super) fn convention(&self) -> LogCompatibility {
+        LogCompatibility {
             app_version: self.app_version,
             time_unit: self.time_unit.unwrap_or(ClusterTimeUnit::Millis),
         }

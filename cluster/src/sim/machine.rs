@@ -17,7 +17,7 @@ use super::{
 use crate::{
     node::{
         NodeBuilder, NodeError, NodeSettings,
-        directories::Held,
+        directories::LockedDirectory,
         environment::{Environment, Time},
         needs_restart,
     },
@@ -170,7 +170,7 @@ fn environment(place: &mut Place, me: Owner, before: Option<Owner>) -> Environme
         me,
         // There is one process at a time, whose locks go with it.
         lock: Box::new(move |_: &Path, _, _| {
-            Ok(Held {
+            Ok(LockedDirectory {
                 lock: None,
                 before: before.into_iter().collect(),
             })

@@ -25,7 +25,7 @@ pub(crate) use replaying::{ReplaySource, Replayed, Replaying};
 
 use crate::{
     codecs::{ClusterTimeUnit, SnapshotMark, snapshot::SnapshotMarker},
-    time_unit::Convention,
+    time_unit::LogCompatibility,
 };
 
 /// Where snapshots are replayed.
@@ -52,7 +52,12 @@ pub(crate) struct At {
 
 impl At {
     /// A mark of a snapshot, as bytes.
-    pub(crate) fn mark(self, type_id: i64, mark: SnapshotMark, convention: Convention) -> Vec<u8> {
+    pub(crate) fn mark(
+        self,
+        type_id: i64,
+        mark: SnapshotMark,
+        convention: LogCompatibility,
+    ) -> Vec<u8> {
         SnapshotMarker {
             type_id,
             log_position: self.log_position,

@@ -7,7 +7,7 @@
 mod planned;
 mod repair;
 
-pub(crate) use planned::Planned;
+pub(crate) use planned::PlannedHistory;
 pub use repair::TermEvent;
 
 /// Proof that a term's `TERM` entry is on disk. A member needs it before it reports that term to
@@ -221,8 +221,8 @@ impl TermHistory {
     }
 
     /// Returns a copy on which to plan changes that have not been written yet.
-    pub(crate) fn planned(&self) -> Planned {
-        Planned::new(self.clone())
+    pub(crate) fn planned(&self) -> PlannedHistory {
+        PlannedHistory::new(self.clone())
     }
 
     fn apply(&mut self, change: Change) {

@@ -5,9 +5,9 @@ use super::{Change, TermEntry, TermHistory};
 /// A term history that includes changes which have not been written yet. It cannot produce a
 /// [`super::TermOnDisk`] until the write completes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Planned(TermHistory);
+pub(crate) struct PlannedHistory(TermHistory);
 
-impl Planned {
+impl PlannedHistory {
     pub(super) const fn new(term_history: TermHistory) -> Self {
         Self(term_history)
     }

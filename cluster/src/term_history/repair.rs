@@ -1,7 +1,7 @@
 //! Checks the term history against the term events in the log, and rebuilds it if they disagree
 //! (spec 09 §19.4 R, "At start").
 
-use super::{Planned, TermEntry, TermHistory};
+use super::{PlannedHistory, TermEntry, TermHistory};
 
 /// A `NewLeadershipTermEvent` found in the log. Apart from padding, it is the first frame of its
 /// term.
@@ -59,9 +59,14 @@ impl TermHistory {
     /// A non-empty term gets its event's position. An empty term gets the base of the next
     /// non-empty term, or `append` if there is none. The highest term does not change, so neither
     /// does the term that the member reports and honours in elections.
-    pub(crate) fn rebuilt(&self, scanned_from: i64, append: i64, events: &[TermEvent]) -> Planned {
+    pub(crate) fn rebuilt(
+        &self,
+        scanned_from: i64,
+        append: i64,
+        events: &[TermEvent],
+    ) -> PlannedHistory {
         let Some(highest) = self.entries.last().map(|last| last.term) else {
-            return Planned::new(Self::default());
+            return PlannedHistory::new(Self::default());
         };
         let kept = self
             .entries
@@ -96,7 +101,7 @@ impl TermHistory {
         if let Some(last) = entries.last_mut() {
             last.end = None;
         }
-        Planned::new(Self { entries })
+        PlannedHistory::new(Self { entries })
     }
 }
 

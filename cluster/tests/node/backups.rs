@@ -8,10 +8,10 @@ use taranis_transport::counters::type_id;
 use crate::{
     backup_node::{BackupNode, restore},
     bidder::Bidder,
-    harness::{CALM, Nodes},
+    harness::{LONG_TIMEOUTS, Nodes},
     logins::USERS,
     purged_logs,
-    snapshots::{order_to, take_snapshot, taken},
+    snapshots::{run_admin_command, take_snapshot, taken},
 };
 
 const SIZES: (usize, usize) = (400, 1_200);
@@ -50,7 +50,7 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
     bidder.hold_and_compare(&nodes);
     backup.await_snapshots(1);
     backup.await_position(committed(&nodes));
-    let described = order_to(&nodes, "describe", backup.driver_dir()).unwrap();
+    let described = run_admin_command(&nodes, "describe", backup.driver_dir()).unwrap();
     assert!(described.contains("BACKING_UP"), "{described}");
     backup.terminate();
     for id in ALL {
@@ -62,7 +62,7 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
     }
     nodes.await_first_leader();
     bidder.hold_and_compare(&nodes);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     for id in ALL {
@@ -74,7 +74,7 @@ fn a_cluster_that_has_lost_everything_goes_on_from_its_backup() {
 /// A backup that is killed at any point keeps the data it had completed, and resumes from there.
 #[test]
 fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
-    let mut nodes = Nodes::start("backup-killed", 3, &CALM);
+    let mut nodes = Nodes::start("backup-killed", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-killed", &nodes, SIZES);
     let mut backup = backup_of("backup-killed", &nodes, &[]);
@@ -95,7 +95,7 @@ fn a_member_starts_from_a_backup_that_was_killed_again_and_again() {
             nodes.start_node(id);
             bidder.await_more(&nodes, SOME);
             bidder.hold_and_compare(&nodes);
-            bidder.go_on();
+            bidder.resume();
         }
         backup.start_again();
     }
@@ -155,7 +155,7 @@ fn a_backup_that_is_behind_a_purge_begins_anew_and_follows_whoever_leads() {
         nodes.start_node(id);
     }
     nodes.await_first_leader();
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }
@@ -203,7 +203,7 @@ fn members_that_have_users_are_copied_by_these_alone() {
 /// A cluster may be restored from an older backup than the latest one.
 #[test]
 fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
-    let mut nodes = Nodes::start("backup-older", 3, &CALM);
+    let mut nodes = Nodes::start("backup-older", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("backup-older", &nodes, SIZES);
     let mut backup = backup_of("backup-older", &nodes, &[]);
@@ -221,7 +221,7 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
             backed_up = bidder.answered();
             backup.restore((&older.0, &older.1));
             backup.start_again();
-            bidder.go_on();
+            bidder.resume();
         }
     }
     drop(bidder);
@@ -253,7 +253,7 @@ fn a_backup_begins_anew_where_its_cluster_was_started_from_an_older_one() {
     nodes.kill(id);
     backup.restore((&nodes.archive_dir(id), &nodes.cluster_dir(id)));
     nodes.start_node(id);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }

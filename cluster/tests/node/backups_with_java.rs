@@ -45,8 +45,11 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
     bidder.hold_and_compare(&nodes);
     let log_position = committed(&nodes);
     nodes.until("Aeron's backup has the snapshot and the whole log", || {
-        let said = await_line(&mut java, "AT ");
-        let numbers: Vec<i64> = said.split(' ').map(|one| one.parse().unwrap()).collect();
+        let output_text = await_line(&mut java, "AT ");
+        let numbers: Vec<i64> = output_text
+            .split(' ')
+            .map(|one| one.parse().unwrap())
+            .collect();
         (numbers[0] == 5 && numbers[1] >= log_position && numbers[2] >= 1).then_some(())
     });
     java.finish(TIMEOUT).unwrap();
@@ -66,7 +69,7 @@ fn a_cluster_of_ours_goes_on_from_the_backup_that_aerons_has_taken() {
         "peer-row: peer=java-cluster-backup direction=ours-to-java-and-back transport=udp messages={} bytes={log_position}",
         bidder.answered()
     );
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }

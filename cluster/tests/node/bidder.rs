@@ -131,7 +131,7 @@ impl Bidder {
             sizes: (least, most),
             to_send: VecDeque::new(),
             sent: 0,
-            heard_ns: 0,
+            last_answer_ns: 0,
         };
         let thread = thread::Builder::new().name("bidder".to_owned());
         Self {
@@ -163,7 +163,7 @@ impl Bidder {
         });
     }
 
-    /// Pauses bidding until [`Self::go_on`] is called, and waits until all sent bids are answered.
+    /// Pauses bidding until [`Self::resume`] is called, and waits until all sent bids are answered.
     pub(crate) fn hold(&self, nodes: &Nodes) {
         self.shared.is_held.store(true, Ordering::Release);
         nodes.until("all that was sent is answered", || {
@@ -171,7 +171,7 @@ impl Bidder {
         });
     }
 
-    pub(crate) fn go_on(&self) {
+    pub(crate) fn resume(&self) {
         self.shared.is_held.store(false, Ordering::Release);
     }
 
@@ -257,7 +257,7 @@ struct Bidding {
     /// The ids of the bids to send or resend before any new bid.
     to_send: VecDeque<usize>,
     sent: usize,
-    heard_ns: i64,
+    last_answer_ns: i64,
 }
 
 impl Bidding {
@@ -297,17 +297,17 @@ impl Bidding {
 
     /// Bids until the bidder is stopped or the session closes.
     fn bid(&mut self, session: &mut ClusterSession) -> Result<(), ClusterError> {
-        let mut spoke_ns = 0;
+        let mut last_send_ns = 0;
         while !self.is_over() {
             let now = Now::read();
             let polled = self.poll(session, now)?;
-            if now.mono_ns - self.heard_ns > SEND_AGAIN_NS {
+            if now.mono_ns - self.last_answer_ns > SEND_AGAIN_NS {
                 self.send_again();
             }
             let sent = self.send(session, now);
-            let is_silent = now.mono_ns - spoke_ns > KEEP_ALIVE_NS;
+            let is_silent = now.mono_ns - last_send_ns > KEEP_ALIVE_NS;
             if sent > 0 || (is_silent && session.keep_alive(now).is_ok()) {
-                spoke_ns = now.mono_ns;
+                last_send_ns = now.mono_ns;
             }
             if polled + sent == 0 {
                 thread::sleep(Duration::from_micros(200));
@@ -339,7 +339,7 @@ impl Bidding {
         })?;
         drop(numbers);
         if answered > 0 {
-            self.heard_ns = now.mono_ns;
+            self.last_answer_ns = now.mono_ns;
             self.shared.answered.fetch_add(answered, Ordering::AcqRel);
             self.shared
                 .outstanding
@@ -353,7 +353,7 @@ impl Bidding {
 
     /// Queues all unanswered bids for resending.
     fn send_again(&mut self) {
-        self.heard_ns = Now::read().mono_ns;
+        self.last_answer_ns = Now::read().mono_ns;
         let numbers = self.shared.numbers.lock().unwrap();
         self.to_send = (0..self.sent).filter(|id| numbers[*id] == 0).collect();
     }

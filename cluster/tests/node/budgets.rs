@@ -18,7 +18,7 @@ use crate::{
     auction::Auction,
     bid::Bid,
     bidder::context,
-    harness::{CALM, Nodes},
+    harness::{LONG_TIMEOUTS, Nodes},
 };
 
 /// The roles of the agents that a bid passes through.
@@ -82,7 +82,12 @@ fn spent(members: &[Invoked]) -> [u64; 3] {
 #[test]
 fn a_bid_costs_three_members_seven_datagrams() {
     let shared = [("process", "threading_mode = \"SHARED\"")];
-    let nodes = Nodes::lay_out("node-budgets", None, 3, &[&CALM[..], &shared].concat());
+    let nodes = Nodes::configure(
+        "node-budgets",
+        None,
+        3,
+        &[&LONG_TIMEOUTS[..], &shared].concat(),
+    );
     let dir = FreshDir::in_shm("node-budgets-client");
     let mut members: Vec<_> = (0..3).map(|id| invoked(&nodes, id)).collect();
     let client = client_beside(&mut members, &dir.join("driver"));

@@ -122,9 +122,9 @@ fn a_java_cluster_answers_every_message_in_order() {
 
 /// Test credentials. The first string is sent on connect. A challenge is answered with the second
 /// string followed by the challenge.
-struct Shown(&'static str, &'static str);
+struct FixedCredentials(&'static str, &'static str);
 
-impl CredentialsSupplier for Shown {
+impl CredentialsSupplier for FixedCredentials {
     fn encoded_credentials(&mut self) -> Vec<u8> {
         self.0.into()
     }
@@ -141,14 +141,14 @@ fn a_java_cluster_that_asks_who_we_are_takes_and_refuses_us() {
         return;
     };
     let mut client = java.client();
-    for (shown, is_known) in [
-        (Shown("ann:secret", ""), true),
-        (Shown("ann:guess", ""), false),
-        (Shown("bob", "bob:"), true),
-        (Shown("bob", "eve:"), false),
+    for (login, is_known) in [
+        (FixedCredentials("ann:secret", ""), true),
+        (FixedCredentials("ann:guess", ""), false),
+        (FixedCredentials("bob", "bob:"), true),
+        (FixedCredentials("bob", "eve:"), false),
     ] {
-        let name = format!("{} {}", shown.0, shown.1);
-        match AeronCluster::connect_with(&mut client, java.context(), Box::new(shown)) {
+        let name = format!("{} {}", login.0, login.1);
+        match AeronCluster::connect_with(&mut client, java.context(), Box::new(login)) {
             Ok(cluster) => {
                 assert!(is_known, "{name}");
                 cluster.close();

@@ -25,13 +25,13 @@ fn child_that_is_a_node() {
 }
 
 /// The directories and ports of a single-member cluster.
-struct Place {
+struct NodeLayout {
     shm: FreshDir,
     disk: FreshDir,
     ports: Vec<u16>,
 }
 
-impl Place {
+impl NodeLayout {
     fn new(test: &str) -> Self {
         Self {
             shm: FreshDir::in_shm(test),
@@ -71,7 +71,7 @@ impl Place {
 
 #[test]
 fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
-    let place = Place::new("dictionary");
+    let place = NodeLayout::new("dictionary");
     for words in [["colour=red", "colour"], ["colour", "colour"]] {
         let mut node = start_child("dictionary::child_that_is_a_node", &place.settings());
         assert_eq!(place.ask(&words), ["colour=red", "colour=red"]);
@@ -93,7 +93,7 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
 /// cycles.
 #[test]
 fn a_whole_node_has_its_turns_in_the_loop_of_a_program() {
-    let place = Place::new("dictionary-loop");
+    let place = NodeLayout::new("dictionary-loop");
     let flags = place.settings();
     let flags = flags.lines().map(|text| Flag::parse(text).unwrap());
     let flags: Vec<_> = flags.collect();

@@ -22,7 +22,7 @@ use taranis_runtime::{clock::Now, testing::FreshDir};
 
 use crate::{
     bidder::{ClientDriver, context},
-    harness::{CALM, Nodes, SETTINGS, TIMEOUT},
+    harness::{LONG_TIMEOUTS, Nodes, SETTINGS, TIMEOUT},
     snapshots::taken,
 };
 
@@ -102,7 +102,7 @@ fn measure(test: &str, state_mib: usize, with: impl FnOnce(&Nodes, &mut ClusterS
         ("archive", "segment_file_length = \"128m\""),
         ("cluster", "session_timeout = \"60s\""),
     ];
-    let mut nodes = Nodes::lay_out(test, None, 3, &[CALM, own].concat());
+    let mut nodes = Nodes::configure(test, None, 3, &[LONG_TIMEOUTS, own].concat());
     for id in 0..3 {
         let mut node = Command::new(env::current_exe().unwrap());
         node.args([

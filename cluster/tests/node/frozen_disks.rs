@@ -23,16 +23,16 @@ const LONG: Duration = Duration::from_secs(4);
 const SOME: usize = 400;
 
 /// A guard that keeps a file system frozen until it is dropped.
-struct Frozen<'a>(&'a Path);
+struct FreezeGuard<'a>(&'a Path);
 
-impl<'a> Frozen<'a> {
+impl<'a> FreezeGuard<'a> {
     fn new(disk: &'a Path) -> Self {
         run("fsfreeze", &["-f".as_ref(), disk]).unwrap();
         Self(disk)
     }
 }
 
-impl Drop for Frozen<'_> {
+impl Drop for FreezeGuard<'_> {
     fn drop(&mut self) {
         run("fsfreeze", &["-u".as_ref(), self.0]).unwrap();
     }
@@ -92,7 +92,7 @@ fn child_whose_disk_stands_still() {
 fn outlives_a_pause(nodes: &Nodes, disk: &Path) {
     let elections = || (1..3).map(|id| nodes.log(id).matches("CLOSED -> INIT").count());
     let before: Vec<usize> = elections().collect();
-    let frozen = Frozen::new(disk);
+    let frozen = FreezeGuard::new(disk);
     let over = Instant::now() + LONG;
     nodes.until("time passes", || (Instant::now() > over).then_some(()));
     drop(frozen);

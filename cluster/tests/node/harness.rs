@@ -26,7 +26,7 @@ use crate::hosts::Hosts;
 const PORTS: usize = 6;
 
 /// Aeron's default heartbeat timeout, for tests in which no member should time out.
-pub(crate) const CALM: [(&str, &str); 2] = [
+pub(crate) const LONG_TIMEOUTS: [(&str, &str); 2] = [
     ("cluster", "leader_heartbeat_timeout = \"10s\""),
     ("cluster", "startup_canvass_timeout = \"20s\""),
 ];
@@ -84,7 +84,7 @@ impl Nodes {
     }
 
     fn start_at(test: &str, hosts: Option<Hosts>, count: usize, more: &[(&str, &str)]) -> Self {
-        let mut cluster = Self::lay_out(test, hosts, count, more);
+        let mut cluster = Self::configure(test, hosts, count, more);
         for id in 0..count {
             cluster.start_node(id);
         }
@@ -92,7 +92,7 @@ impl Nodes {
     }
 
     /// Writes the nodes' configuration files as `start` does, but starts no node.
-    pub(crate) fn lay_out(
+    pub(crate) fn configure(
         test: &str,
         hosts: Option<Hosts>,
         count: usize,

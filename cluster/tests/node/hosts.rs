@@ -59,7 +59,7 @@ impl Hosts {
         for name in &self.names {
             fs::create_dir_all(files_of(name)).unwrap();
         }
-        self.tell_names();
+        self.write_hosts_files();
         self
     }
 
@@ -68,10 +68,10 @@ impl Hosts {
         must(&["-n", &self.names[host], "addr", "flush", "dev", "eth0"]);
         self.addresses[host] = format!("10.83.0.{}", host + 101);
         self.give_address(host);
-        self.tell_names();
+        self.write_hosts_files();
     }
 
-    fn tell_names(&self) {
+    fn write_hosts_files(&self) {
         let names = self.names.iter().zip(&self.addresses);
         let lines: String = names
             .map(|(name, address)| format!("{address} {name}\n"))

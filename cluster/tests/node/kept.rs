@@ -93,7 +93,7 @@ fn members_are_restored_from_a_backup_of_bb080b1() {
 
 /// Starts each member on a copy of the named directory, and checks the old state and new bids.
 fn recover_released(test: &str, sources: [&str; 3]) {
-    let mut nodes = Nodes::lay_out(test, None, 3, &RELEASED_SETTINGS);
+    let mut nodes = Nodes::configure(test, None, 3, &RELEASED_SETTINGS);
     let unpacked = nodes.config(0).with_file_name("kept");
     kept::unpack(RELEASED, &unpacked).unwrap();
     for (id, source) in sources.iter().enumerate() {

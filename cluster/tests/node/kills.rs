@@ -18,7 +18,7 @@ fn follower_of(leader: usize) -> usize {
 
 /// Kills one node, checks that the others continue, and restarts the node so that it catches up.
 pub(crate) fn kill_one(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(nodes, SOME);
     nodes.kill(id);
     bidder.await_more(nodes, SOME);
@@ -29,7 +29,7 @@ pub(crate) fn kill_one(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
 
 /// Kills two nodes, and checks that no bid is answered until one of them is restarted.
 fn kill_two(nodes: &mut Nodes, bidder: &Bidder, (first, second): (usize, usize)) {
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(nodes, SOME);
     nodes.kill(first);
     nodes.kill(second);
@@ -106,7 +106,7 @@ fn five_rounds_of_kills_under_load_lose_nothing_that_was_answered() {
     for id in 0..3 {
         nodes.start_node(id);
     }
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     println!(

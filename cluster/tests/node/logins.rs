@@ -27,10 +27,10 @@ impl Login {
         Some(Self(peer))
     }
 
-    fn hears(&mut self, shown: &str, told: &str) {
-        self.0.send(shown).unwrap();
+    fn expect_reply(&mut self, login: &str, told: &str) {
+        self.0.send(login).unwrap();
         let line = self.0.line(TIMEOUT).unwrap();
-        assert!(line.starts_with(told), "{shown}: {line}");
+        assert!(line.starts_with(told), "{login}: {line}");
     }
 }
 
@@ -52,13 +52,13 @@ fn a_cluster_with_users_takes_them_alone_and_its_members_copy_from_each_other() 
     let Some(mut java) = Login::start(&nodes) else {
         return;
     };
-    java.hears("ann:secret -", "OPEN");
-    java.hears(
+    java.expect_reply("ann:secret -", "OPEN");
+    java.expect_reply(
         "ann:secret - snapshot",
         "OPEN UNAUTHORISED_ACCESS Execution of the SNAPSHOT request was not authorised",
     );
-    java.hears("ann:guess -", REJECTED);
-    java.hears("eve:secret -", REJECTED);
+    java.expect_reply("ann:guess -", REJECTED);
+    java.expect_reply("eve:secret -", REJECTED);
     // The wiped member replicates the earlier term from the new leader's archive.
     nodes.kill(leader);
     nodes.wipe(leader);
@@ -68,7 +68,7 @@ fn a_cluster_with_users_takes_them_alone_and_its_members_copy_from_each_other() 
     assert!(auctions.iter().all(|auction| *auction == auctions[0]));
     let log = nodes.log(leader);
     assert!(log.contains("FOLLOWER_LOG_REPLICATION"), "{log}");
-    java.hears("ann:secret -", "OPEN");
+    java.expect_reply("ann:secret -", "OPEN");
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn users_that_can_not_be_read_are_refused_by_their_setting() {
 }
 
 /// An authorisation service that allows only `bob` to make requests, such as for a snapshot.
-struct Rights;
+struct TestAuthorisation;
 
-impl AuthorisationService for Rights {
+impl AuthorisationService for TestAuthorisation {
     fn is_authorised(&mut self, _: i32, _: i32, _: Option<i32>, who: &[u8]) -> bool {
         who == b"bob"
     }
@@ -109,9 +109,9 @@ impl AuthorisationService for Rights {
 
 /// An authenticator that challenges `bob` to append a word to his name.
 #[derive(Default)]
-struct Doorman(BTreeMap<i64, Vec<u8>>);
+struct TestAuthenticator(BTreeMap<i64, Vec<u8>>);
 
-impl Authenticator for Doorman {
+impl Authenticator for TestAuthenticator {
     fn on_connect_request(&mut self, session_id: i64, encoded_credentials: &[u8], _: i64) {
         self.0.insert(session_id, encoded_credentials.to_vec());
     }
@@ -154,17 +154,17 @@ fn a_java_client_answers_the_challenge_of_a_program_s_own_authenticator() {
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
     let mut parts = NodeBuilder::without_signals();
     parts.guard_cluster(AccessControl {
-        authenticator: Some(Box::<Doorman>::default()),
-        authorisation: Some(Box::new(Rights)),
+        authenticator: Some(Box::<TestAuthenticator>::default()),
+        authorisation: Some(Box::new(TestAuthorisation)),
     });
     parts.add_member(&settings, None).unwrap();
     let module = parts.run(&settings.process).unwrap();
     nodes.await_leader();
     if let Some(mut java) = Login::start(&nodes) {
-        java.hears("bob bob:", "OPEN");
-        java.hears("bob eve:", REJECTED);
-        java.hears("ann -", REJECTED);
-        java.hears("bob bob: snapshot", "OPEN OK");
+        java.expect_reply("bob bob:", "OPEN");
+        java.expect_reply("bob eve:", REJECTED);
+        java.expect_reply("ann -", REJECTED);
+        java.expect_reply("bob bob: snapshot", "OPEN OK");
         nodes.until("a snapshot is taken", || {
             (nodes.counter(0, type_id::SNAPSHOT_COUNT)? == 1).then_some(())
         });

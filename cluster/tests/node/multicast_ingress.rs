@@ -15,7 +15,7 @@ use taranis_transport::counters::type_id;
 
 use crate::{
     bidder::{ClientDriver, context},
-    harness::{CALM, Nodes, TIMEOUT, free_ports},
+    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT, free_ports},
 };
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 20, 30, 39);
@@ -43,7 +43,7 @@ fn java_sessions_on_one_egress_endpoint_reach_whoever_leads_by_multicast() {
         ("cluster", &*setting),
         ("cluster", "session_timeout = \"60s\""),
     ];
-    let nodes = Nodes::start("node-multicast", 3, &[&CALM[..], &own].concat());
+    let nodes = Nodes::start("node-multicast", 3, &[&LONG_TIMEOUTS[..], &own].concat());
     let leader = nodes.await_first_leader();
 
     let driver = ClientDriver::start("node-multicast");

@@ -66,7 +66,7 @@ fn invoke_while<T: Send>(modules: &mut [Option<Invoked>], watch: impl FnOnce() -
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let watching = scope.spawn(|| {
-            let over = Over(&is_over);
+            let over = SetOnDrop(&is_over);
             let seen = watch();
             drop(over);
             seen
@@ -82,9 +82,9 @@ fn invoke_while<T: Send>(modules: &mut [Option<Invoked>], watch: impl FnOnce() -
 }
 
 /// A guard that sets the flag when it is dropped, even if `watch` panics.
-struct Over<'a>(&'a AtomicBool);
+struct SetOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Over<'_> {
+impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }

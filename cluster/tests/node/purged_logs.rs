@@ -95,6 +95,6 @@ fn a_node_that_is_wiped_after_a_purge_is_back_from_snapshot_and_tail() {
         let log = nodes.log(id);
         assert!(log.contains("its snapshot is copied"), "{log}");
         assert!(log.contains("starts from a snapshot"), "{log}");
-        bidder.go_on();
+        bidder.resume();
     }
 }

@@ -43,7 +43,7 @@ fn child_whose_archive_is_mounted_again() {
     if let Err(refusal) = made.and_then(|()| mount_image()) {
         return left_out(&format!("no disk can be mounted: {refusal}"));
     }
-    let mut nodes = Nodes::lay_out("node-remount", None, 1, &[]);
+    let mut nodes = Nodes::configure("node-remount", None, 1, &[]);
     fs::create_dir(disk.join("archive")).unwrap();
     symlink(disk.join("archive"), nodes.archive_dir(0)).unwrap();
     run_member(&mut nodes);

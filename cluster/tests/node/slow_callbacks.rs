@@ -22,12 +22,12 @@ use taranis_transport::client::{Client, Context, Handlers, Millis};
 const LIVENESS_MS: u64 = 4_000;
 
 /// A service that blocks in its first leadership term callback until the test releases it.
-struct Slow {
-    says: Sender<&'static str>,
-    let_go: Receiver<()>,
+struct BlockingService {
+    event_sender: Sender<&'static str>,
+    release_receiver: Receiver<()>,
 }
 
-impl ClusteredService for Slow {
+impl ClusteredService for BlockingService {
     fn on_session_message(
         &mut self,
         _cluster: &mut Cluster<'_>,
@@ -43,26 +43,26 @@ impl ClusteredService for Slow {
         _cluster: &mut Cluster<'_>,
         _event: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
-        self.says.send("called")?;
+        self.event_sender.send("called")?;
         // Dropping the sender also releases the callback.
-        let _ = self.let_go.recv();
-        self.says.send("returns")?;
+        let _ = self.release_receiver.recv();
+        self.event_sender.send("returns")?;
         Ok(())
     }
 }
 
 /// A single-member node in this process, whose service is blocked in a callback.
-struct Held {
+struct BlockedNode {
     running: Running,
     halt: Halt,
-    hears: Receiver<&'static str>,
-    lets_go: Sender<()>,
+    event_receiver: Receiver<&'static str>,
+    release_sender: Sender<()>,
     stranger: Client,
     _shm: FreshDir,
     _disk: FreshDir,
 }
 
-fn hold(test: &str, threading_mode: &str) -> Held {
+fn hold(test: &str, threading_mode: &str) -> BlockedNode {
     let (shm, disk) = (FreshDir::in_shm(test), FreshDir::on_disk(test));
     let ports = free_ports(5)
         .into_iter()
@@ -82,11 +82,15 @@ fn hold(test: &str, threading_mode: &str) -> Held {
     ];
     let flags = flags.map(|text| Flag::parse(&text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
-    let ((says, hears), (lets_go, let_go)) = (channel(), channel());
+    let ((event_sender, event_receiver), (release_sender, release_receiver)) =
+        (channel(), channel());
     let mut parts = NodeBuilder::without_signals();
     parts.add_driver(&settings).unwrap();
     parts.add_archive(&settings).unwrap();
-    let service = Box::new(Slow { says, let_go });
+    let service = Box::new(BlockingService {
+        event_sender,
+        release_receiver,
+    });
     parts.add_member(&settings, Some(service)).unwrap();
     let halt = parts.halt();
     let context = Context {
@@ -99,13 +103,13 @@ fn hold(test: &str, threading_mode: &str) -> Held {
     stranger.invoke();
     let running = parts.run(&settings.process).unwrap();
     stranger.wait(counter.unwrap()).unwrap();
-    let called = until("the service is called", || hears.try_recv().ok());
+    let called = until("the service is called", || event_receiver.try_recv().ok());
     assert_eq!(called, "called");
-    Held {
+    BlockedNode {
         running,
         halt,
-        hears,
-        lets_go,
+        event_receiver,
+        release_sender,
         stranger,
         _shm: shm,
         _disk: disk,
@@ -121,8 +125,10 @@ fn outlives_its_callback(test: &str, threading_mode: &str) {
         assert!(!held.stranger.aeron().is_closed(), "the driver looks dead");
         (Instant::now() > over).then_some(())
     });
-    held.lets_go.send(()).unwrap();
-    until("the callback returns", || held.hears.try_recv().ok());
+    held.release_sender.send(()).unwrap();
+    until("the callback returns", || {
+        held.event_receiver.try_recv().ok()
+    });
     held.stranger
         .add_counter(1_001, &[], "still there")
         .unwrap();
@@ -159,7 +165,9 @@ fn a_node_ends_though_a_callback_never_returns_and_says_which_thread_it_left() {
         });
         let ended = ended.unwrap_err().to_string();
         assert!(ended.contains(thread) && ended.contains("left"), "{ended}");
-        held.lets_go.send(()).unwrap();
-        until("the callback returns", || held.hears.try_recv().ok());
+        held.release_sender.send(()).unwrap();
+        until("the callback returns", || {
+            held.event_receiver.try_recv().ok()
+        });
     }
 }

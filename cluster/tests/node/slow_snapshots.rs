@@ -21,7 +21,7 @@ use crate::{
     auction::Auction,
     bidder::Bidder,
     harness::{Nodes, SETTINGS, start_child},
-    snapshots::{order_to, taken},
+    snapshots::{run_admin_command, taken},
 };
 
 const SOME: usize = 400;
@@ -32,12 +32,12 @@ const LONG: Duration = Duration::from_secs(3);
 const PIECE: Duration = Duration::from_micros(100);
 
 /// The auction service with a large additional snapshot.
-struct Large {
+struct LargeSnapshotService {
     auction: Auction,
     is_at_once: bool,
 }
 
-impl ClusteredService for Large {
+impl ClusteredService for LargeSnapshotService {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) -> Result<(), ServiceError> {
         self.auction.on_start(cluster)
     }
@@ -97,7 +97,7 @@ fn child_that_is_a_service() {
     let flags = settings.lines().map(|text| Flag::parse(text).unwrap());
     let settings = NodeSettings::load(&[], |_| None, &flags.collect::<Vec<_>>()).unwrap();
     let mut parts = NodeBuilder::new().unwrap();
-    let service = Large {
+    let service = LargeSnapshotService {
         auction: Auction::new(),
         is_at_once: is_at_once == "true",
     };
@@ -133,7 +133,7 @@ fn answered_meanwhile(test: &str, is_at_once: bool) -> usize {
     bidder.await_more(&nodes, SOME);
     let driver = nodes.driver_dir(leader);
     let answered = thread::scope(|scope| {
-        let order = scope.spawn(|| order_to(&nodes, "snapshot", &driver).unwrap());
+        let order = scope.spawn(|| run_admin_command(&nodes, "snapshot", &driver).unwrap());
         // Let the in-flight bids be answered before counting starts.
         thread::sleep(LONG / 3);
         let begun = bidder.answered();

@@ -12,7 +12,7 @@ const LONG_BIDS: (usize, usize) = (2_000, 6_000);
 
 /// Kills a node under load, deletes its data and restarts it.
 fn wipe(nodes: &mut Nodes, bidder: &Bidder, id: usize) {
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(nodes, SOME);
     nodes.kill(id);
     bidder.await_more(nodes, SOME);
@@ -35,7 +35,7 @@ fn a_member_whose_disk_was_wiped_heals_by_itself() {
     // third.
     let steady = (0..3).find(|id| *id != follower && *id != leader);
     let steady = steady.unwrap_or_else(|| (leader + 1) % 3);
-    bidder.go_on();
+    bidder.resume();
     nodes.kill(steady);
     bidder.await_more(&nodes, SOME);
     nodes.start_node(steady);

@@ -24,7 +24,11 @@ pub(crate) fn taken(nodes: &Nodes, id: usize) -> i64 {
 
 /// Runs the admin command `taranis cluster ORDER`. Returns its standard output on success, and its
 /// standard error on failure.
-pub(crate) fn order_to(nodes: &Nodes, order: &str, driver: &Path) -> Result<String, String> {
+pub(crate) fn run_admin_command(
+    nodes: &Nodes,
+    order: &str,
+    driver: &Path,
+) -> Result<String, String> {
     let mut command = nodes.client_command();
     command.args(["cluster", order, "--dir"]);
     let output = command.arg(driver).output().unwrap();
@@ -37,16 +41,16 @@ pub(crate) fn order_to(nodes: &Nodes, order: &str, driver: &Path) -> Result<Stri
 }
 
 fn order(nodes: &Nodes, order: &str, leader: usize) -> String {
-    let said = order_to(nodes, order, &nodes.driver_dir(leader));
-    said.unwrap_or_else(|complaint| panic!("{complaint}\n{}", nodes.logs()))
+    let output_text = run_admin_command(nodes, order, &nodes.driver_dir(leader));
+    output_text.unwrap_or_else(|complaint| panic!("{complaint}\n{}", nodes.logs()))
 }
 
 /// Requests a snapshot, and waits until each node in `ids` has taken `before + 1` snapshots.
 pub(crate) fn take_snapshot(nodes: &Nodes, ids: &[usize], before: i64) {
-    let said = order(nodes, "snapshot", nodes.await_leader());
+    let output_text = order(nodes, "snapshot", nodes.await_leader());
     assert!(
-        said.starts_with("the cluster has taken a snapshot"),
-        "{said}"
+        output_text.starts_with("the cluster has taken a snapshot"),
+        "{output_text}"
     );
     nodes.until("all have a snapshot", || {
         let have = ids.iter().all(|id| taken(nodes, *id) == before + 1);
@@ -124,7 +128,7 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
     bidder.hold_and_compare(&nodes);
     let position = nodes.await_bids(0)[0].position;
     take_snapshot(&nodes, &[0, 1, 2], 0);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     let before: Vec<Auction> = nodes.await_bids(0);
@@ -140,7 +144,7 @@ fn a_cluster_that_is_killed_starts_from_its_snapshot_and_applies_only_what_came_
         nodes.start_node(id);
     }
     assert_eq!(nodes.await_bids(before[0].count), before);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }
@@ -166,7 +170,7 @@ fn a_node_that_was_down_takes_the_snapshots_when_it_comes_by() {
     let snapshots = [0, 1, 2].map(|id| module_snapshots(&nodes.archive_dir(id)));
     assert!(snapshots.iter().all(|one| *one == snapshots[0]));
     restart_all(&mut nodes);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
     for id in 0..3 {
@@ -215,8 +219,11 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
     bidder.hold_and_compare(&nodes);
     let before = nodes.await_bids(0);
     for (how, snapshots) in [("shutdown", 1), ("abort", 1)] {
-        let said = order(&nodes, how, nodes.await_leader());
-        assert!(said.starts_with("the cluster has ended"), "{said}");
+        let output_text = order(&nodes, how, nodes.await_leader());
+        assert!(
+            output_text.starts_with("the cluster has ended"),
+            "{output_text}"
+        );
         for id in 0..3 {
             nodes.await_good_end(id);
             assert_eq!(module_snapshots(&nodes.archive_dir(id)).len(), snapshots);
@@ -226,7 +233,7 @@ fn a_cluster_that_was_shut_down_starts_from_its_end() {
         }
         assert_eq!(nodes.await_bids(before[0].count), before);
     }
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }
@@ -242,7 +249,7 @@ fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     bidder.hold(&nodes);
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     others.iter().for_each(|id| signal(&nodes, *id, "STOP"));
-    let refused = order_to(&nodes, "suspend", &nodes.driver_dir(leader)).unwrap_err();
+    let refused = run_admin_command(&nodes, "suspend", &nodes.driver_dir(leader)).unwrap_err();
     assert!(refused.contains("the node stopped leading"), "{refused}");
     others.iter().for_each(|id| signal(&nodes, *id, "CONT"));
     let state = nodes.until("all are in one state", || {
@@ -253,7 +260,7 @@ fn a_suspension_that_meets_an_election_is_of_all_members_or_of_none() {
     if state == 2 {
         order(&nodes, "resume", nodes.await_leader());
     }
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }
@@ -278,7 +285,7 @@ fn a_member_that_is_away_does_not_hold_up_the_end_of_its_cluster() {
     for id in 0..3 {
         nodes.start_node(id);
     }
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }
@@ -289,8 +296,11 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
     let leader = nodes.await_first_leader();
     let bidder = Bidder::start("node-suspend", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
-    let said = order(&nodes, "suspend", leader);
-    assert!(said.starts_with("the cluster is suspended"), "{said}");
+    let output_text = order(&nodes, "suspend", leader);
+    assert!(
+        output_text.starts_with("the cluster is suspended"),
+        "{output_text}"
+    );
     nodes.until("all are suspended", || {
         let state = |id| nodes.counter(id, type_id::CONSENSUS_MODULE_STATE);
         (0..3).all(|id| state(id) == Some(2)).then_some(())
@@ -307,8 +317,11 @@ fn a_suspended_cluster_takes_no_bids_until_it_is_resumed() {
         complaint.contains("the consensus module is SUSPENDED, and needs to be ACTIVE"),
         "{complaint}"
     );
-    let said = order(&nodes, "resume", leader);
-    assert!(said.starts_with("the cluster has resumed"), "{said}");
+    let output_text = order(&nodes, "resume", leader);
+    assert!(
+        output_text.starts_with("the cluster has resumed"),
+        "{output_text}"
+    );
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 }

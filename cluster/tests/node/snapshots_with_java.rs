@@ -8,7 +8,7 @@ use taranis_runtime::{sbe::Message as _, testing::peer::Peer};
 
 use crate::{
     harness::{Nodes, TIMEOUT},
-    snapshots::{module_snapshots, order_to, take_snapshot},
+    snapshots::{module_snapshots, run_admin_command, take_snapshot},
     with_a_java_client::{BIDS, await_line, bidder},
     with_a_java_service::{await_own, service_on},
 };
@@ -61,7 +61,7 @@ fn a_node_of_ours_becomes_aerons_and_ours_again_each_time_from_its_last_snapshot
     assert_eq!(java.ready(TIMEOUT).unwrap(), BIDS.to_string());
     await_own(&mut java, 2 * BIDS);
     nodes.until("Aeron's module leads and takes a snapshot", || {
-        order_to(&nodes, "snapshot", &driver).ok()
+        run_admin_command(&nodes, "snapshot", &driver).ok()
     });
     java.finish(TIMEOUT).unwrap();
     modules.finish(TIMEOUT).unwrap();

@@ -25,7 +25,7 @@ const MARK: &[u8] = b"tally ";
 
 /// The values of one service's counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct TallyCounts {
     /// The number of client messages applied.
     pub(crate) count: i64,
     /// A digest of all events in order. It must be the same for all services on all nodes.
@@ -34,7 +34,7 @@ pub(crate) struct Shown {
     pub(crate) left: i64,
 }
 
-impl Shown {
+impl TallyCounts {
     /// Reads a service's counters, or returns `None` if they do not exist yet.
     pub(crate) fn of(counters: &CountersReader, service_id: i32) -> Option<Self> {
         let of = |type_id| {

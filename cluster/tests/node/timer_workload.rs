@@ -107,7 +107,7 @@ fn every_timer_fires_once_and_every_message_comes_once_whoever_is_killed() {
     cluster.nodes.await_first_leader();
     let bidder = Bidder::start("node-errands", &cluster.nodes, (32, 288));
     for _ in 0..2 {
-        bidder.go_on();
+        bidder.resume();
         bidder.await_more(&cluster.nodes, SOME);
         let leader = cluster.nodes.await_leader();
         cluster.kill(leader);
@@ -120,7 +120,7 @@ fn every_timer_fires_once_and_every_message_comes_once_whoever_is_killed() {
     }
 
     // Timers that expire while the whole cluster is down fire after the restart.
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&cluster.nodes, SOME);
     (0..3).for_each(|id| cluster.kill(id));
     (0..3).for_each(|id| cluster.nodes.start_node(id));

@@ -12,7 +12,7 @@ use taranis_transport::counters::type_id;
 
 use crate::{
     bidder::Bidder,
-    harness::{CALM, Nodes, TIMEOUT},
+    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
     snapshots::{take_snapshot, taken},
 };
 
@@ -31,14 +31,21 @@ fn ours(arguments: &str, dir: &Path, status: i32) -> String {
         .arg("--dir")
         .arg(dir);
     let output = command.output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(status), "{arguments}: {said}");
-    said
+    let output_text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(
+        output.status.code(),
+        Some(status),
+        "{arguments}: {output_text}"
+    );
+    output_text
 }
 
 #[track_caller]
-fn has(said: &str, expected: &str) {
-    assert!(said.contains(expected), "`{expected}` is not in: {said}");
+fn has(output_text: &str, expected: &str) {
+    assert!(
+        output_text.contains(expected),
+        "`{expected}` is not in: {output_text}"
+    );
 }
 
 struct Java(Peer);
@@ -107,7 +114,7 @@ fn compare_changes(java: &mut Java, dir: &Path) {
 
 #[test]
 fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
-    let mut nodes = Nodes::start("node-tools", 1, &CALM);
+    let mut nodes = Nodes::start("node-tools", 1, &LONG_TIMEOUTS);
     let dir = nodes.cluster_dir(0);
     let archive = format!("--json --archive-dir {}", nodes.archive_dir(0).display());
     let (plan, repair) = (
@@ -178,7 +185,7 @@ fn files_are_read_and_changed_as_by_aerons_tool_and_never_under_a_node() {
 
 #[test]
 fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
-    let mut nodes = Nodes::start("node-seeded", 3, &CALM);
+    let mut nodes = Nodes::start("node-seeded", 3, &LONG_TIMEOUTS);
     nodes.await_first_leader();
     let bidder = Bidder::start("node-seeded", &nodes, SIZES);
     bidder.await_more(&nodes, SOME);
@@ -203,7 +210,7 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
     let commit = i64::from_le_bytes(*state[STORED_COMMIT_AT..].first_chunk().unwrap());
     assert!(commit < old_log, "{commit} of {old_log}");
     nodes.kill(follower);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     nodes.start_node(follower);
     bidder.hold_and_compare(&nodes);
@@ -219,7 +226,7 @@ fn a_seeded_cluster_goes_on_with_its_state_in_a_log_of_another_term_length() {
 #[test]
 fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node() {
     let accepts = [("cluster", "accept_standby_snapshots = true")];
-    let mut nodes = Nodes::start("node-standby", 3, &[&CALM[..], &accepts].concat());
+    let mut nodes = Nodes::start("node-standby", 3, &[&LONG_TIMEOUTS[..], &accepts].concat());
     let leader = nodes.await_first_leader();
     let (id, third) = ((leader + 1) % 3, (leader + 2) % 3);
     let (driver, dir) = (nodes.driver_dir(id), nodes.cluster_dir(id));
@@ -306,7 +313,7 @@ fn a_follower_finds_that_its_snapshot_is_lost_and_copies_that_of_a_standby_node(
 #[test]
 fn an_abort_that_no_majority_confirms_fails() {
     let soon = [("cluster", "termination_timeout = \"200ms\"")];
-    let mut nodes = Nodes::start("node-abort-alone", 3, &[&CALM[..], &soon].concat());
+    let mut nodes = Nodes::start("node-abort-alone", 3, &[&LONG_TIMEOUTS[..], &soon].concat());
     let leader = nodes.await_first_leader();
     // After this, the leader's whole log is committed, so it can reach the end alone.
     take_snapshot(&nodes, &[0, 1, 2], 0);

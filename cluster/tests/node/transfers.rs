@@ -9,7 +9,7 @@ use taranis_runtime::{clock::Now, config::Nanos};
 use crate::{
     bid::{Answer, BID_LENGTH, Bid},
     bidder::{Bidder, ClientDriver, context},
-    harness::{CALM, Nodes, TIMEOUT},
+    harness::{LONG_TIMEOUTS, Nodes, TIMEOUT},
 };
 
 /// The number of bids that are answered between two transfers.
@@ -21,8 +21,11 @@ pub(crate) fn transfer(nodes: &Nodes, at: usize, to: &str) -> (bool, String) {
     let mut command = nodes.client_command();
     command.args(["cluster", "transfer", "--to", to, "--dir"]);
     let output = command.arg(nodes.driver_dir(at)).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8(said).unwrap())
+    let output_text = [output.stdout, output.stderr].concat();
+    (
+        output.status.success(),
+        String::from_utf8(output_text).unwrap(),
+    )
 }
 
 #[test]
@@ -35,9 +38,9 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
         // The previous leader must rejoin before it can lead again.
         let leader = nodes.await_first_leader();
         let next = (leader + 1) % 3;
-        let (is_done, said) = transfer(&nodes, leader, &next.to_string());
-        assert!(is_done, "{said}\n{}", nodes.logs());
-        assert_eq!(said, format!("member {next} leads\n"));
+        let (is_done, output_text) = transfer(&nodes, leader, &next.to_string());
+        assert!(is_done, "{output_text}\n{}", nodes.logs());
+        assert_eq!(output_text, format!("member {next} leads\n"));
         bidder.await_more(&nodes, SOME);
     }
     let leader = nodes.await_first_leader();
@@ -55,8 +58,8 @@ fn the_leadership_goes_round_under_load_and_no_answered_bid_is_lost() {
         ),
         (follower, "0", "this node does not lead its cluster"),
     ] {
-        let (is_done, said) = transfer(&nodes, at, to);
-        assert!(!is_done && said.contains(why), "{said}");
+        let (is_done, output_text) = transfer(&nodes, at, to);
+        assert!(!is_done && output_text.contains(why), "{output_text}");
     }
     bidder.hold_and_compare(&nodes);
 }
@@ -70,11 +73,11 @@ fn a_leader_leads_on_where_the_named_member_is_away() {
     bidder.await_more(&nodes, SOME);
     let away = (leader + 1) % 3;
     nodes.kill(away);
-    let (is_done, said) = transfer(&nodes, leader, &away.to_string());
-    assert!(!is_done, "{said}");
+    let (is_done, output_text) = transfer(&nodes, leader, &away.to_string());
+    assert!(!is_done, "{output_text}");
     assert!(
-        said.contains(&format!("member {away} does not lead")),
-        "{said}"
+        output_text.contains(&format!("member {away} does not lead")),
+        "{output_text}"
     );
     bidder.await_more(&nodes, SOME);
     assert_eq!(nodes.await_leader(), leader);
@@ -124,7 +127,7 @@ fn bid_across_a_new_leader(cluster: &mut AeronCluster<'_>, on_busy: impl Fn()) -
 fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
     for members in [3, 1] {
         let test = format!("node-sigterm-{members}");
-        let mut nodes = Nodes::start(&test, members, &CALM);
+        let mut nodes = Nodes::start(&test, members, &LONG_TIMEOUTS);
         let leader = nodes.await_first_leader();
         let driver = ClientDriver::start(&test);
         let context = ClusterContext {

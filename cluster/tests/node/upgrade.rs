@@ -10,7 +10,7 @@ use crate::{
     bidder::Bidder,
     harness::Nodes,
     identity::await_identity,
-    snapshots::{order_to, taken},
+    snapshots::{run_admin_command, taken},
     transfers::transfer,
 };
 
@@ -52,7 +52,7 @@ fn take_snapshot_on_all(nodes: &Nodes) {
             return Some(());
         }
         let leader = nodes.await_leader();
-        if let Err(error) = order_to(nodes, "snapshot", &nodes.driver_dir(leader)) {
+        if let Err(error) = run_admin_command(nodes, "snapshot", &nodes.driver_dir(leader)) {
             println!("the snapshot request failed and is repeated: {error}");
         }
         None
@@ -105,7 +105,7 @@ fn a_rolling_upgrade_from_the_released_build_loses_no_bid() {
     let current = fs::canonicalize(env!("CARGO_BIN_EXE_taranis")).unwrap();
     assert_ne!(released, current, "{RELEASED_BINARY} is the current build");
 
-    let mut nodes = Nodes::lay_out("node-upgrade", None, 3, &[]);
+    let mut nodes = Nodes::configure("node-upgrade", None, 3, &[]);
     for id in ALL {
         start_released(&mut nodes, id, &released);
     }

@@ -86,11 +86,11 @@ fn aerons_tool_finds_a_node_of_ours() {
         return;
     };
     assert_eq!(tool.ready(TIMEOUT).unwrap(), nodes.pid(0).to_string());
-    let mut said = Vec::new();
-    while said.last().is_none_or(|line| line != "END") {
-        said.push(tool.line(TIMEOUT).unwrap());
+    let mut output_text = Vec::new();
+    while output_text.last().is_none_or(|line| line != "END") {
+        output_text.push(tool.line(TIMEOUT).unwrap());
     }
-    let said = said.join("\n");
+    let output_text = output_text.join("\n");
     for expected in [
         "CONSENSUS_MODULE",
         "leadershipTermId=0",
@@ -101,7 +101,7 @@ fn aerons_tool_finds_a_node_of_ours() {
         "Consensus Module State: nextSessionId=1 ",
         "Consensus Module Snapshot End: memberId=0 ",
     ] {
-        assert!(said.contains(expected), "{said}");
+        assert!(output_text.contains(expected), "{output_text}");
     }
 }
 
@@ -115,8 +115,8 @@ fn a_java_client_follows_a_leadership_that_is_handed_over() {
     };
     await_line(&mut bidder, "AT 1000");
     let leader = nodes.await_leader();
-    let (is_done, said) = transfer(&nodes, leader, &((leader + 1) % 3).to_string());
-    assert!(is_done, "{said}\n{}", nodes.logs());
+    let (is_done, output_text) = transfer(&nodes, leader, &((leader + 1) % 3).to_string());
+    assert!(is_done, "{output_text}\n{}", nodes.logs());
     row("java-across-a-hand-over", &await_line(&mut bidder, "DONE"));
     assert_eq!(nodes.await_bids(BIDS as i64)[0].count, BIDS as i64);
 }

@@ -6,7 +6,7 @@ use taranis_runtime::testing::peer::Peer;
 
 use crate::{
     harness::{Nodes, TIMEOUT},
-    snapshots::order_to,
+    snapshots::run_admin_command,
     with_a_java_client::{BIDS, await_line, bidder, row},
 };
 
@@ -97,7 +97,7 @@ fn two_java_services_are_served_by_one_module_of_ours_and_start_again_from_its_s
     for service in &mut java {
         await_own(service, BIDS);
     }
-    order_to(&nodes, "shutdown", &nodes.driver_dir(0)).unwrap();
+    run_admin_command(&nodes, "shutdown", &nodes.driver_dir(0)).unwrap();
     nodes.await_good_end(0);
     drop(java);
 

@@ -5,7 +5,7 @@ use std::{env, process::Child};
 use crate::{
     bidder::Bidder,
     harness::{Nodes, SETTINGS, start_child},
-    snapshots::order_to,
+    snapshots::run_admin_command,
 };
 use example::serve;
 
@@ -49,7 +49,7 @@ fn a_service_beside_its_node_ends_with_it_and_tells_a_good_end_from_a_bad_one() 
 
     nodes.start_node(0);
     let service = start(&nodes);
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, 500);
     bidder.hold_and_compare(&nodes);
     nodes.kill(0);
@@ -59,7 +59,7 @@ fn a_service_beside_its_node_ends_with_it_and_tells_a_good_end_from_a_bad_one() 
     nodes.start_node(0);
     let service = start(&nodes);
     nodes.await_leader();
-    order_to(&nodes, "shutdown", &nodes.driver_dir(0)).unwrap();
+    run_admin_command(&nodes, "shutdown", &nodes.driver_dir(0)).unwrap();
     nodes.await_good_end(0);
     let (is_good, told) = ended(service);
     assert!(is_good && told.contains("ended the service"), "{told}");

@@ -21,7 +21,7 @@ use crate::{
     auction::Auction,
     bid::{Bid, SESSIONS_OWN},
     bidder::context,
-    tally::{Shown, Tally},
+    tally::{Tally, TallyCounts},
 };
 
 const BIDS: i64 = 1_000;
@@ -43,7 +43,7 @@ fn settings(shm: &FreshDir, disk: &FreshDir, ports: &[u16]) -> NodeSettings {
     NodeSettings::load(&[], |_| None, &flags).unwrap()
 }
 
-fn give_turn(node: &mut Invoked) {
+fn run_duty_cycle(node: &mut Invoked) {
     let CycleStatus::Worked(work) = node.cycle().unwrap() else {
         panic!("the node has ended: {:?}", node.reason());
     };
@@ -119,18 +119,18 @@ fn clients_are_served_while_another_service_stands_still_and_it_misses_nothing()
         let client = scope.spawn(|| bid(&shm, &ports, &answered));
         // No leader is established until all services have joined the log.
         while answered.load(Ordering::Relaxed) == 0 && !client.is_finished() {
-            give_turn(&mut node);
+            run_duty_cycle(&mut node);
         }
         client.join().unwrap();
     });
     let observer = Context::new(shm.join("driver"));
     let observer = Client::launch(observer, Handlers::default()).unwrap();
-    let shown = |id| Shown::of(observer.aeron().counters(), id).unwrap();
+    let shown = |id| TallyCounts::of(observer.aeron().counters(), id).unwrap();
     assert!(shown(1).count < BIDS, "{:?}", shown(1));
     let described = Member::find(&shm.join("driver"), None).unwrap().describe();
     assert!(described.to_text().contains("\n\nservice_id  log_position"));
     until("the second service has caught up", || {
-        give_turn(&mut node);
+        run_duty_cycle(&mut node);
         (shown(0) == shown(1) && shown(1).count == BIDS && shown(1).left == 0).then_some(())
     });
     node.stop("the test is done");

@@ -8,7 +8,7 @@ const SOME: usize = 300;
 
 /// Kills a node under load, calls `delete` and restarts the node. Returns the node's log.
 fn lose(nodes: &mut Nodes, bidder: &Bidder, id: usize, delete: impl Fn()) -> String {
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(nodes, SOME);
     nodes.kill(id);
     delete();

@@ -9,7 +9,7 @@ use taranis_runtime::testing::peer::Java;
 use crate::{
     bidder::Bidder,
     harness::Nodes,
-    snapshots::{order_to, take_snapshot},
+    snapshots::{run_admin_command, take_snapshot},
     timer_workload::{be_a_service, start_service, timer_workload_done},
 };
 
@@ -45,7 +45,7 @@ enum Service {
     Beside,
 }
 
-struct Mixed {
+struct MixedCluster {
     nodes: Nodes,
     kinds: [Kind; MEMBERS],
     service: Service,
@@ -58,7 +58,7 @@ fn child_that_is_a_service() {
     be_a_service(TimerWorkload::on_aerons);
 }
 
-impl Mixed {
+impl MixedCluster {
     /// Starts a cluster in which members of kind `first` have the shorter election timeout. Returns
     /// `None` if Java is not available.
     fn start(test: &str, kinds: [Kind; MEMBERS], first: Kind, service: Service) -> Option<Self> {
@@ -71,7 +71,7 @@ impl Mixed {
         let unit = (kinds == [Kind::Java; MEMBERS]).then_some(("cluster", "time_unit = \"ns\""));
         let settings: Vec<_> = SETTINGS.into_iter().chain([more]).chain(unit).collect();
         let mut cluster = Self {
-            nodes: Nodes::lay_out(test, None, MEMBERS, &settings),
+            nodes: Nodes::configure(test, None, MEMBERS, &settings),
             kinds,
             service,
             services: [None, None, None],
@@ -152,7 +152,7 @@ impl Mixed {
     /// Kills a leader of this kind under load and restarts it after `others` leaders have followed
     /// it. With more than one, it must replicate a whole term from the leader's archive.
     fn kill_leader(&mut self, kind: Kind, bidder: &Bidder, others: usize) {
-        bidder.go_on();
+        bidder.resume();
         bidder.await_more(&self.nodes, SOME);
         let id = self.await_leader_of(kind, bidder);
         self.nodes.kill(id);
@@ -178,8 +178,9 @@ impl Mixed {
 
     /// Shuts the cluster down with a snapshot, and waits until all members have exited.
     fn shut_down(&mut self, leader: usize) {
-        let said = order_to(&self.nodes, "shutdown", &self.nodes.driver_dir(leader));
-        said.unwrap_or_else(|complaint| panic!("{complaint}\n{}", self.nodes.logs()));
+        let output_text =
+            run_admin_command(&self.nodes, "shutdown", &self.nodes.driver_dir(leader));
+        output_text.unwrap_or_else(|complaint| panic!("{complaint}\n{}", self.nodes.logs()));
         (0..MEMBERS).for_each(|id| self.nodes.await_good_end(id));
     }
 
@@ -197,7 +198,7 @@ impl Mixed {
     }
 }
 
-impl Drop for Mixed {
+impl Drop for MixedCluster {
     fn drop(&mut self) {
         (0..MEMBERS).for_each(|id| self.end_service(id));
     }
@@ -206,13 +207,13 @@ impl Drop for Mixed {
 /// Kills a leader of each kind under load. Each bid must be applied once, and all services must
 /// reach the same state.
 fn lose_nothing(test: &str, kinds: [Kind; MEMBERS], order: [Kind; 2], service: Service) {
-    let Some(mut cluster) = Mixed::start(test, kinds, order[0], service) else {
+    let Some(mut cluster) = MixedCluster::start(test, kinds, order[0], service) else {
         return;
     };
     let bidder = Bidder::start(test, &cluster.nodes, SIZES);
     cluster.kill_leader(order[0], &bidder, 2);
     cluster.kill_leader(order[1], &bidder, 1);
-    bidder.go_on();
+    bidder.resume();
     let leader = cluster.await_leader_of(order[0], &bidder);
     // A quorum answers bids while the third member is still in its election. A shutdown does not
     // wait for that member beyond the termination timeout, and would leave it running.
@@ -251,7 +252,7 @@ fn two_java_members_and_one_of_ours_lose_nothing_whoever_leads_and_is_killed() {
 fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
     let test = "moved-to-ours-and-back";
     let all = [Kind::Java; MEMBERS];
-    let Some(mut cluster) = Mixed::start(test, all, Kind::Java, Service::Within) else {
+    let Some(mut cluster) = MixedCluster::start(test, all, Kind::Java, Service::Within) else {
         return;
     };
     let bidder = Bidder::start(test, &cluster.nodes, SIZES);
@@ -267,7 +268,7 @@ fn a_java_cluster_moves_over_to_ours_under_load_and_back() {
             }
         }
         bidder.hold_and_compare(&cluster.nodes);
-        bidder.go_on();
+        bidder.resume();
     }
     row(&bidder, test);
 }

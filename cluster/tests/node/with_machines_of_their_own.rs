@@ -28,7 +28,7 @@ fn members_on_machines_of_their_own_come_back_from_a_kill_a_missed_term_and_a_lo
     bidder.await_more(&nodes, SOME);
     bidder.hold_and_compare(&nodes);
 
-    bidder.go_on();
+    bidder.resume();
     nodes.kill(away);
     nodes.wipe(away);
     nodes.start_node(away);
@@ -60,7 +60,7 @@ fn a_member_that_comes_back_with_another_address_is_back_soon() {
     bidder.hold_and_compare(&nodes);
 
     // With the leader down, the quorum needs the moved member.
-    bidder.go_on();
+    bidder.resume();
     nodes.kill(leader);
     bidder.await_more(&nodes, SOME);
     nodes.start_node(leader);

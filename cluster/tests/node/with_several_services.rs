@@ -12,8 +12,8 @@ use crate::{
     auction::Auction,
     bidder::Bidder,
     harness::{Nodes, SETTINGS, start_child},
-    snapshots::{order_to, take_snapshot},
-    tally::{Shown, Tally},
+    snapshots::{run_admin_command, take_snapshot},
+    tally::{Tally, TallyCounts},
 };
 
 const SOME: usize = 400;
@@ -21,9 +21,9 @@ const IDS: [i32; 3] = [0, 1, 2];
 const CHILD: &str = "with_several_services::child_that_has_services";
 
 /// A service that fails to start.
-struct Failing;
+struct FailingService;
 
-impl ClusteredService for Failing {
+impl ClusteredService for FailingService {
     fn on_start(&mut self, _: &mut Cluster<'_>) -> Result<(), ServiceError> {
         Err("its state is gone".into())
     }
@@ -59,7 +59,7 @@ fn child_that_has_services() -> Result<(), NodeError> {
     let mut parts = NodeBuilder::new().unwrap();
     for id in ids.split(' ') {
         let (id, service): (i32, _) = match id.strip_prefix('!') {
-            Some(id) => (id.parse().unwrap(), Box::new(Failing) as _),
+            Some(id) => (id.parse().unwrap(), Box::new(FailingService) as _),
             None => (id.parse().unwrap(), service(id.parse().unwrap())),
         };
         parts.add_service_as(&settings, id, service).unwrap();
@@ -121,7 +121,7 @@ fn compare(nodes: &Nodes, bidder: &Bidder) {
         for node in 0..3 {
             let counters = nodes.counters(node)?;
             for id in IDS {
-                all.push(Shown::of(&counters, id)?);
+                all.push(TallyCounts::of(&counters, id)?);
             }
         }
         let are_there = all.iter().all(|one| *one == all[0]);
@@ -145,7 +145,7 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
     bidder.hold_and_compare(&nodes);
     compare(&nodes, &bidder);
 
-    bidder.go_on();
+    bidder.resume();
     // Take a snapshot while service messages and timers are pending.
     take_snapshot(&nodes, &[0, 1, 2], 0);
     bidder.await_more(&nodes, SOME);
@@ -157,7 +157,7 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
             .collect();
         assert_eq!(ids, ["2", "1", "0", "-1"], "{entries}");
     }
-    let described = order_to(&nodes, "describe", &nodes.driver_dir(0)).unwrap();
+    let described = run_admin_command(&nodes, "describe", &nodes.driver_dir(0)).unwrap();
     let rows = described
         .lines()
         .skip_while(|line| !line.starts_with("service_id"));
@@ -174,11 +174,11 @@ fn three_services_of_each_node_see_the_same_whoever_is_killed_and_start_from_the
     }
 
     // Even the slow services reach the shutdown position before their node exits.
-    bidder.go_on();
+    bidder.resume();
     bidder.await_more(&nodes, SOME);
     drop(bidder);
     let leader = nodes.await_leader();
-    order_to(&nodes, "shutdown", &nodes.driver_dir(leader)).unwrap();
+    run_admin_command(&nodes, "shutdown", &nodes.driver_dir(leader)).unwrap();
     for (node, services) in services.0.iter_mut().enumerate() {
         nodes.await_good_end(node);
         let output = services.take().unwrap().wait_with_output().unwrap();
@@ -237,7 +237,7 @@ fn a_service_that_is_new_has_the_log_from_its_beginning() {
     bidder.hold_and_compare(&nodes);
     let answered = i64::try_from(bidder.answered()).unwrap();
     nodes.until("the new service has caught up", || {
-        let shown = Shown::of(&nodes.counters(0)?, 1)?;
+        let shown = TallyCounts::of(&nodes.counters(0)?, 1)?;
         (shown.count >= answered && shown.left == 0).then_some(())
     });
     let log = nodes.log(0);

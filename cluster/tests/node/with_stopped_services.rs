@@ -5,10 +5,10 @@ use std::process::{Child, Command};
 
 use crate::{
     bidder::Bidder,
-    harness::{CALM, Nodes},
+    harness::{LONG_TIMEOUTS, Nodes},
     purged_logs::{log_start_in, purging},
     snapshots::take_snapshot,
-    tally::Shown,
+    tally::TallyCounts,
     with_several_services::{end, start_services},
 };
 
@@ -18,9 +18,9 @@ const SOME: usize = 400;
 const MANY: usize = 4_000;
 
 /// The second service of each node, each in a separate process.
-struct Second(Vec<Option<Child>>);
+struct SecondServices(Vec<Option<Child>>);
 
-impl Second {
+impl SecondServices {
     fn signal(&self, nodes: &[usize], name: &str) {
         for child in nodes.iter().filter_map(|node| self.0[*node].as_ref()) {
             let pid = child.id().to_string();
@@ -30,13 +30,13 @@ impl Second {
     }
 }
 
-impl Drop for Second {
+impl Drop for SecondServices {
     fn drop(&mut self) {
         self.0.iter_mut().for_each(end);
     }
 }
 
-fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, Second) {
+fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, SecondServices) {
     let own = [
         ("cluster", "service_count = 2"),
         // A suspended process sends no heartbeats.
@@ -45,7 +45,7 @@ fn start(test: &str, more: &[(&str, &str)]) -> (Nodes, Second) {
     ];
     let nodes = Nodes::start(test, 3, &[&own, more].concat());
     let second = (0..3).map(|node| Some(start_services(&nodes, node, "1")));
-    let second = Second(second.collect());
+    let second = SecondServices(second.collect());
     nodes.await_first_leader();
     (nodes, second)
 }
@@ -54,7 +54,7 @@ fn await_all(nodes: &Nodes, bidder: &Bidder) {
     let answered = i64::try_from(bidder.answered()).unwrap();
     nodes.until("the second services have caught up", || {
         let shown: Option<Vec<_>> = (0..3)
-            .map(|node| Shown::of(&nodes.counters(node)?, 1))
+            .map(|node| TallyCounts::of(&nodes.counters(node)?, 1))
             .collect();
         let shown = shown?;
         let are_there = shown.iter().all(|one| *one == shown[0]);
@@ -88,7 +88,7 @@ fn a_new_leader_serves_without_a_service_that_stands_still_c042() {
 fn a_leader_purges_nothing_that_a_member_lacks_which_it_hears() {
     let test = "node-purge-waits";
     let settings = purging("log_channel = \"aeron:udp?term-length=64k\"");
-    let (mut nodes, mut second) = start(test, &[&settings[..], &CALM].concat());
+    let (mut nodes, mut second) = start(test, &[&settings[..], &LONG_TIMEOUTS].concat());
     let leader = nodes.await_leader();
     let (behind, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     second.signal(&[behind], "STOP");

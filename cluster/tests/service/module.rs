@@ -87,26 +87,26 @@ impl ScriptedModule {
 
     /// Starts a container with a `Recorder` service. Returns it with the receiver of the service's
     /// events.
-    pub(crate) fn container(&self, behave: Behave) -> (OurContainer, Receiver<String>) {
+    pub(crate) fn container(&self, behaviour: Behaviour) -> (OurContainer, Receiver<String>) {
         let context = ServiceContext {
             cluster_dir: self.fresh.join("cluster"),
             ..ServiceContext::default()
         };
-        let (tell, told) = channel();
-        let service = Box::new(Recorder { tell, behave });
+        let (report, reported) = channel();
+        let service = Box::new(Recorder { report, behaviour });
         (
             OurContainer::start(&self.driver.dir, context, service),
-            told,
+            reported,
         )
     }
 
     /// Starts a container and waits for its startup ack.
-    pub(crate) fn started(&mut self, behave: Behave) -> (OurContainer, Receiver<String>) {
-        let (container, told) = self.container(behave);
+    pub(crate) fn started(&mut self, behaviour: Behaviour) -> (OurContainer, Receiver<String>) {
+        let (container, reported) = self.container(behaviour);
         let ack = self.ack();
         let expected = (0, 0, container.client_id);
         assert_eq!((ack.ack_id, ack.log_position, ack.relevant_id), expected);
-        (container, told)
+        (container, reported)
     }
 
     /// Opens a new log publication at `position`, and tells the service to join it.
@@ -120,7 +120,7 @@ impl ScriptedModule {
             .add_exclusive_publication(&channel.to_string(), 100)
             .unwrap();
         assert_eq!(log.position(), position);
-        self.say(&JoinLog {
+        self.send_control(&JoinLog {
             log_position: position,
             max_log_position: LIVE,
             member_id: 3,
@@ -150,7 +150,7 @@ impl ScriptedModule {
 
     /// Tells the service to join a log that is never published.
     pub(crate) fn join_nothing(&self, position: i64) {
-        self.say(&JoinLog {
+        self.send_control(&JoinLog {
             log_position: position,
             max_log_position: LIVE,
             member_id: 3,
@@ -245,13 +245,13 @@ impl ScriptedModule {
         self.commit = None;
     }
 
-    pub(crate) fn say(&self, message: &impl Message) {
+    pub(crate) fn send_control(&self, message: &impl Message) {
         let bytes = encode(message);
         until("the service takes it", || self.control.offer(&bytes).ok());
     }
 
     pub(crate) fn terminate_at(&self, log_position: i64, ack_required: bool) {
-        self.say(&ServiceTerminationPosition {
+        self.send_control(&ServiceTerminationPosition {
             log_position,
             ack_required,
         });
@@ -260,7 +260,7 @@ impl ScriptedModule {
     /// Requests an ack at `log_position` and waits for it. The service has then applied the log
     /// exactly up to that position.
     pub(crate) fn sync(&mut self, log_position: i64) -> ServiceAck {
-        self.say(&RequestServiceAck { log_position });
+        self.send_control(&RequestServiceAck { log_position });
         let ack = self.ack();
         assert_eq!((ack.log_position, ack.relevant_id), (log_position, -1));
         ack
@@ -348,7 +348,7 @@ fn encode(message: &impl Message) -> Vec<u8> {
 
 /// Options that control how the `Recorder` service behaves.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Behave {
+pub(crate) struct Behaviour {
     /// The name of the callback that returns an error.
     pub(crate) fails_in: &'static str,
     /// The number of messages to send when a session opens.
@@ -358,19 +358,19 @@ pub(crate) struct Behave {
     /// The maximum time to wait for a client to accept a message.
     pub(crate) timeout: Option<Duration>,
     /// The delay before each send. It applies only if `timeout` is set.
-    pub(crate) thinks_for: Duration,
+    pub(crate) send_delay: Duration,
 }
 
 /// A service that reports its callbacks to the test and answers messages.
 struct Recorder {
-    tell: Sender<String>,
-    behave: Behave,
+    report: Sender<String>,
+    behaviour: Behaviour,
 }
 
 impl Recorder {
-    fn tell(&self, callback: &str, what: &str) -> Result<(), ServiceError> {
-        let _ = self.tell.send(format!("{callback}{what}"));
-        if self.behave.fails_in == callback {
+    fn report(&self, callback: &str, what: &str) -> Result<(), ServiceError> {
+        let _ = self.report.send(format!("{callback}{what}"));
+        if self.behaviour.fails_in == callback {
             return Err("on purpose".into());
         }
         Ok(())
@@ -382,17 +382,17 @@ impl Recorder {
         session: ClientSession,
         text: &str,
     ) -> Result<(), ServiceError> {
-        if let Some(timeout) = self.behave.timeout {
-            thread::park_timeout(self.behave.thinks_for);
+        if let Some(timeout) = self.behaviour.timeout {
+            thread::park_timeout(self.behaviour.send_delay);
             let is_sent = session.offer_within(cluster, timeout, text.as_bytes())?;
-            return self.tell("sent: ", &is_sent.to_string());
+            return self.report("sent: ", &is_sent.to_string());
         }
         loop {
             match session.offer(cluster, text.as_bytes()) {
-                Ok(1) => return self.tell("mocked", ""),
+                Ok(1) => return self.report("mocked", ""),
                 Ok(_) => return Ok(()),
                 Err(not_sent) if not_sent.is_retryable() => cluster.idle()?,
-                Err(not_sent) => return self.tell("not sent: ", &not_sent.to_string()),
+                Err(not_sent) => return self.report("not sent: ", &not_sent.to_string()),
             }
         }
     }
@@ -405,7 +405,7 @@ impl ClusteredService for Recorder {
         assert_eq!(silent, Err(NotSent::NotAllowed { callback }));
         assert_eq!(cluster.schedule_timer(1, 1), silent);
         assert_eq!(cluster.cancel_timer(1), silent);
-        self.tell("start", "")
+        self.report("start", "")
     }
 
     fn on_session_open(
@@ -416,8 +416,8 @@ impl ClusteredService for Recorder {
     ) -> Result<(), ServiceError> {
         assert_eq!(session.encoded_principal(cluster), Some(&b"me"[..]));
         let id = session.id();
-        self.tell("open", &format!(" {id} @{timestamp}"))?;
-        for number in 0..self.behave.greetings {
+        self.report("open", &format!(" {id} @{timestamp}"))?;
+        for number in 0..self.behaviour.greetings {
             self.send(cluster, session, &format!("hello {id}.{number}"))?;
         }
         Ok(())
@@ -431,7 +431,7 @@ impl ClusteredService for Recorder {
         reason: CloseReason,
     ) -> Result<(), ServiceError> {
         let left: Vec<i64> = cluster.client_sessions().map(ClientSession::id).collect();
-        self.tell(
+        self.report(
             "close",
             &format!(" {} {reason:?} @{timestamp}, left {left:?}", session.id()),
         )
@@ -446,8 +446,8 @@ impl ClusteredService for Recorder {
     ) -> Result<(), ServiceError> {
         let text = String::from_utf8_lossy(message);
         let id = session.map(ClientSession::id);
-        self.tell("message", &format!(" {id:?} {text} @{timestamp}"))?;
-        if self.behave.hangs {
+        self.report("message", &format!(" {id:?} {text} @{timestamp}"))?;
+        if self.behaviour.hangs {
             loop {
                 cluster.idle()?;
             }
@@ -465,7 +465,7 @@ impl ClusteredService for Recorder {
         timestamp: i64,
     ) -> Result<(), ServiceError> {
         assert_eq!(cluster.time(), timestamp);
-        self.tell("timer", &format!(" {correlation_id} @{timestamp}"))?;
+        self.report("timer", &format!(" {correlation_id} @{timestamp}"))?;
         cluster.schedule_timer(correlation_id + 1, timestamp + 500)?;
         cluster.cancel_timer(correlation_id + 2)?;
         cluster.offer(b"to all")?;
@@ -477,13 +477,13 @@ impl ClusteredService for Recorder {
             let Err(NotSent::Timer { name }) = refused else {
                 panic!("{refused:?}");
             };
-            self.tell("refused ", name)?;
+            self.report("refused ", name)?;
         }
         Ok(())
     }
 
     fn on_role_change(&mut self, _: &mut Cluster<'_>, role: Role) -> Result<(), ServiceError> {
-        self.tell("role", &format!(" {role:?}"))
+        self.report("role", &format!(" {role:?}"))
     }
 
     fn on_new_leadership_term_event(
@@ -492,19 +492,19 @@ impl ClusteredService for Recorder {
         event: &NewLeadershipTermEvent,
     ) -> Result<(), ServiceError> {
         assert_eq!(cluster.time_unit(), Some(event.time_unit));
-        self.tell(
+        self.report(
             "term",
             &format!(" {} @{}", event.leadership_term_id, cluster.log_position()),
         )
     }
 
     fn on_terminate(&mut self, _: &mut Cluster<'_>) -> Result<(), ServiceError> {
-        self.tell("terminate", "")
+        self.report("terminate", "")
     }
 }
 
 /// Returns the events that the service has reported so far.
-pub(crate) fn told(receiver: &Receiver<String>) -> Vec<String> {
+pub(crate) fn reported(receiver: &Receiver<String>) -> Vec<String> {
     receiver.try_iter().collect()
 }
 

@@ -11,7 +11,7 @@ use taranis_runtime::sbe::Message as _;
 use taranis_transport::log::frame::{FLAG_BEGIN, FLAG_END};
 
 use crate::harness::OurContainer;
-use crate::module::{Behave, ScriptedModule, TERM, next, session_header, told};
+use crate::module::{Behaviour, ScriptedModule, TERM, next, reported, session_header};
 
 const FOLLOWER: i32 = 0;
 const LEADER: i32 = 2;
@@ -20,7 +20,7 @@ const APP_VERSION: i32 = 1;
 #[test]
 fn events_come_in_order_and_only_once_they_are_committed_09_14_2() {
     let mut module = ScriptedModule::start("service-commit");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let term = module.append_term(APP_VERSION);
     let open = module.append_open(7);
@@ -39,11 +39,14 @@ fn events_come_in_order_and_only_once_they_are_committed_09_14_2() {
         "message Some(7) first @2507",
         "mocked",
     ];
-    assert_eq!(told(&heard), expected, "opened at {open}");
+    assert_eq!(reported(&events), expected, "opened at {open}");
 
     module.commit(second);
     module.sync(second);
-    assert_eq!(told(&heard), ["message Some(7) second @2507", "mocked"]);
+    assert_eq!(
+        reported(&events),
+        ["message Some(7) second @2507", "mocked"]
+    );
     module.commit(close);
     module.sync(close);
     let expected = [
@@ -51,7 +54,7 @@ fn events_come_in_order_and_only_once_they_are_committed_09_14_2() {
         "close 7 ClientAction @3007, left []",
     ];
     assert_eq!(
-        told(&heard),
+        reported(&events),
         expected,
         "the service's message ends at {foreign}"
     );
@@ -67,7 +70,7 @@ fn events_come_in_order_and_only_once_they_are_committed_09_14_2() {
 #[test]
 fn a_new_leader_joins_the_next_log_where_the_last_ended_and_answers_09_14_3() {
     let mut module = ScriptedModule::start("service-leader");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let term = module.append_term(APP_VERSION);
     let end = module.append_open(7);
@@ -79,7 +82,7 @@ fn a_new_leader_joins_the_next_log_where_the_last_ended_and_answers_09_14_3() {
         "open 7 @2007",
         "role Leader",
     ] {
-        assert_eq!(next(&heard), expected);
+        assert_eq!(next(&events), expected);
     }
 
     let position = module.append_message(7, b"who leads?");
@@ -96,7 +99,7 @@ fn a_new_leader_joins_the_next_log_where_the_last_ended_and_answers_09_14_3() {
     );
 
     module.joined(position, FOLLOWER);
-    let roles: Vec<String> = told(&heard)
+    let roles: Vec<String> = reported(&events)
         .into_iter()
         .filter(|it| it.starts_with("role"))
         .collect();
@@ -108,7 +111,7 @@ fn a_new_leader_joins_the_next_log_where_the_last_ended_and_answers_09_14_3() {
 #[test]
 fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
     let mut module = ScriptedModule::start("service-timer");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let fired = module.append_timer(7, 4_000);
     module.commit(fired);
@@ -137,7 +140,7 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
         "refused deadline",
         "refused correlation_id",
     ];
-    assert_eq!(told(&heard), expected);
+    assert_eq!(reported(&events), expected);
     container.has_no_fault();
     container.stop();
 }
@@ -147,13 +150,13 @@ fn a_timer_fires_and_its_service_asks_for_the_next_08_1_5() {
 #[test]
 fn a_log_that_never_comes_is_given_up_for_the_next_one() {
     let mut module = ScriptedModule::start("service-next-log");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.join_nothing(0);
     module.joined(0, FOLLOWER);
     let end = module.append_open(7);
     module.commit(end);
     module.sync(end);
-    assert_eq!(told(&heard), ["start", "open 7 @2007"]);
+    assert_eq!(reported(&events), ["start", "open 7 @2007"]);
     container.has_no_fault();
     container.stop();
 }
@@ -161,7 +164,7 @@ fn a_log_that_never_comes_is_given_up_for_the_next_one() {
 #[test]
 fn a_message_whose_fragments_lie_in_two_logs_comes_whole_09_13_4() {
     let mut module = ScriptedModule::start("service-fragments");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let opened = module.append_open(7);
     module.append_fragment(&[&session_header(7)[..], b"one "].concat(), FLAG_BEGIN);
@@ -177,7 +180,7 @@ fn a_message_whose_fragments_lie_in_two_logs_comes_whole_09_13_4() {
         "message Some(7) one two three @2507",
         "mocked",
     ];
-    assert_eq!(told(&heard), expected, "opened at {opened}");
+    assert_eq!(reported(&events), expected, "opened at {opened}");
     container.stop();
 }
 
@@ -185,9 +188,9 @@ fn a_message_whose_fragments_lie_in_two_logs_comes_whole_09_13_4() {
 fn greetings_sent_in_the_open_callback_precede_all_answers_c054() {
     const SESSIONS: i64 = 200;
     let mut module = ScriptedModule::start("service-greetings");
-    let (container, heard) = module.started(Behave {
+    let (container, events) = module.started(Behaviour {
         greetings: 3,
-        ..Behave::default()
+        ..Behaviour::default()
     });
     module.joined(0, LEADER);
     for id in 1..=SESSIONS {
@@ -202,9 +205,9 @@ fn greetings_sent_in_the_open_callback_precede_all_answers_c054() {
         let (header, text) = module.answer();
         assert_eq!((header.cluster_session_id, &*text), (id, "re at once"));
     }
-    let heard: Vec<String> = told(&heard);
+    let events: Vec<String> = reported(&events);
     let is_opened_first = |id: i64| {
-        let at = |what: String| heard.iter().position(|it| it.starts_with(&what)).unwrap();
+        let at = |what: String| events.iter().position(|it| it.starts_with(&what)).unwrap();
         at(format!("open {id} ")) < at(format!("message Some({id}) "))
     };
     assert!((1..=SESSIONS).all(is_opened_first));
@@ -218,7 +221,7 @@ fn greetings_sent_in_the_open_callback_precede_all_answers_c054() {
 fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
     const SESSIONS: i64 = 400;
     let mut module = ScriptedModule::start("service-many");
-    let (container, _heard) = module.started(Behave::default());
+    let (container, _heard) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let mut end = 0;
     for id in 1..=SESSIONS {
@@ -242,18 +245,18 @@ fn a_new_leader_answers_more_sessions_than_requests_can_wait_09_14_3() {
 #[test]
 fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens() {
     let mut module = ScriptedModule::start("service-slow");
-    let (container, heard) = module.started(Behave {
+    let (container, events) = module.started(Behaviour {
         greetings: 1,
         timeout: Some(Duration::from_millis(500)),
-        thinks_for: Duration::from_millis(600),
-        ..Behave::default()
+        send_delay: Duration::from_millis(600),
+        ..Behaviour::default()
     });
     module.joined(0, LEADER);
     let open = module.append_open(7);
     module.commit(open);
     module.sync(open);
-    let heard = told(&heard);
-    assert!(heard.iter().any(|it| it == "sent: true"), "{heard:?}");
+    let events = reported(&events);
+    assert!(events.iter().any(|it| it == "sent: true"), "{events:?}");
     container.has_no_fault();
     container.stop();
 }
@@ -263,9 +266,9 @@ fn a_service_that_thinks_for_longer_than_it_waits_closes_no_client_that_listens(
 #[test]
 fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     let mut module = ScriptedModule::start("service-deaf");
-    let (container, heard) = module.started(Behave {
+    let (container, events) = module.started(Behaviour {
         timeout: Some(Duration::from_millis(50)),
-        ..Behave::default()
+        ..Behaviour::default()
     });
     module.joined(0, LEADER);
     module.append_open(7);
@@ -278,12 +281,12 @@ fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
     }
     assert_eq!(module.closing(), 7);
     module.sync(end);
-    let heard = told(&heard);
-    let count = |what: &str| heard.iter().filter(|it| *it == what).count();
+    let events = reported(&events);
+    let count = |what: &str| events.iter().filter(|it| *it == what).count();
     let (sent, not_sent) = (count("sent: true"), count("sent: false"));
     assert!(
         sent > 0 && not_sent > 1 && sent + not_sent == 12,
-        "{heard:?}"
+        "{events:?}"
     );
     container.has_no_fault();
     container.stop();
@@ -292,7 +295,7 @@ fn a_client_that_takes_no_answers_is_closed_and_holds_up_nobody() {
 #[test]
 fn a_leader_that_starts_up_does_not_connect_old_sessions_09_14_3() {
     let mut module = ScriptedModule::start("service-startup");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let end = module.append_open(7);
     module.commit(end);
@@ -302,7 +305,7 @@ fn a_leader_that_starts_up_does_not_connect_old_sessions_09_14_3() {
     let end = module.append_message(7, b"hello?");
     module.commit(end);
     module.sync(end);
-    let last = told(&heard).pop().unwrap();
+    let last = reported(&events).pop().unwrap();
     assert!(last.starts_with("not sent: not connected"), "{last}");
     container.stop();
 }
@@ -311,20 +314,20 @@ fn a_leader_that_starts_up_does_not_connect_old_sessions_09_14_3() {
 fn it_terminates_at_its_position_and_acks_where_that_is_wanted_09_14_6() {
     for ack_required in [true, false] {
         let mut module = ScriptedModule::start("service-terminates");
-        let (container, heard) = module.started(Behave::default());
+        let (container, events) = module.started(Behaviour::default());
         module.joined(0, FOLLOWER);
         let end = module.append_term(APP_VERSION);
         module.terminate_at(end, ack_required);
         module.sync(0);
         assert_eq!(
-            told(&heard),
+            reported(&events),
             ["start"],
             "not before the position is reached"
         );
         module.commit(end);
         let reason = container.join();
         assert_eq!(reason.why, "the consensus module ended the service");
-        assert_eq!(told(&heard).last().unwrap(), "terminate");
+        assert_eq!(reported(&events).last().unwrap(), "terminate");
         let ack = module
             .poll_ack()
             .map(|ack| (ack.ack_id, ack.log_position, ack.relevant_id));
@@ -335,7 +338,7 @@ fn it_terminates_at_its_position_and_acks_where_that_is_wanted_09_14_6() {
 #[test]
 fn a_module_that_ends_in_the_middle_of_the_log_stops_the_node_09_10_5() {
     let mut module = ScriptedModule::start("service-unexpected");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let end = module.append_term(APP_VERSION);
     module.commit(end);
@@ -346,27 +349,27 @@ fn a_module_that_ends_in_the_middle_of_the_log_stops_the_node_09_10_5() {
         reason.why.contains("past terminationPosition=0"),
         "{reason:?}"
     );
-    assert_eq!(told(&heard).last().unwrap(), "terminate");
+    assert_eq!(reported(&events).last().unwrap(), "terminate");
     assert_eq!(module.ack().log_position, end);
 }
 
 #[test]
 fn a_module_whose_commit_counter_is_gone_ends_the_service_09_14_2() {
     let mut module = ScriptedModule::start("service-orphan");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     module.drop_commit_counter();
     let reason = container.join();
     assert_eq!(reason.why, "the consensus module ended the service");
-    assert_eq!(told(&heard), ["start", "terminate"]);
+    assert_eq!(reported(&events), ["start", "terminate"]);
 }
 
 #[test]
 fn a_callback_that_fails_stops_the_node_and_is_the_last() {
     let mut module = ScriptedModule::start("service-fails");
-    let (container, heard) = module.started(Behave {
+    let (container, events) = module.started(Behaviour {
         fails_in: "message",
-        ..Behave::default()
+        ..Behaviour::default()
     });
     module.joined(0, FOLLOWER);
     module.append_open(7);
@@ -376,21 +379,24 @@ fn a_callback_that_fails_stops_the_node_and_is_the_last() {
     let reason = container.join();
     let expected = format!("on_session_message failed at log position {position}: on purpose");
     assert_eq!(reason.why, expected);
-    assert_eq!(told(&heard).last().unwrap(), "message Some(7) bad @2507");
+    assert_eq!(
+        reported(&events).last().unwrap(),
+        "message Some(7) bad @2507"
+    );
 }
 
 /// Starts a container whose service idles forever in a callback.
 fn idling(module: &mut ScriptedModule) -> (OurContainer, Receiver<String>) {
-    let (container, heard) = module.started(Behave {
+    let (container, events) = module.started(Behaviour {
         hangs: true,
-        ..Behave::default()
+        ..Behaviour::default()
     });
     module.joined(0, FOLLOWER);
     module.append_open(7);
     let end = module.append_message(7, b"wait for me");
     module.commit(end);
-    while !next(&heard).starts_with("message") {}
-    (container, heard)
+    while !next(&events).starts_with("message") {}
+    (container, events)
 }
 
 #[test]
@@ -405,11 +411,11 @@ fn a_callback_that_idles_ends_with_its_driver_and_its_process_with_it() {
 #[test]
 fn a_callback_that_idles_ends_with_its_node_and_is_no_failure() {
     let mut module = ScriptedModule::start("service-hangs");
-    let (container, heard) = idling(&mut module);
+    let (container, events) = idling(&mut module);
     let faults = container.stop_for_faults();
     assert!(faults.is_empty(), "{faults:?}");
     assert!(
-        told(&heard).is_empty(),
+        reported(&events).is_empty(),
         "no callback after one that was stopped"
     );
 }
@@ -417,9 +423,9 @@ fn a_callback_that_idles_ends_with_its_node_and_is_no_failure() {
 #[test]
 fn a_service_that_does_not_start_says_so_to_its_module_08_1_7() {
     let mut module = ScriptedModule::start("service-no-start");
-    let (container, _) = module.container(Behave {
+    let (container, _) = module.container(Behaviour {
         fails_in: "start",
-        ..Behave::default()
+        ..Behaviour::default()
     });
     let ack = module.ack();
     assert_eq!((ack.ack_id, ack.relevant_id), (0, -1));
@@ -430,7 +436,7 @@ fn a_service_that_does_not_start_says_so_to_its_module_08_1_7() {
 #[test]
 fn a_start_from_a_snapshot_that_has_no_part_of_the_service_is_refused() {
     let mut module = ScriptedModule::recovering("service-snapshot", 2, 4_096);
-    let (container, heard) = module.container(Behave::default());
+    let (container, events) = module.container(Behaviour::default());
     let ack = module.ack();
     assert_eq!((ack.log_position, ack.relevant_id), (4_096, -1));
     let reason = container.join();
@@ -440,13 +446,13 @@ fn a_start_from_a_snapshot_that_has_no_part_of_the_service_is_refused() {
             .contains("needs a snapshot, and the consensus module names none"),
         "{reason:?}"
     );
-    assert!(told(&heard).is_empty());
+    assert!(reported(&events).is_empty());
 }
 
 #[test]
 fn a_log_that_does_not_go_on_where_the_service_is_stops_the_node_09_14_3() {
     let mut module = ScriptedModule::start("service-gap");
-    let (container, _) = module.started(Behave::default());
+    let (container, _) = module.started(Behaviour::default());
     module.join(1_024, FOLLOWER, false);
     let reason = container.join();
     let expected = "image joins at 1024, the consensus module says 1024, this service is at 0";
@@ -456,19 +462,19 @@ fn a_log_that_does_not_go_on_where_the_service_is_stops_the_node_09_14_3() {
 #[test]
 fn a_log_of_another_major_version_of_the_application_stops_the_node_09_14_4() {
     let mut module = ScriptedModule::start("service-version");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     let end = module.append_term(2 << 16);
     module.commit(end);
     let reason = container.join();
     assert!(reason.why.contains("0x020000"), "{reason:?}");
-    assert_eq!(told(&heard), ["start"]);
+    assert_eq!(reported(&events), ["start"]);
 }
 
 #[test]
 fn sessions_the_log_can_not_mean_are_reported_and_passed_over_09_14_4() {
     let mut module = ScriptedModule::start("service-clash");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, FOLLOWER);
     module.append_open(7);
     module.append_open(7);
@@ -481,14 +487,14 @@ fn sessions_the_log_can_not_mean_are_reported_and_passed_over_09_14_4() {
             .ends_with("clashing open clusterSessionId=7")
     );
     assert!(container.fault().contains("unknown clusterSessionId=8"));
-    assert_eq!(told(&heard), ["start", "open 7 @2007"]);
+    assert_eq!(reported(&events), ["start", "open 7 @2007"]);
     container.stop();
 }
 
 #[test]
 fn a_leader_whose_log_ends_is_a_follower_09_14_2() {
     let mut module = ScriptedModule::start("service-log-end");
-    let (container, heard) = module.started(Behave::default());
+    let (container, events) = module.started(Behaviour::default());
     module.joined(0, LEADER);
     let end = module.append_term(APP_VERSION);
     module.commit(end);
@@ -499,10 +505,10 @@ fn a_leader_whose_log_ends_is_a_follower_09_14_2() {
         &format!("term {TERM} @{end}"),
         "role Follower",
     ] {
-        assert_eq!(next(&heard), expected);
+        assert_eq!(next(&events), expected);
     }
     module.joined(end, LEADER);
-    assert_eq!(next(&heard), "role Leader");
+    assert_eq!(next(&events), "role Leader");
     container.has_no_fault();
     container.stop();
 }

@@ -12,7 +12,7 @@ use taranis_transport::{client::Client, counters::type_id};
 use crate::{
     auction::Auction,
     harness::{OurContainer, TIMEOUT, until},
-    tally::{Shown, Tally},
+    tally::{Tally, TallyCounts},
     with_a_java_consensus_module::{JavaModules, bid_for_all, counter, size},
 };
 
@@ -38,10 +38,10 @@ fn start(java: &JavaModules) -> [OurContainer; 2] {
 
 /// Waits until both services have the same state and no pending timers or messages, and returns
 /// that state.
-fn shown(observer: &Client, count: i64) -> Shown {
+fn shown(observer: &Client, count: i64) -> TallyCounts {
     until("both services have caught up", || {
         let counters = observer.aeron().counters();
-        let (first, second) = (Shown::of(counters, 0)?, Shown::of(counters, 1)?);
+        let (first, second) = (TallyCounts::of(counters, 0)?, TallyCounts::of(counters, 1)?);
         let are_there = first == second && first.count == count && first.left == 0;
         are_there.then_some(first)
     })

@@ -10,7 +10,7 @@ use crate::auction::{
 
 /// The offset that turns a request number into a global bid id, so that the bid can be resent over
 /// another session.
-const EVERYBODYS: i64 = SESSIONS_OWN;
+const GLOBAL_ID_BASE: i64 = SESSIONS_OWN;
 
 /// The number of customers, which bid in rotation.
 const CUSTOMERS: i64 = 7;
@@ -22,7 +22,7 @@ pub(crate) fn auction() -> Application {
         request: |id, price, size| {
             let customer_id = if price == 0 { 0 } else { 1 + id % CUSTOMERS };
             Bid {
-                id: EVERYBODYS + id,
+                id: GLOBAL_ID_BASE + id,
                 customer_id,
                 price,
             }
@@ -31,11 +31,11 @@ pub(crate) fn auction() -> Application {
         answer: |bytes| {
             let answer = Answer::decode(bytes)?;
             Some(Answered {
-                id: answer.bid_id.wrapping_sub(EVERYBODYS),
+                id: answer.bid_id.wrapping_sub(GLOBAL_ID_BASE),
                 number: answer.number,
             })
         },
-        digest: |so_far, number, id, bytes| digest(so_far, number, EVERYBODYS + id, bytes),
+        digest: |so_far, number, id, bytes| digest(so_far, number, GLOBAL_ID_BASE + id, bytes),
         counters: CounterTypes {
             count: COUNT_TYPE,
             digest: DIGEST_TYPE,

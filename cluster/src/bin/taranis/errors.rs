@@ -22,14 +22,14 @@ use taranis_runtime::{
 };
 use taranis_transport::tools::errors::{DistinctError, text};
 
-use crate::stat::{Place, has};
+use crate::stat::{DriverDirFlag, has};
 
 /// Show the distinct errors of a running or stopped driver, with their counts and times.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis errors --dir /dev/shm/aeron-mine")]
 pub(crate) struct Errors {
     #[command(flatten)]
-    place: Place,
+    place: DriverDirFlag,
     /// Show the errors in the mark files of this archive.dir or cluster.dir. The driver's errors
     /// are then included only with --dir.
     #[arg(long, value_name = "DIR")]

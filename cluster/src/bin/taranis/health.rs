@@ -10,7 +10,7 @@ use taranis_cluster::{
 };
 use taranis_transport::tools::sample::Life;
 
-use crate::stat::{Place, sure_sample};
+use crate::stat::{DriverDirFlag, confirmed_sample};
 
 /// Check the health of a driver and the components that use it. Exits with status 0 if all are
 /// healthy.
@@ -18,7 +18,7 @@ use crate::stat::{Place, sure_sample};
 #[command(after_help = "Example: taranis health --dir /dev/shm/aeron-0 --expect member")]
 pub(crate) struct Health {
     #[command(flatten)]
-    place: Place,
+    place: DriverDirFlag,
     /// The components that must be present. Without this flag, a component that has not started or
     /// has stopped goes unnoticed.
     #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = ["archive", "member", "leader", "backup"])]
@@ -30,7 +30,7 @@ pub(crate) struct Health {
 
 impl Health {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
-        let sample = sure_sample(&self.place.open()?);
+        let sample = confirmed_sample(&self.place.open()?);
         let lives = sample.life == Life::Alive;
         let parts = Condition::all_of(&sample);
         let mut table = Table::new(&["part", "healthy", "state"]);

@@ -10,7 +10,7 @@ use taranis_cluster::{
 use taranis_runtime::mem::RegionMapper;
 use taranis_transport::loss_report::{self, LOSS_REPORT_FILE, LossEntry};
 
-use crate::stat::{Place, StreamFilter, driver_dir, has};
+use crate::stat::{DriverDirFlag, StreamFilter, driver_dir, has};
 
 /// Show the loss report of a running or stopped driver: which streams arrived with gaps, how often,
 /// how many bytes, and when.
@@ -18,7 +18,7 @@ use crate::stat::{Place, StreamFilter, driver_dir, has};
 #[command(after_help = "Example: taranis loss --dir /dev/shm/aeron-mine --stream 1001 --check")]
 pub(crate) struct Loss {
     #[command(flatten)]
-    place: Place,
+    place: DriverDirFlag,
     #[command(flatten)]
     filter: StreamFilter,
     /// Show only entries whose sender address and port contain this text.

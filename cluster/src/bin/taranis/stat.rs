@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 #[command(after_help = "Example: taranis stat --dir /dev/shm/aeron-mine --watch")]
 pub(crate) struct Stat {
     #[command(flatten)]
-    look: Look,
+    look: ReportFlags,
     /// Show only counters with these type ids. The driver's system counters have type 0.
     #[arg(long = "type", value_name = "ID", value_delimiter = ',')]
     types: Vec<i32>,
@@ -83,13 +83,13 @@ fn table(counters: Vec<Reading>) -> Table {
 
 /// The flag that selects the driver to inspect.
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct DriverDirFlag {
     /// The driver's directory. Default: AERON_DIR, or else /dev/shm/aeron-$USER.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
 
-impl Place {
+impl DriverDirFlag {
     pub(crate) fn open(&self) -> Result<stat::Stat, NodeError> {
         let dir = driver_dir(self.dir.clone())?;
         Ok(stat::Stat::open(&RegionMapper::of_files_to_read(), &dir)?)
@@ -98,9 +98,9 @@ impl Place {
 
 /// The flags shared by the commands that report on a driver's counters.
 #[derive(Debug, Args)]
-pub(crate) struct Look {
+pub(crate) struct ReportFlags {
     #[command(flatten)]
-    place: Place,
+    place: DriverDirFlag,
     /// Refresh the output every second.
     #[arg(long)]
     watch: bool,
@@ -136,7 +136,7 @@ impl StreamFilter {
     }
 }
 
-impl Look {
+impl ReportFlags {
     /// Prints a report. The counters of a dead driver are printed too, but without `--watch` the
     /// exit status is then 1.
     pub(crate) fn show(
@@ -147,13 +147,13 @@ impl Look {
             StatView::Every(INTERVAL).show(&mut io::stdout(), &|| {
                 let stat = self.place.open()?;
                 let sample = stat.sample(Now::read());
-                let end = obituary(sample.life).unwrap_or_default();
+                let end = dead_driver_message(sample.life).unwrap_or_default();
                 Ok(report(&stat, sample) + &end)
             })?;
             return Ok(ExitCode::SUCCESS);
         }
         let stat = self.place.open()?;
-        let sample = sure_sample(&stat);
+        let sample = confirmed_sample(&stat);
         let life = sample.life;
         crate::CLI.say(&report(&stat, sample))?;
         Ok(status_of(life))
@@ -162,7 +162,7 @@ impl Look {
 
 /// Samples the counters after confirming the driver's liveness, so that a driver that has just been
 /// killed is not reported as alive.
-pub(crate) fn sure_sample(stat: &stat::Stat) -> Sample {
+pub(crate) fn confirmed_sample(stat: &stat::Stat) -> Sample {
     let life = stat.await_life();
     let mut sample = stat.sample(Now::read());
     sample.life = life;
@@ -172,14 +172,14 @@ pub(crate) fn sure_sample(stat: &stat::Stat) -> Sample {
 /// Returns the exit status for a driver's liveness. If the driver is not alive, this also prints an
 /// error.
 pub(crate) fn status_of(life: Life) -> ExitCode {
-    let Some(text) = obituary(life) else {
+    let Some(text) = dead_driver_message(life) else {
         return ExitCode::SUCCESS;
     };
     crate::CLI.complain(&text);
     ExitCode::FAILURE
 }
 
-fn obituary(life: Life) -> Option<String> {
+fn dead_driver_message(life: Life) -> Option<String> {
     (life != Life::Alive)
         .then(|| format!("the driver is {life}: these are its last recorded values\n"))
 }

@@ -11,14 +11,14 @@ use taranis_cluster::{
 use taranis_runtime::config::{Bytes, Setting};
 use taranis_transport::tools::streams::Stream;
 
-use crate::stat::Look;
+use crate::stat::ReportFlags;
 
 /// Show a driver's streams, with the position and the slowest consumer of each.
 #[derive(Debug, Args)]
 #[command(after_help = "Example: taranis streams --dir /dev/shm/aeron-mine --stream 1001")]
 pub(crate) struct Streams {
     #[command(flatten)]
-    look: Look,
+    look: ReportFlags,
 }
 
 /// Show the backlog of each subscriber, sender and receiver in bytes, largest first.
@@ -26,7 +26,7 @@ pub(crate) struct Streams {
 #[command(after_help = "Example: taranis backlog --dir /dev/shm/aeron-mine --over 1m")]
 pub(crate) struct Backlog {
     #[command(flatten)]
-    look: Look,
+    look: ReportFlags,
     /// Show only backlogs larger than this, and exit with status 1 if there are any.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     over: Option<i64>,
@@ -102,7 +102,7 @@ impl Backlog {
     }
 }
 
-fn show(look: &Look, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCode, NodeError> {
+fn show(look: &ReportFlags, table: &dyn Fn(&[Stream]) -> Table) -> Result<ExitCode, NodeError> {
     look.show(&|_, sample| {
         let mut streams = Stream::all_of(&sample);
         streams.retain(|it| {

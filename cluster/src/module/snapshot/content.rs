@@ -12,14 +12,14 @@ use crate::{
     },
     module::{asked::Asked, error::ModuleError, sessions::Sessions},
     snapshot::{At, MODULE_TYPE},
-    time_unit::Convention,
+    time_unit::LogCompatibility,
 };
 
 /// What it holds of clients, while services are still on their way to the place.
 #[derive(Debug)]
 pub(super) struct Content {
     at: At,
-    convention: Convention,
+    convention: LogCompatibility,
     next_session_id: i64,
     sessions: Vec<Vec<u8>>,
 }
@@ -47,7 +47,7 @@ impl fmt::Debug for Pieces {
 
 impl Content {
     /// Nothing behind the place has come here yet.
-    pub(super) fn of(at: At, convention: Convention, sessions: &Sessions) -> Self {
+    pub(super) fn of(at: At, convention: LogCompatibility, sessions: &Sessions) -> Self {
         Self {
             at,
             convention,

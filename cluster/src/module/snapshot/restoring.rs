@@ -12,7 +12,7 @@ use crate::{
     module::{error::ModuleError, files::ModuleFiles},
     recording_log::{Part, SnapshotSet, layout::NO_SERVICE},
     snapshot::{Expected, MODULE_TYPE, Next, SnapshotError, SnapshotReplay},
-    time_unit::Convention,
+    time_unit::LogCompatibility,
 };
 
 /// A snapshot to start from, and what it has of the consensus module.
@@ -28,7 +28,7 @@ pub(in crate::module) struct Restored {
 pub(in crate::module) struct Restoring {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
-    convention: Convention,
+    convention: LogCompatibility,
     /// Of the first set, which part is being read.
     part: usize,
     replay: Option<Box<SnapshotReplay>>,
@@ -41,7 +41,7 @@ impl Restoring {
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
         archive: ArchiveLogin,
-        convention: Convention,
+        convention: LogCompatibility,
     ) -> Self {
         Self {
             sets: sets.into(),

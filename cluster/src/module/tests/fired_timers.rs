@@ -6,7 +6,7 @@ use taranis_transport::client::{ExclusivePublication, ImageHandlers, Publication
 use super::world::World;
 use crate::{
     codecs::service::{ScheduleTimer, ServiceAck},
-    test_driver::TURNS_MAX,
+    test_driver::CYCLES_MAX,
 };
 
 const TIMER: ScheduleTimer = ScheduleTimer {
@@ -63,7 +63,7 @@ impl Scene {
     }
 
     fn until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) {
-        let mut turns = (0..TURNS_MAX).map(|_| {
+        let mut turns = (0..CYCLES_MAX).map(|_| {
             self.world.turn(&mut []);
             is_done(self)
         });

@@ -12,7 +12,7 @@ use crate::{
         sessions::{SessionSettings, Sessions},
         tasks::{Prepare, Replay, Task, TruncateLog},
     },
-    test_driver::TURNS_MAX,
+    test_driver::CYCLES_MAX,
 };
 
 const END: i64 = 1_024;
@@ -63,7 +63,7 @@ fn find(world: &mut World, told: &Told) -> (Subscription, Image) {
     let handlers = ImageHandlers::default();
     let subscription = (world.aeron).async_add_subscription(&told.channel, stream_id, handlers);
     let mut subscription = world.turns.wait(subscription.unwrap());
-    for _ in 0..TURNS_MAX {
+    for _ in 0..CYCLES_MAX {
         if let Some(image) = subscription.take_image_by_session_id(told.session_id) {
             return (subscription, image);
         }
@@ -186,7 +186,7 @@ fn a_log_that_ends_with_padding_is_replayed_to_its_end() {
         .stream
         .append_padding((END - HEADER) as usize)
         .unwrap();
-    for _ in 0..TURNS_MAX {
+    for _ in 0..CYCLES_MAX {
         read_log(&mut world);
         if world.node.applied == END {
             assert_eq!(world.finish(&mut joined.task), Outcome::Done);
@@ -209,7 +209,7 @@ fn a_members_time_is_never_before_what_the_log_says() {
         timestamp: later,
     };
     joined.stream.offer(&message.to_vec()).unwrap();
-    for _ in 0..TURNS_MAX {
+    for _ in 0..CYCLES_MAX {
         read_log(&mut world);
         if world.node.applied > 0 {
             assert_eq!(world.node.timestamp(), later);

@@ -16,7 +16,7 @@ use taranis_transport::{
     log::Action,
 };
 
-use crate::test_driver::{TURNS_MAX, Turns};
+use crate::test_driver::{CYCLES_MAX, TestDriver};
 
 const CONTROL: &str = "aeron:ipc?term-length=64k";
 const SESSION: i64 = 77;
@@ -48,7 +48,7 @@ pub(super) struct ScriptedArchive {
 
 impl ScriptedArchive {
     /// The archive, and a session with it.
-    pub(super) fn start(turns: &mut Turns, aeron: &Aeron) -> (Self, Session) {
+    pub(super) fn start(turns: &mut TestDriver, aeron: &Aeron) -> (Self, Session) {
         let handlers = ImageHandlers::default();
         let requests = aeron.async_add_subscription(CONTROL, 10, handlers).unwrap();
         let mut requests = turns.wait(requests);
@@ -61,7 +61,7 @@ impl ScriptedArchive {
         };
         let mut connect = Connect::new(context, aeron, Now::read()).unwrap();
         let mut answers = None;
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             turns.turn();
             if let Some(session) = connect.poll(aeron, Now::read()).unwrap() {
                 let archive = Self {

@@ -18,7 +18,7 @@ use crate::{
         tasks::{Progress, Task},
     },
     service::joined_log,
-    test_driver::{TURNS_MAX, Turns},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 const MEMBERS: &str = "0,a:1,a:2,a:3,a:4,a:5|1,b:1,b:2,b:3,b:4,b:5|2,c:1,c:2,c:3,c:4,c:5";
@@ -29,7 +29,7 @@ pub(super) struct World {
     pub(super) node: Node,
     pub(super) archive: ScriptedArchive,
     pub(super) aeron: Aeron,
-    pub(super) turns: Turns,
+    pub(super) turns: TestDriver,
     /// The node's clock goes ahead by so much.
     pub(super) ahead_ns: i64,
     /// What the node's service says, and how often it has.
@@ -44,7 +44,7 @@ impl World {
     /// The log's recording has id 0 and ends at that position.
     pub(super) fn new(test: &str, stop_position: i64) -> Self {
         let fresh = FreshDir::in_shm(test);
-        let (mut turns, aeron) = Turns::start(&fresh);
+        let (mut turns, aeron) = TestDriver::start(&fresh);
         let (mut archive, session) = ScriptedArchive::start(&mut turns, &aeron);
         archive.stop_position = stop_position;
         let members = MEMBERS.parse::<Members>().unwrap();
@@ -143,7 +143,7 @@ impl World {
 
     /// Turns until the task is over.
     pub(super) fn finish(&mut self, task: &mut Task) -> crate::election::Outcome {
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             if let Some(Progress::Done(outcome)) = self.turn(&mut [task]).pop() {
                 return outcome;
             }
@@ -153,7 +153,7 @@ impl World {
 
     /// Turns until the condition holds.
     pub(super) fn until(&mut self, task: &mut Task, mut holds: impl FnMut(&mut Self) -> bool) {
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             self.turn(&mut [task]);
             if holds(self) {
                 return;

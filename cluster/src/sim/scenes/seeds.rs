@@ -2,7 +2,7 @@
 //! S 5).
 
 use super::stage::{ALL, BACKUP, Stage, recording_log};
-use crate::recording_log::{by_hand, layout};
+use crate::recording_log::{layout, offline_edits};
 
 /// With a snapshot of three messages.
 fn lived() -> Stage {
@@ -16,7 +16,7 @@ fn lived() -> Stage {
 fn seed(stage: &mut Stage, member: usize) {
     stage.kill(member);
     let mut entries = stage.entries(member);
-    by_hand::seed(&mut entries).unwrap();
+    offline_edits::seed(&mut entries).unwrap();
     let (host, image) = (stage.machines[member].host, layout::image(&entries));
     let written = stage.simulation.write_file(host, &recording_log(), &image);
     written.unwrap();

@@ -13,7 +13,7 @@ use taranis::{
     runtime::testing::{TIMEOUT, wait_for},
 };
 
-use crate::programs::Place;
+use crate::programs::Fixture;
 
 /// A service that responds to a number with that many bytes, and ignores other messages.
 struct Lengths;
@@ -33,12 +33,12 @@ impl ClusteredService for Lengths {
     }
 }
 
-fn start(place: &Place) -> (Running, SharedClient) {
+fn start(place: &Fixture) -> (Running, SharedClient) {
     start_with(place, Lengths)
 }
 
 pub fn start_with(
-    place: &Place,
+    place: &Fixture,
     service: impl ClusteredService + 'static,
 ) -> (Running, SharedClient) {
     let mut settings = NodeSettings::default();
@@ -55,7 +55,7 @@ pub fn start_with(
     (node, client.unwrap())
 }
 
-pub fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> AeronCluster<'static> {
+pub fn connect(client: &SharedClient, place: &Fixture, timeout: Duration) -> AeronCluster<'static> {
     let context = ClusterContext {
         message_timeout: TIMEOUT.into(),
         request_timeout: timeout.into(),
@@ -66,7 +66,7 @@ pub fn connect(client: &SharedClient, place: &Place, timeout: Duration) -> Aeron
 
 #[test]
 fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_goes_on() {
-    let place = Place::new("user-long");
+    let place = Fixture::new("user-long");
     let (_node, client) = start(&place);
     let mut cluster = connect(&client, &place, TIMEOUT);
     let expected = "8161 bytes to clusterSessionId=1 is too long; allowed are 8160";
@@ -81,7 +81,7 @@ fn an_answer_that_is_too_long_is_an_error_with_length_and_limit_and_the_session_
 
 #[test]
 fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() {
-    let place = Place::new("user-long-request");
+    let place = Fixture::new("user-long-request");
     let (_node, client) = start(&place);
     let context = ClusterContext {
         ingress_channel: "aeron:udp?term-length=2m".to_owned(),
@@ -108,7 +108,7 @@ fn sleeps() -> u64 {
 
 #[test]
 fn a_client_that_waits_sleeps_and_gives_up_in_the_end() {
-    let place = Place::new("user-waits");
+    let place = Fixture::new("user-waits");
     let (_node, client) = start(&place);
     let mut cluster = connect(&client, &place, Duration::from_millis(500));
     wait_for("a request sleeps", || {
@@ -124,7 +124,7 @@ fn a_client_that_waits_sleeps_and_gives_up_in_the_end() {
 
 #[test]
 fn a_shared_client_serves_other_threads_and_closes_with_its_last_user() {
-    let place = Place::new("user-shared");
+    let place = Fixture::new("user-shared");
     let (_node, client) = start(&place);
     let aeron = client.aeron().clone();
     let connected = thread::scope(|scope| scope.spawn(|| connect(&client, &place, TIMEOUT)).join());
@@ -138,7 +138,7 @@ fn a_shared_client_serves_other_threads_and_closes_with_its_last_user() {
 
 #[test]
 fn replays_keep_to_their_bounds() {
-    let place = Place::new("user-bounds");
+    let place = Fixture::new("user-bounds");
     let (_node, client) = start(&place);
     let mut archive = Archive::over(&client, ArchiveContext::default()).unwrap();
     archive
@@ -175,7 +175,7 @@ fn replays_keep_to_their_bounds() {
 
 #[test]
 fn an_archive_client_names_the_channel_that_it_lacks() {
-    let place = Place::new("user-lacks");
+    let place = Fixture::new("user-lacks");
     let (_node, client) = start(&place);
     let udp = "aeron:udp?endpoint=127.0.0.1:0";
     for (control, response, key) in [

@@ -31,14 +31,14 @@ macro_rules! programs {
 programs!(publish_subscribe, record_replay, service, client, own_loop);
 
 /// The directories and ports of a single-member cluster.
-pub struct Place {
+pub struct Fixture {
     pub shm: FreshDir,
     pub disk: FreshDir,
     pub members: String,
     pub ingress: String,
 }
 
-impl Place {
+impl Fixture {
     pub fn new(test: &str) -> Self {
         let ports = free_ports(5).into_iter();
         let endpoints: Vec<_> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
@@ -81,13 +81,13 @@ fn ends_saying(mut program: Child, expected: &str) {
 
 #[test]
 fn a_message_is_published_and_received() {
-    let place = Place::new("page-publish");
+    let place = Fixture::new("page-publish");
     ends_saying(place.start("publish_subscribe"), "received hello\n");
 }
 
 #[test]
 fn a_message_is_recorded_and_replayed() {
-    let place = Place::new("page-record");
+    let place = Fixture::new("page-record");
     ends_saying(
         place.start("record_replay"),
         "recording 0: for the record\n",
@@ -100,7 +100,7 @@ fn both_nodes_answer_the_client() {
         ("service", "thunder is number 1\nlightning is number 2\n"),
         ("own_loop", "thunder\nlightning\n"),
     ] {
-        let place = Place::new(program);
+        let place = Fixture::new(program);
         let mut node = place.start(program);
         ends_saying(place.start("client"), answers);
         signals::terminate(&mut node).unwrap();

@@ -9,7 +9,7 @@ use taranis::{
 
 use crate::{
     clients::{connect, start_with},
-    programs::Place,
+    programs::Fixture,
 };
 
 /// Schedules one timer for each order, and answers a query with the number of timers.
@@ -42,7 +42,7 @@ impl ClusteredService for OneTimerEach {
 #[test]
 fn a_node_survives_one_timer_for_each_message_and_their_replay() {
     const ORDERS: i64 = 20_000;
-    let place = Place::new("user-timers");
+    let place = Fixture::new("user-timers");
     for orders in [ORDERS, 0] {
         let (node, client) = start_with(&place, OneTimerEach(0));
         let mut cluster = connect(&client, &place, TIMEOUT);
@@ -61,7 +61,7 @@ fn a_node_survives_one_timer_for_each_message_and_their_replay() {
 
 #[test]
 fn a_node_reports_the_failure_of_its_service_and_not_what_follows_from_it() {
-    let place = Place::new("user-cause");
+    let place = Fixture::new("user-cause");
     let (node, client) = start_with(&place, OneTimerEach(0));
     let mut cluster = connect(&client, &place, TIMEOUT);
     cluster.offer(b"nonsense", |_| {}).unwrap();

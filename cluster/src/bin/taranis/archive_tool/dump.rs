@@ -15,11 +15,11 @@ use taranis_archive::{
 };
 use taranis_runtime::{io::OsDisk, mem::FileRegions};
 
-use super::{Done, Recordings, report};
+use super::{CommandResult, Recordings, report};
 
 const BYTES_PER_LINE: usize = 16;
 
-pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> Done {
+pub(super) fn dump(of: &Recordings, limit: Option<NonZeroU64>) -> CommandResult {
     let mut disk = OsDisk;
     let tool = ArchiveTool::open(&mut disk, &FileRegions, &of.place.archive_dir)?;
     let mut entries = tool.entries(of.id)?;

@@ -30,7 +30,7 @@ pub(crate) enum Tool {
     /// List the recordings, one per line.
     List {
         #[command(flatten)]
-        place: Place,
+        place: ArchiveDirFlags,
         /// Include invalid and deleted recordings.
         #[arg(long)]
         all: bool,
@@ -46,13 +46,13 @@ pub(crate) enum Tool {
         limit: Option<NonZeroU64>,
     },
     /// Print the number of valid recordings.
-    CountEntries(Place),
+    CountEntries(ArchiveDirFlags),
     /// Print the id of the process that uses the directory, or that used it last.
-    Pid(Place),
+    Pid(ArchiveDirFlags),
     /// Show the archive's error log.
     Errors {
         #[command(flatten)]
-        place: Place,
+        place: ArchiveDirFlags,
         /// Exit with status 1 if there are errors other than warnings.
         #[arg(long)]
         check: bool,
@@ -90,14 +90,14 @@ pub(crate) enum Tool {
     /// Permanently remove invalid and deleted recordings, and their files.
     Compact {
         #[command(flatten)]
-        place: Place,
+        place: ArchiveDirFlags,
         #[command(flatten)]
         consent: Consent,
     },
     /// Convert an archive directory from Aeron's format 2 to format 3.
     Migrate {
         #[command(flatten)]
-        place: Place,
+        place: ArchiveDirFlags,
         #[command(flatten)]
         consent: Consent,
     },
@@ -112,7 +112,7 @@ pub(crate) enum Tool {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct ArchiveDirFlags {
     /// The archive's directory.
     archive_dir: PathBuf,
     /// Print the output as JSON.
@@ -123,7 +123,7 @@ pub(crate) struct Place {
 #[derive(Debug, Args)]
 pub(crate) struct Recordings {
     #[command(flatten)]
-    place: Place,
+    place: ArchiveDirFlags,
     /// The id of a single recording to work on. Default: all recordings.
     id: Option<i64>,
 }
@@ -131,7 +131,7 @@ pub(crate) struct Recordings {
 #[derive(Debug, Args)]
 pub(crate) struct Recording {
     #[command(flatten)]
-    place: Place,
+    place: ArchiveDirFlags,
     /// The recording id.
     id: i64,
 }
@@ -147,10 +147,10 @@ pub(crate) struct Consent {
     dry_run: bool,
 }
 
-type Done = Result<ExitCode, Box<dyn Error>>;
+type CommandResult = Result<ExitCode, Box<dyn Error>>;
 
 impl Tool {
-    pub(crate) fn run(self) -> Done {
+    pub(crate) fn run(self) -> CommandResult {
         let now_ms = Now::read().epoch_ms();
         match self {
             Self::List { place, all } => place.look(|tool| {
@@ -217,8 +217,11 @@ impl Tool {
     }
 }
 
-impl Place {
-    fn look(&self, look: impl FnOnce(&ArchiveTool<'_>) -> Result<Report, ToolError>) -> Done {
+impl ArchiveDirFlags {
+    fn look(
+        &self,
+        look: impl FnOnce(&ArchiveTool<'_>) -> Result<Report, ToolError>,
+    ) -> CommandResult {
         self.work(false, |tool| look(tool))
     }
 
@@ -226,7 +229,7 @@ impl Place {
         &self,
         writes: bool,
         work: impl FnOnce(&mut ArchiveTool<'_>) -> Result<Report, ToolError>,
-    ) -> Done {
+    ) -> CommandResult {
         let mut disk = OsDisk;
         // Open the catalog before locking, so that no lock file is left in an unrelated directory.
         let mut tool = ArchiveTool::open(&mut disk, &FileRegions, &self.archive_dir)?;
@@ -234,10 +237,10 @@ impl Place {
         if let Some((me, lock)) = &held {
             tool = tool.take_over((*me, lock.previous()))?;
         }
-        self.tell(work(&mut tool)?)
+        self.print_report(work(&mut tool)?)
     }
 
-    fn migrate(&self, consent: &Consent) -> Done {
+    fn migrate(&self, consent: &Consent) -> CommandResult {
         let migrate =
             |owners| ArchiveTool::migrate(&mut OsDisk, &FileRegions, &self.archive_dir, owners);
         let mut is_old = migrate(None)?;
@@ -245,7 +248,7 @@ impl Place {
             let (me, lock) = self.lock()?;
             is_old = migrate(Some((me, lock.previous())))?;
         }
-        self.tell(report::migrated(is_old, consent.dry_run))
+        self.print_report(report::migrated(is_old, consent.dry_run))
     }
 
     fn lock(&self) -> Result<(Owner, DirectoryLock), Box<dyn Error>> {
@@ -256,7 +259,7 @@ impl Place {
         Ok((me, DirectoryLock::acquire(&self.archive_dir, me)?))
     }
 
-    fn tell(&self, report: Report) -> Done {
+    fn print_report(&self, report: Report) -> CommandResult {
         crate::CLI.say(&if self.json {
             format!("{}\n", report::json_text(&report.json))
         } else {

@@ -25,25 +25,25 @@ pub(crate) struct Cluster {
 #[derive(Debug, Subcommand)]
 enum Sub {
     /// Take a snapshot on all nodes, from which they can restart.
-    Snapshot(order::To),
+    Snapshot(order::CommandTarget),
     /// Stop accepting messages from clients.
-    Suspend(order::To),
+    Suspend(order::CommandTarget),
     /// Resume a suspended cluster.
-    Resume(order::To),
+    Resume(order::CommandTarget),
     /// Transfer the leadership to another member, for example before stopping or upgrading this
     /// node.
     Transfer(transfer::Transfer),
     /// Take a snapshot on all nodes, and then stop them.
-    Shutdown(order::To),
+    Shutdown(order::CommandTarget),
     /// Stop all nodes without taking a snapshot.
-    Abort(order::To),
+    Abort(order::CommandTarget),
     /// Take a snapshot on standby nodes only.
-    StandbySnapshot(order::To),
+    StandbySnapshot(order::CommandTarget),
     /// Make one node copy the latest snapshot that a standby node has announced to it.
-    ReplicateStandbySnapshot(order::To),
+    ReplicateStandbySnapshot(order::CommandTarget),
     /// Make one node invalidate the snapshots that are missing from its archive.
     #[command(alias = "validate-recording-log")]
-    Validate(order::To),
+    Validate(order::CommandTarget),
     /// Show a node's role, term, commit position and snapshot count, or a backup's progress.
     Describe(look::Describe),
     /// List all members, as one node sees them.

@@ -13,7 +13,7 @@ use super::Node;
 
 /// The flags of subcommands that send an admin command to a node.
 #[derive(Debug, Args)]
-pub(super) struct To {
+pub(super) struct CommandTarget {
     #[command(flatten)]
     node: Node,
     /// Print the output as JSON.
@@ -21,7 +21,7 @@ pub(super) struct To {
     json: bool,
 }
 
-impl To {
+impl CommandTarget {
     /// Sends a cluster-wide admin command to the leader.
     pub(super) fn order(self, order: Order) -> Result<ExitCode, NodeError> {
         self.give(|leader, timeout| leader.order(order, timeout))

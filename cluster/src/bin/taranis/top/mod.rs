@@ -28,14 +28,14 @@ use taranis_transport::tools::{
 
 use crate::{
     errors::{duration, of_marks},
-    stat::{Place, status_of, sure_sample},
+    stat::{DriverDirFlag, confirmed_sample, status_of},
 };
 use picture::Picture;
 use terminal::Terminal;
 use view::View;
 
 /// The longest interval between checks for signals and for a change of the window size.
-const LOOK_NS: i64 = 100_000_000;
+const POLL_INTERVAL_NS: i64 = 100_000_000;
 
 /// Monitor a driver or a node: stream rates, slow consumers, recordings, duty cycles and errors.
 ///
@@ -45,7 +45,7 @@ const LOOK_NS: i64 = 100_000_000;
 #[command(after_help = "Example: taranis top --dir /dev/shm/aeron-0 --marks node-0/cluster")]
 pub(crate) struct Top {
     #[command(flatten)]
-    place: Place,
+    place: DriverDirFlag,
     /// Also show the errors in the mark files of this archive.dir or cluster.dir.
     #[arg(long, value_name = "DIR")]
     marks: Vec<PathBuf>,
@@ -74,7 +74,7 @@ impl Top {
         if first.life == Life::Alive {
             thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
         }
-        let second = sure_sample(&stat);
+        let second = confirmed_sample(&stat);
         crate::CLI.say(&view.page(&self.picture(&stat, &first, &second)?))?;
         Ok(status_of(second.life))
     }
@@ -86,9 +86,9 @@ impl Top {
         while signals.raised().is_none() {
             let now_ns = Now::read().mono_ns;
             if now_ns - looked_ns >= self.interval.0 {
-                match self.look_again(&mut last) {
+                match self.refresh(&mut last) {
                     Ok(next) => picture = next,
-                    Err(error) => picture.grow_stale(&error),
+                    Err(error) => picture.mark_stale(&error),
                 }
                 (looked_ns, drawn_for) = (now_ns, None);
             }
@@ -96,7 +96,7 @@ impl Top {
             if drawn_for.replace(size) != Some(size) {
                 terminal.draw(&view.screen(&picture, size), size.0)?;
             }
-            let wait_ns = LOOK_NS.min(self.interval.0 - (now_ns - looked_ns));
+            let wait_ns = POLL_INTERVAL_NS.min(self.interval.0 - (now_ns - looked_ns));
             if let Some(key) = terminal.key(Duration::from_nanos(wait_ns.unsigned_abs())) {
                 if view.press(key, &picture).is_break() {
                     break;
@@ -108,7 +108,7 @@ impl Top {
     }
 
     /// Takes a new sample. It reopens the CnC file, so that the display follows a restarted driver.
-    fn look_again(&self, last: &mut Sample) -> Result<Picture, NodeError> {
+    fn refresh(&self, last: &mut Sample) -> Result<Picture, NodeError> {
         let stat = self.place.open()?;
         let before = std::mem::replace(last, stat.sample(Now::read()));
         self.picture(&stat, &before, last)

@@ -45,7 +45,7 @@ impl Picture {
     }
 
     /// Marks the display as stale, and shows the error that prevented a refresh.
-    pub(super) fn grow_stale(&mut self, error: &NodeError) {
+    pub(super) fn mark_stale(&mut self, error: &NodeError) {
         self.heading[0] = Line::new(Style::Alarm, &format!("STALE    {error}"));
     }
 }

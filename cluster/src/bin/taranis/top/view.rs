@@ -14,7 +14,7 @@ use super::{
 const STEP: usize = 16;
 /// The lines reserved for the tabs, the column headers, two rows and the key help. In a short
 /// window the heading is cut to make room, down to its first line.
-const KEPT: usize = 5;
+const RESERVED_LINES: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct View {
@@ -78,7 +78,7 @@ impl View {
     ) -> Vec<Line> {
         let mut lines = picture.heading.clone();
         lines.push(Line::new(Style::Plain, ""));
-        lines.truncate(height.saturating_sub(KEPT).max(1));
+        lines.truncate(height.saturating_sub(RESERVED_LINES).max(1));
         lines.push(self.tabs(picture, width));
         let table = picture.panes[self.pane].lines(self.orders[self.pane], &self.filter);
         let (heads, rows) = table.split_at(1);

@@ -15,7 +15,7 @@ use crate::{
         Ingress, LogPublisher, SessionRole, SessionSettings, Sessions, TermBeginning, Time,
     },
     quorum::Committed,
-    test_driver::{TURNS_MAX, Turns},
+    test_driver::{CYCLES_MAX, TestDriver},
 };
 
 pub(super) const TERM: i64 = 5;
@@ -35,7 +35,7 @@ pub(super) struct World {
     kept: Option<ExclusivePublication>,
     log_reader: Subscription,
     egress: Subscription,
-    turns: Turns,
+    turns: TestDriver,
     _fresh: FreshDir,
 }
 
@@ -50,7 +50,7 @@ impl World {
 
     pub(super) fn new(test: &str) -> Self {
         let fresh = FreshDir::in_shm(test);
-        let (mut turns, aeron) = Turns::start(&fresh);
+        let (mut turns, aeron) = TestDriver::start(&fresh);
         let log = turns.wait(aeron.async_add_exclusive_publication(LOG, 100).unwrap());
         let log_reader = turns.wait(subscribe(&aeron, LOG, 100));
         let ingress = turns.wait(subscribe(&aeron, IPC, 101));
@@ -94,7 +94,7 @@ impl World {
         what: &str,
         mut look: impl FnMut(&mut Self) -> Option<T>,
     ) -> T {
-        for _ in 0..TURNS_MAX {
+        for _ in 0..CYCLES_MAX {
             if let Some(found) = look(self) {
                 return found;
             }

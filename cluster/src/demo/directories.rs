@@ -19,13 +19,13 @@ const TRIES: usize = 1_000;
 /// The directories of a run. They are removed on drop unless they are to be kept. The Aeron
 /// directories are always removed.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct Directories {
     root: PathBuf,
     aeron_root: PathBuf,
     is_kept: bool,
 }
 
-impl Places {
+impl Directories {
     /// Creates the directories under `keep`, or under the system's temporary directory if it is
     /// `None`.
     pub(super) fn make(keep: Option<&Path>) -> Result<Self, DemoError> {
@@ -41,15 +41,15 @@ impl Places {
         };
         // Use an absolute path, because the nodes may have a different working directory.
         let root = fs::canonicalize(&root).map_err(failed(&root))?;
-        let mut places = Self {
+        let mut directories = Self {
             aeron_root: root.join("aeron"),
             root,
             is_kept: keep.is_some(),
         };
         if free_bytes(Path::new(SHM)).is_ok_and(|free| free >= SHM_NEEDED) {
-            places.aeron_root = fresh_in(Path::new(SHM))?;
+            directories.aeron_root = fresh_in(Path::new(SHM))?;
         }
-        Ok(places)
+        Ok(directories)
     }
 
     /// Returns the directory for all of a member's files except its Aeron directory.
@@ -92,7 +92,7 @@ impl Places {
     }
 }
 
-impl Drop for Places {
+impl Drop for Directories {
     fn drop(&mut self) {
         // Errors are ignored, because the directory may already be gone.
         let _ = fs::remove_dir_all(&self.aeron_root);
@@ -137,15 +137,18 @@ mod tests {
     fn a_directory_that_is_kept_must_be_empty_and_stays() {
         let fresh = FreshDir::on_disk("demo-places");
         let dir = fresh.join("kept");
-        let places = Places::make(Some(&dir)).unwrap();
-        fs::create_dir(places.node(0)).unwrap();
-        let aeron = places.aeron_root.clone();
-        assert!(aeron.exists() && places.describe().contains("kept"));
-        drop(places);
+        let directories = Directories::make(Some(&dir)).unwrap();
+        fs::create_dir(directories.node(0)).unwrap();
+        let aeron = directories.aeron_root.clone();
+        assert!(aeron.exists() && directories.describe().contains("kept"));
+        drop(directories);
         assert!(dir.join("node-0").exists() && !aeron.exists());
-        let (one, other) = (Places::make(None).unwrap(), Places::make(None).unwrap());
+        let (one, other) = (
+            Directories::make(None).unwrap(),
+            Directories::make(None).unwrap(),
+        );
         assert!(one.root != other.root && one.aeron_root != other.aeron_root);
-        let refused = Places::make(Some(&dir)).unwrap_err();
+        let refused = Directories::make(Some(&dir)).unwrap_err();
         assert!(refused.is_of_settings() && refused.to_string().contains("it is not empty"));
     }
 }
