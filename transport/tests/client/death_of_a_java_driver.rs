@@ -3,6 +3,7 @@
 use std::{
     process::Command,
     sync::mpsc::{Receiver, channel},
+    time::{Duration, Instant},
 };
 
 use taranis_transport::client::{
@@ -177,12 +178,14 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     };
     let mut sleeper = Client::invoked(driver.context(), handlers).unwrap();
     let publication = sleeper.add_publication("aeron:ipc", 1).unwrap();
+    let asleep = Instant::now();
     let id = sleeper.aeron().client_id();
     let watcher = driver.client();
     let counters = watcher.aeron().counters();
     let heartbeat = taranis_transport::counters::type_id::CLIENT_HEARTBEAT;
-    wait_for("the driver gives the sleeper up", || {
-        counters.find(heartbeat, id).is_none()
+    // The driver counts from the last heartbeat, and the client from its last duty cycle.
+    wait_for("both sides' timeouts have passed", || {
+        counters.find(heartbeat, id).is_none() && asleep.elapsed() > Duration::from_secs(3)
     });
     assert_eq!(
         counters.get(24).unwrap().value(),
@@ -196,10 +199,8 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     }
     let errors: Vec<String> = events.try_iter().collect();
     assert_eq!(errors.len(), 1, "{errors:?}");
-    // The client may first detect either its own stall or the driver's timeout event.
-    let says = |part| errors[0].contains(part);
     assert!(
-        says("service interval exceeded") || says("client timeout from driver"),
+        errors[0].contains("service interval exceeded"),
         "{errors:?}"
     );
     assert!(!watcher.aeron().is_closed());
