@@ -35,5 +35,5 @@ pub use compare::{Comparison, Options as CompareOptions, row_names};
 pub use error::BenchError;
 pub use measured::{Allocated, Flow, Trips};
 pub use report::{Measurement, Report, Row};
-pub use run::run;
+pub use run::{run, run_beside_idle_streams};
 pub use settings::{Channel, IDLE_NAMES, MESSAGE_MAX, MESSAGE_MIN, Program, Settings};

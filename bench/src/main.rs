@@ -132,6 +132,9 @@ struct Flags {
     /// for UDP, raw sockets.
     #[arg(long)]
     floor: bool,
+    /// Also open this many streams that carry no messages, and compare with a run without them.
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = number::<u16>(0..=1_000))]
+    idle_streams: u16,
     /// Write the result as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -253,13 +256,14 @@ fn measure(
 ) -> Result<ExitCode, BenchError> {
     // Install the signal handlers before creating anything that needs cleaning up.
     let signals = Signals::take_over().map_err(BenchError::system("signal handlers"))?;
+    let idle_streams = flags.idle_streams;
     let (settings, json) = flags.settings(what, signals);
     // Check that the output files are writable before measuring, not afterwards.
     let files = [settings.hgrm.as_deref(), json.as_deref(), svg].map(|path| path.map(prepare));
     let [hgrm, json, svg] = files.map(Option::transpose);
     drop(hgrm?);
     let (json, svg) = (json?, svg?);
-    let report = taranis_bench::run(&settings, &mut |what| {
+    let report = taranis_bench::run_beside_idle_streams(&settings, idle_streams, &mut |what| {
         CLI.note(&format!("measuring: {what}"));
     })?;
     CLI.say(&report.to_text())?;

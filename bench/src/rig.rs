@@ -8,7 +8,9 @@ use std::{
 };
 
 use taranis_cluster::node::{NodeBuilder, NodeSettings, Running, ThreadingMode};
-use taranis_runtime::{config::Nanos, halt::HaltReason, idle::IdleStrategy, signals::Signals};
+use taranis_runtime::{
+    config::Nanos, halt::HaltReason, idle::IdleStrategy, signals::Signals, testing::free_ports,
+};
 use taranis_transport::client::{Client, Context, ExclusivePublication, Handlers, Subscription};
 
 use crate::{
@@ -128,13 +130,47 @@ impl Rig {
         self.stream(self.stream_id)
     }
 
-    /// Creates a publication and a subscription for `stream_id`, and waits until they are
-    /// connected.
+    /// Creates `count` connected streams with the shortest terms, which share one endpoint. The
+    /// streams that are created afterwards have new stream ids.
+    pub(crate) fn idle_streams(
+        &mut self,
+        channel: Channel,
+        count: u16,
+    ) -> Result<Vec<(ExclusivePublication, Subscription)>, BenchError> {
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let uri = match channel {
+            Channel::Ipc => "aeron:ipc?term-length=64k".to_owned(),
+            Channel::Udp => format!(
+                "aeron:udp?endpoint=127.0.0.1:{}|term-length=64k|linger=0",
+                free_ports(1)[0]
+            ),
+        };
+        let mut streams = Vec::new();
+        for _ in 0..count {
+            // The first two ids may belong to the streams of an earlier measurement.
+            streams.push(self.stream_on(&uri, self.stream_id + 2)?);
+            self.stream_id += 3;
+        }
+        Ok(streams)
+    }
+
     fn stream(
         &mut self,
         stream_id: i32,
     ) -> Result<(ExclusivePublication, Subscription), BenchError> {
-        let mut subscription = self.client.add_subscription(&self.channel, stream_id)?;
+        self.stream_on(&self.channel.clone(), stream_id)
+    }
+
+    /// Creates a publication and a subscription for `stream_id`, and waits until they are
+    /// connected.
+    fn stream_on(
+        &mut self,
+        channel: &str,
+        stream_id: i32,
+    ) -> Result<(ExclusivePublication, Subscription), BenchError> {
+        let mut subscription = self.client.add_subscription(channel, stream_id)?;
         let channel = self.until(|| subscription.try_resolve_channel_endpoint_port())?;
         let publication = self.client.add_exclusive_publication(&channel, stream_id)?;
         self.until(|| {

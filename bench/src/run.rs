@@ -26,6 +26,19 @@ const FLOOR_DATAGRAMS_MAX: u64 = 100_000;
 /// # Errors
 /// Returns [`BenchError`] if the settings are invalid or a measurement fails.
 pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Report, BenchError> {
+    run_beside_idle_streams(settings, 0, on_progress)
+}
+
+/// Like [`run`], but with `idle_streams` more streams that carry no messages. Unless that number is
+/// 0, the same measurement without them comes first, and is reported as a baseline.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_beside_idle_streams(
+    settings: &Settings,
+    idle_streams: u16,
+    on_progress: &mut dyn FnMut(&str),
+) -> Result<Report, BenchError> {
     settings.check()?;
     let pair = Pair {
         cores: settings.pins()?,
@@ -34,7 +47,7 @@ pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Rep
         watch: &|| rig::check(settings.signals.as_ref()),
     };
     // Measure the baselines before starting the driver, which would compete for the CPU.
-    let floor = match (settings.floor, settings.program) {
+    let mut floor = match (settings.floor, settings.program) {
         (false, _) => Vec::new(),
         (true, Program::RoundTrip) => round_trip_floor(&pair, settings, on_progress)?,
         (true, Program::Throughput) => throughput_floor(&pair, settings, on_progress)?,
@@ -43,10 +56,16 @@ pub fn run(settings: &Settings, on_progress: &mut dyn FnMut(&str)) -> Result<Rep
     on_progress(&name);
     let mut rig = Rig::start(settings, pair.clock)?;
     let backend = rig.backend();
-    let (measurement, allocated) = match settings.program {
-        Program::RoundTrip => round_trips(pair, settings, &mut rig)?,
-        Program::Throughput => one_way(pair, settings, &mut rig)?,
+    let measure = |rig: &mut Rig| match settings.program {
+        Program::RoundTrip => round_trips(pair, settings, rig),
+        Program::Throughput => one_way(pair, settings, rig),
     };
+    if idle_streams > 0 {
+        floor.insert(0, Row::new("no idle streams", measure(&mut rig)?.0));
+        on_progress(&format!("{name} beside {idle_streams} idle streams"));
+    }
+    let _idle = rig.idle_streams(settings.channel, idle_streams)?;
+    let (measurement, allocated) = measure(&mut rig)?;
     Ok(Report {
         settings: settings.clone(),
         cores: pair.cores,

@@ -128,3 +128,25 @@ fn throughput_over_both_channels_stands_beside_its_floor() {
         assert!(json.contains("\"messages\":20000"), "{json}");
     }
 }
+
+#[test]
+fn a_run_beside_idle_streams_is_compared_with_one_without_them() {
+    let fresh = FreshDir::on_disk("bench-idle");
+    let (table, _) = measured(
+        &fresh,
+        &[
+            "rtt",
+            "--channel",
+            "udp",
+            "--idle-streams",
+            "20",
+            "--messages",
+            "200",
+        ],
+    );
+    let baseline = table.lines().find(|line| line.contains("no idle streams"));
+    assert!(
+        baseline.is_some_and(|line| line.contains("times that")),
+        "{table}"
+    );
+}
