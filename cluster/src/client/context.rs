@@ -112,8 +112,8 @@ mod tests {
                 "aeron:udp?endpoint=localhost:0",
             ),
             ("0=[::1]:1", "aeron:udp?endpoint=[::1]:0"),
-            ("0=localhost:1,1=b:2", "egress_channel is not set; allowed"),
-            ("", "ingress_endpoints is not set; allowed"),
+            ("0=localhost:1,1=b:2", "egress_channel is not set; expected"),
+            ("", "ingress_endpoints is not set; expected"),
         ] {
             let context = ClusterContext::new(endpoints).concluded(&endpoints.parse().unwrap());
             let found = context.map_or_else(|error| error.to_string(), |it| it.egress_channel);

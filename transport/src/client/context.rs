@@ -192,7 +192,7 @@ mod tests {
         assert!(
             error
                 .to_string()
-                .starts_with("AERON_DRIVER_TIMEOUT: `soon` is refused"),
+                .starts_with("AERON_DRIVER_TIMEOUT: `soon` is invalid"),
             "{error}"
         );
 

@@ -184,6 +184,6 @@ mod tests {
         let missing = chosen(&versions, Some("1.51.0")).unwrap_err();
         assert!(missing.contains("Aeron 1.51.0 is missing"), "{missing}");
         let malformed = chosen(&versions, Some("1.54")).unwrap_err();
-        assert!(malformed.contains("is `1.54`; allowed"), "{malformed}");
+        assert!(malformed.contains("is `1.54`; expected"), "{malformed}");
     }
 }
