@@ -4,7 +4,7 @@
 pub use crate::compat::agent::*;
 use std::{error::Error, fmt};
 
-use crate::cycle::Cycle;
+use crate::{cycle::Cycle, scheduler::Probe};
 
 /// A component that does its work in duty cycles and never blocks.
 ///
@@ -29,6 +29,16 @@ pub trait Agent: Send {
     /// # Errors
     /// A [`Fault`], whose class determines whether the agent keeps running.
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault>;
+
+    /// Returns whether a duty cycle might find work in queues or shared memory.
+    ///
+    /// The default [scheduler](crate::scheduler) skips an agent that returns `false`, unless it has
+    /// completions or the deadline that it last requested is due. This method is called in every
+    /// cycle, so it should take only a few loads. The simulator verifies each `false` by running
+    /// the agent anyway. An agent that does not override this method runs in every cycle.
+    fn has_work(&mut self, _probe: Probe) -> bool {
+        true
+    }
 
     /// Runs one duty cycle during shutdown. After a stop request, this is called instead of
     /// [`Self::do_work`] until it returns [`WorkStatus::Finished`]. The agents that precede this

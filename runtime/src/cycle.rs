@@ -6,6 +6,7 @@ use crate::{
     heartbeat::Heartbeats,
     io::{BlockingOps, CompletionQueue, FileOps, NetOut, Wake},
     mem::RegionMapper,
+    scheduler::{Depth, Probe},
     wakers::WakerRegistry,
 };
 
@@ -41,10 +42,20 @@ pub struct Cycle<'a> {
     #[doc(hidden)]
     #[deprecated(note = "use `heartbeats`")]
     pub pulse: &'a Heartbeats,
+    pub(crate) depth: Depth,
     pub(crate) peers: Option<&'a mut dyn PeerRunner>,
 }
 
 impl Cycle<'_> {
+    /// Returns how much this duty cycle must look at, in the form that
+    /// [`Agent::has_work`](crate::agent::Agent::has_work) receives.
+    pub fn probe(&self) -> Probe {
+        Probe {
+            now: self.now,
+            depth: self.depth,
+        }
+    }
+
     /// Runs one duty cycle of each other agent on this thread, and then updates `now`. It is meant
     /// for a callback that idles, for example on back pressure. Returns the other agents' work
     /// count.

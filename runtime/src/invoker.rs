@@ -13,6 +13,7 @@ use crate::{
     halt::Halt,
     heartbeat::{CycleClock, HeartbeatWriter},
     io::{Backend, IoWork},
+    scheduler::{ReadyDriven, Scheduler},
     thread_bound::ThreadBound,
     wakers::Listener,
 };
@@ -46,6 +47,7 @@ struct Unbound {
     agents: Vec<Box<dyn Agent>>,
     backend: BackendMaker,
     rng: Rng,
+    scheduler: Box<dyn Scheduler>,
     writers: Vec<Box<dyn HeartbeatWriter>>,
 }
 
@@ -84,12 +86,22 @@ impl Invoker {
                 agents,
                 backend,
                 rng,
+                scheduler: Box::new(ReadyDriven),
                 writers: Vec::new(),
             }),
             on_fault,
             halt,
             clock: CycleClock::new(),
         }
+    }
+
+    /// Replaces the default [scheduler](crate::scheduler). This has no effect after the first cycle.
+    #[must_use]
+    pub fn with_scheduler(mut self, scheduler: Box<dyn Scheduler>) -> Self {
+        if let State::Unbound(unbound) = &mut self.state {
+            unbound.scheduler = scheduler;
+        }
+        self
     }
 
     /// Registers a heartbeat to be written while this invoker's thread is stalled
@@ -269,6 +281,7 @@ impl Invoker {
         };
         let clock = self.clock.clone();
         let mut group = AgentGroup::new(unbound.agents, (unbound.backend)(), unbound.rng, clock);
+        group.set_scheduler(unbound.scheduler);
         group.register_waker(self.halt.wakers());
         let heartbeats = self.halt.heartbeats();
         group.take_heartbeats(heartbeats);

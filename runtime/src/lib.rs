@@ -13,6 +13,7 @@
 //! I/O operations through its [`cycle`] context and receives their completions in a later duty
 //! cycle. Read [`agent`] first, then [`cycle`], [`invoker`] and [`io`]. The other main modules are:
 //!
+//! - [`scheduler`]: the choice of the agents that run in a cycle.
 //! - [`wakers`]: wakers for parked threads.
 //! - [`heartbeat`]: heartbeats on behalf of stalled threads.
 //! - [`retry_backoff`]: retry backoff.
@@ -41,6 +42,7 @@ pub mod pin;
 pub mod retry_backoff;
 pub mod runner;
 pub mod sbe;
+pub mod scheduler;
 pub mod signals;
 pub mod sim;
 pub mod testing;

@@ -1,6 +1,7 @@
 //! The agent group of one thread (`AgentGroup`), similar to Agrona's `CompositeAgent`. It runs each
 //! agent's duty cycle and drives the thread's I/O backend before and after it.
 
+mod agents;
 mod waiting;
 
 use std::{
@@ -10,6 +11,7 @@ use std::{
     thread,
 };
 
+pub use self::agents::Agents;
 pub(crate) use self::waiting::ParkCheck;
 use crate::{
     agent::{Agent, Fault, FaultClass, WorkStatus},
@@ -21,6 +23,7 @@ use crate::{
     invoker::{CycleStatus, FaultHandler},
     io::{AgentId, Backend, IoQueues, IoWork},
     mem::RegionMapper,
+    scheduler::{Depth, ReadyDriven, Scheduler},
     wakers::{Listener, Waker},
 };
 
@@ -33,10 +36,15 @@ pub(crate) enum Turns {
 }
 
 /// The agents of a thread and their backend.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct AgentGroup {
     slots: Vec<Slot>,
     /// The slot indices, in the order in which the agents run in this cycle.
     order: Vec<u16>,
+    /// The scheduler, which is taken out while it runs.
+    scheduler: Option<Box<dyn Scheduler>>,
+    /// Whether agents that report no work are run anyway, to verify that.
+    audits: bool,
     /// Whether this thread runs a whole node, from the sender to the service. Its cycles are then
     /// long, and other threads rarely wake it.
     is_whole_node: bool,
@@ -55,6 +63,8 @@ pub(crate) struct AgentGroup {
     activity: Activity,
     /// Whether this cycle is the last one before a park, unless it finds work.
     is_about_to_wait: bool,
+    /// Whether the thread parks after this cycle if it finds no work.
+    may_park_next: bool,
 }
 
 /// The level of activity in a cycle. Any activity may create more work, on this or another thread.
@@ -74,6 +84,7 @@ struct StepResult {
     /// Whether an operation that the agent queued has already completed. It is set only on a thread
     /// that runs a whole node.
     has_ended: bool,
+    has_staged: bool,
 }
 
 struct Slot {
@@ -85,6 +96,18 @@ struct Slot {
     life: Lifecycle,
     may_idle: bool,
     only_serves: bool,
+    progress: Progress,
+}
+
+/// What decides whether an agent must run.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    /// Whether its completion queue holds something that it has not seen. This lasts until it runs.
+    has_completions: bool,
+    /// Whether its first duty cycle is next. That one always runs, so that it can set a deadline.
+    has_just_started: bool,
+    /// Whether it has run, or was found to have no work.
+    is_served: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +145,8 @@ impl AgentGroup {
         Self {
             closing_from: slots.len(),
             order,
+            scheduler: None,
+            audits: backend.audits_skipped_agents(),
             is_whole_node,
             slots,
             backend,
@@ -132,6 +157,7 @@ impl AgentGroup {
             clock,
             activity: Activity::Nothing,
             is_about_to_wait: false,
+            may_park_next: false,
         }
     }
 
@@ -146,6 +172,10 @@ impl AgentGroup {
             }
         }
         heartbeats.watch(names, self.clock.clone());
+    }
+
+    pub(crate) fn set_scheduler(&mut self, scheduler: Box<dyn Scheduler>) {
+        self.scheduler = Some(scheduler);
     }
 
     pub(crate) fn work(&self) -> IoWork {
@@ -180,26 +210,36 @@ impl AgentGroup {
         CycleStatus::Worked(work)
     }
 
-    /// Runs one duty cycle of each agent that is not already running, in this cycle's order.
+    /// Collects completions, and lets the scheduler run the agents. Returns their work count.
     fn round(&mut self, turns: Turns, halt: &Halt, on_fault: &mut FaultHandler) -> usize {
         if mem::take(&mut self.is_about_to_wait) {
             self.backend.collect_before_park();
         } else {
             self.backend.collect();
         }
-        let mut work = 0;
-        for next in 0..self.order.len() {
-            let at = usize::from(self.order[next]);
-            if turns == Turns::All || !self.slots[at].may_idle {
-                let turned = self.turn(at, halt, on_fault);
-                work += turned.work;
-                // Deliver an immediate completion of a write or send right away, so that the later
-                // agents can act on its result in this cycle.
-                if turned.has_ended {
-                    work += self.turn(at, halt, on_fault).work;
-                }
-            }
+        self.now = self.backend.now();
+        let may_park = mem::take(&mut self.may_park_next);
+        let depth = if may_park || self.audits {
+            Depth::Thorough
+        } else {
+            Depth::Quick
+        };
+        let mut scheduler = self.scheduler.take();
+        let mut agents = Agents {
+            group: self,
+            halt,
+            on_fault,
+            turns,
+            depth,
+            work: 0,
+        };
+        match &mut scheduler {
+            // Stopping must not depend on a scheduler's fairness.
+            Some(scheduler) if !halt.is_requested() => agents.run_with(&mut **scheduler, may_park),
+            _ => ReadyDriven.run_cycle(&mut agents),
         }
+        let work = agents.work;
+        self.scheduler = scheduler;
         work
     }
 
@@ -223,7 +263,13 @@ impl AgentGroup {
     }
 
     /// Delivers completions to the agent in slot `at`, runs its duty cycle, and submits its I/O.
-    fn turn(&mut self, at: usize, halt: &Halt, on_fault: &mut FaultHandler) -> StepResult {
+    fn turn(
+        &mut self,
+        at: usize,
+        depth: Depth,
+        halt: &Halt,
+        on_fault: &mut FaultHandler,
+    ) -> StepResult {
         let slot = &mut self.slots[at];
         let (life, may_idle) = (slot.life, slot.may_idle);
         if life == Lifecycle::Gone || self.backend.is_lost() {
@@ -236,10 +282,16 @@ impl AgentGroup {
             .queues
             .take()
             .expect("an agent in its slot has its queues there");
-        self.backend.deliver(&mut queues);
+        // An audit must see exactly what the agent's own check saw.
+        let is_audit = depth == Depth::Audit;
+        if !mem::take(&mut slot.progress.has_completions) && !is_audit {
+            self.backend.deliver(&mut queues);
+        }
         let had_completions = !queues.mail.is_empty();
         queues.wake.reset();
-        self.now = self.backend.now();
+        if !is_audit {
+            self.now = self.backend.now();
+        }
         let may_be_held_up = agent.may_be_held_up();
         if may_be_held_up {
             self.clock.begin(at as u16, self.now.mono_ns);
@@ -254,6 +306,7 @@ impl AgentGroup {
             };
             let mut cycle =
                 queues.cycle(now, may_idle.then_some(&mut peers as &mut dyn PeerRunner));
+            cycle.depth = depth;
             match life {
                 Lifecycle::New => agent.on_start(&mut cycle).map(|()| WorkStatus::Worked(1)),
                 Lifecycle::Working => agent.do_work(&mut cycle),
@@ -287,6 +340,7 @@ impl AgentGroup {
             self.wake_others();
         }
         let slot = &mut self.slots[at];
+        slot.progress.has_just_started = life == Lifecycle::New;
         slot.life = next;
         slot.agent = Some(agent);
         if next == Lifecycle::Gone {
@@ -294,7 +348,11 @@ impl AgentGroup {
         } else {
             slot.queues = Some(queues);
         }
-        StepResult { work, has_ended }
+        StepResult {
+            work,
+            has_ended,
+            has_staged,
+        }
     }
 
     fn handle_result(
@@ -366,6 +424,7 @@ impl Slot {
             agent: Some(agent),
             queues: Some(Box::new(queues)),
             life: Lifecycle::New,
+            progress: Progress::default(),
         }
     }
 }

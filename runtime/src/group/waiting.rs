@@ -141,6 +141,7 @@ impl AgentGroup {
             };
         };
         waker.announce();
+        self.may_park_next = true;
         // A whole-node thread does this after every cycle, and may not reach a park while I/O keeps
         // arriving. In that case it must still poll its sockets.
         self.is_about_to_wait = !self.is_whole_node || self.activity != Activity::Completion;

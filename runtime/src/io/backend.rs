@@ -73,6 +73,12 @@ pub trait Backend {
     /// simulator shuffles them, and the other backends keep the order.
     fn order_turns(&mut self, _slots: &mut [u16]) {}
 
+    /// Returns whether agents that report no work are run anyway, to verify that they have none.
+    /// The simulator does this.
+    fn audits_skipped_agents(&self) -> bool {
+        false
+    }
+
     /// Runs the agents of other threads while an agent of this thread idles, and returns their work
     /// count. Real threads run by themselves, but simulated ones share this thread, and simulated
     /// time advances in this call.

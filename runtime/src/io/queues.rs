@@ -10,6 +10,7 @@ use crate::{
     cycle::{Cycle, PeerRunner, Rng},
     heartbeat::Heartbeats,
     mem::RegionMapper,
+    scheduler::Depth,
     wakers::WakerRegistry,
 };
 
@@ -70,6 +71,7 @@ impl IoQueues {
             heartbeats: &self.heartbeats,
             household: &self.waker_registry,
             pulse: &self.heartbeats,
+            depth: Depth::Thorough,
             peers,
         }
     }

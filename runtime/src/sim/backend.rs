@@ -124,6 +124,10 @@ impl Backend for SimBackend {
             .with(|world| world.random.schedule.shuffle(slots));
     }
 
+    fn audits_skipped_agents(&self) -> bool {
+        true
+    }
+
     fn run_others(&mut self) -> usize {
         let until = self
             .world

@@ -13,5 +13,6 @@ mod names;
 mod network;
 mod no_system_calls;
 mod scenario;
+mod scheduling;
 mod script;
 mod wakers;

@@ -1,0 +1,142 @@
+//! A scheduler's view of an agent group during one cycle.
+
+use super::{AgentGroup, Lifecycle, Turns};
+use crate::{
+    agent::Fault,
+    halt::Halt,
+    invoker::FaultHandler,
+    scheduler::{Depth, Probe, Scheduler},
+};
+
+/// The agents of one thread, as a [`Scheduler`] sees them in one cycle.
+///
+/// Indexes run from 0 to [`count`](Self::count), in the order in which a message passes through the
+/// agents. The simulator shuffles that order in each cycle.
+///
+/// # Panics
+/// Each method that takes an index panics if the index is out of range.
+pub struct Agents<'a> {
+    pub(super) group: &'a mut AgentGroup,
+    pub(super) halt: &'a Halt,
+    pub(super) on_fault: &'a mut FaultHandler,
+    pub(super) turns: Turns,
+    pub(super) depth: Depth,
+    /// The work count of this cycle so far.
+    pub(super) work: usize,
+}
+
+impl Agents<'_> {
+    /// Returns the number of agents, including those that have ended.
+    pub fn count(&self) -> usize {
+        self.group.order.len()
+    }
+
+    /// Returns an agent's name.
+    pub fn name(&self, index: usize) -> &str {
+        let agent = self.group.slots[self.slot(index)].agent.as_ref();
+        agent.map_or("", |agent| agent.name())
+    }
+
+    /// Returns whether an agent has completions, a deadline that is due, or other work.
+    pub fn is_ready(&mut self, index: usize) -> bool {
+        let at = self.slot(index);
+        if !self.may_run(at) {
+            return false;
+        }
+        let group = &mut *self.group;
+        let slot = &mut group.slots[at];
+        let (Some(agent), Some(queues)) = (&mut slot.agent, &mut slot.queues) else {
+            return false;
+        };
+        if slot.life != Lifecycle::Working || slot.progress.has_just_started {
+            return true;
+        }
+        if !slot.progress.has_completions {
+            group.backend.deliver(queues);
+            slot.progress.has_completions = !queues.mail.is_empty();
+        }
+        let probe = Probe {
+            now: group.now,
+            depth: self.depth,
+        };
+        let deadline = queues.wake.requested();
+        slot.progress.has_completions
+            || deadline.is_some_and(|due_ns| due_ns <= probe.now.mono_ns)
+            || agent.has_work(probe)
+    }
+
+    /// Runs an agent's duty cycle, and returns its work count.
+    pub fn run(&mut self, index: usize) -> usize {
+        let at = self.slot(index);
+        if !self.may_run(at) {
+            return 0;
+        }
+        let (halt, depth) = (self.halt, self.depth);
+        let turned = self.group.turn(at, depth, halt, self.on_fault);
+        let mut work = turned.work;
+        // The agent sees at once a write or send that has already completed, so that the agents
+        // after it can act on that in this cycle.
+        if turned.has_ended {
+            work += self.group.turn(at, depth, halt, self.on_fault).work;
+        }
+        self.group.slots[at].progress.is_served = true;
+        self.work += work;
+        work
+    }
+
+    /// Runs an agent if it [is ready](Self::is_ready), and then returns its work count.
+    pub fn run_if_ready(&mut self, index: usize) -> Option<usize> {
+        if self.is_ready(index) {
+            return Some(self.run(index));
+        }
+        let at = self.slot(index);
+        self.group.slots[at].progress.is_served = true;
+        if self.group.audits {
+            self.audit(at);
+        }
+        None
+    }
+
+    /// Runs a scheduler's cycle. If the thread may park afterwards, this then runs the ready agents
+    /// that the scheduler has left out.
+    pub(super) fn run_with(&mut self, scheduler: &mut dyn Scheduler, may_park: bool) {
+        if !may_park {
+            return scheduler.run_cycle(self);
+        }
+        for slot in &mut self.group.slots {
+            slot.progress.is_served = false;
+        }
+        scheduler.run_cycle(self);
+        for index in 0..self.count() {
+            if !self.group.slots[self.slot(index)].progress.is_served {
+                self.run_if_ready(index);
+            }
+        }
+    }
+
+    /// Runs an agent that has just reported no work, and stops the node if it finds some.
+    fn audit(&mut self, at: usize) {
+        if !self.may_run(at) {
+            return;
+        }
+        let turned = self.group.turn(at, Depth::Audit, self.halt, self.on_fault);
+        if turned.work == 0 && !turned.has_staged {
+            return;
+        }
+        let agent = self.group.slots[at].agent.as_ref();
+        let name = agent.map_or("", |agent| agent.name());
+        let fault = Fault::stop(format!(
+            "missed wake-up: `{name}` reported no work, but its duty cycle found some"
+        ));
+        (self.on_fault)(name, &fault);
+        self.halt.request(name, &fault.to_string());
+    }
+
+    fn slot(&self, index: usize) -> usize {
+        usize::from(self.group.order[index])
+    }
+
+    fn may_run(&self, at: usize) -> bool {
+        self.turns == Turns::All || !self.group.slots[at].may_idle
+    }
+}

@@ -1,0 +1,99 @@
+//! Schedulers, which decide which agents of a thread run in each cycle, and in which order.
+//!
+//! An agent has three sources of work:
+//!
+//! - datagrams and I/O completions, which the thread's backend delivers;
+//! - the deadline that it requested in its last duty cycle, with [`Wake::at`](crate::io::Wake::at);
+//! - queues and shared memory, which it checks in [`Agent::has_work`](crate::agent::Agent::has_work).
+//!
+//! [`ReadyDriven`], the default, runs only the agents for which one of these has something.
+//! [`RoundRobin`] runs all of them. To use another scheduler, pass it to
+//! [`Invoker::with_scheduler`](crate::invoker::Invoker::with_scheduler). This one checks its first
+//! agent again after each of the others, which bounds that agent's latency:
+//!
+//! ```
+//! use taranis_runtime::scheduler::{Agents, Scheduler};
+//!
+//! struct FavourFirst;
+//!
+//! impl Scheduler for FavourFirst {
+//!     fn run_cycle(&mut self, agents: &mut Agents<'_>) {
+//!         agents.run_if_ready(0);
+//!         for other in 1..agents.count() {
+//!             if agents.run_if_ready(other).is_some() {
+//!                 agents.run_if_ready(0);
+//!             }
+//!         }
+//!     }
+//! }
+//! ```
+
+use crate::clock::Now;
+pub use crate::group::Agents;
+
+/// Decides which agents of a thread run in a cycle.
+///
+/// A scheduler may run an agent any number of times in a cycle, or not at all. It cannot lose a
+/// wake-up: before the thread parks, the runtime runs each ready agent that the scheduler left out.
+/// While a service callback idles, the other agents run as under [`ReadyDriven`].
+pub trait Scheduler: Send {
+    /// Runs one cycle. The backend has collected its completions just before.
+    fn run_cycle(&mut self, agents: &mut Agents<'_>);
+}
+
+/// Runs each agent that is ready, in order. This is the default scheduler.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ReadyDriven;
+
+impl Scheduler for ReadyDriven {
+    fn run_cycle(&mut self, agents: &mut Agents<'_>) {
+        for index in 0..agents.count() {
+            agents.run_if_ready(index);
+        }
+    }
+}
+
+/// Runs every agent in every cycle, as Agrona's `CompositeAgent` does.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct RoundRobin;
+
+impl Scheduler for RoundRobin {
+    fn run_cycle(&mut self, agents: &mut Agents<'_>) {
+        for index in 0..agents.count() {
+            agents.run(index);
+        }
+    }
+}
+
+/// The circumstances in which an agent looks for work.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Probe {
+    /// A recent reading of the clocks.
+    pub now: Now,
+    /// How much the agent must look at.
+    pub depth: Depth,
+}
+
+/// How much an agent with many sources of work must look at.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Depth {
+    /// Another cycle follows soon, so the agent may check only a slice of its idle sources.
+    #[default]
+    Quick,
+    /// The thread may park next, so the agent must check every source.
+    Thorough,
+    /// The agent has reported no work, and the simulator runs it anyway to verify that. The agent
+    /// should not skip anything on the strength of its own bookkeeping.
+    Audit,
+}
+
+impl Probe {
+    /// Creates a probe, for tests of [`Agent::has_work`](crate::agent::Agent::has_work).
+    pub const fn new(now: Now, depth: Depth) -> Self {
+        Self { now, depth }
+    }
+}

@@ -1,0 +1,157 @@
+//! Schedulers: which agents run, and the simulator's check that a skipped agent had no work.
+
+use taranis_runtime::{
+    agent::{Agent, Fault, WorkStatus},
+    cycle::{Cycle, Rng},
+    halt::Halt,
+    invoker::{CycleStatus, Invoker},
+    io::{BackendChoice, Backends},
+    mem::{RegionMapper, Word64},
+    scheduler::{Agents, Probe, ReadyDriven, RoundRobin, Scheduler},
+    sim::{Settings, Simulation},
+    wakers::Wakers,
+};
+
+use crate::script::{SECOND_NS, bind, ip, start};
+
+/// An agent that consumes the requests that are added to a shared word.
+#[derive(Clone)]
+struct Consumer {
+    requests: Word64,
+    duty_cycles: Word64,
+    /// The deadline that each duty cycle requests.
+    deadline_ns: Option<i64>,
+    /// A planted bug: `has_work` does not look at the requests.
+    forgets_requests: bool,
+}
+
+impl Consumer {
+    fn new() -> Self {
+        Self {
+            requests: Word64::alone(0),
+            duty_cycles: Word64::alone(0),
+            deadline_ns: None,
+            forgets_requests: false,
+        }
+    }
+}
+
+impl Agent for Consumer {
+    fn name(&self) -> &str {
+        "consumer"
+    }
+
+    fn has_work(&mut self, _probe: Probe) -> bool {
+        !self.forgets_requests && self.requests.load_acquire() > 0
+    }
+
+    fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
+        self.duty_cycles.fetch_add(1);
+        if let Some(deadline_ns) = self.deadline_ns {
+            cycle.wake.at(deadline_ns);
+        }
+        let completions = cycle.mail.take_completions().count();
+        let requests = self.requests.fetch_set(0);
+        if requests == BIND {
+            cycle.chores.ask(bind(([127, 0, 0, 1], 0).into())).unwrap();
+        }
+        Ok(WorkStatus::Worked(completions + usize::from(requests > 0)))
+    }
+}
+
+/// The request that makes a consumer start a blocking operation.
+const BIND: i64 = 1_000;
+
+/// Returns an invoker on a real backend, whose agents have started.
+fn invoker(consumers: &[&Consumer], scheduler: impl Scheduler + 'static) -> Invoker {
+    let backends = Backends::choose(BackendChoice::Plain).unwrap();
+    let agents = consumers.iter().map(|one| Box::new((*one).clone()) as _);
+    let mut invoker = Invoker::new(
+        agents.collect(),
+        backends.maker(RegionMapper::of_files(), None).unwrap(),
+        Rng::new(),
+        Halt::with_wakers(&Wakers::new()),
+        Box::new(|agent, fault| panic!("{agent}: {fault}")),
+    )
+    .with_scheduler(Box::new(scheduler));
+    invoker.cycle().unwrap();
+    invoker
+}
+
+/// Runs ten cycles, and returns how many duty cycles a consumer has had in them.
+fn duty_cycles_of_ten(invoker: &mut Invoker, consumer: &Consumer) -> i64 {
+    for _ in 0..10 {
+        invoker.cycle().unwrap();
+    }
+    consumer.duty_cycles.fetch_set(0)
+}
+
+#[test]
+fn the_default_scheduler_runs_an_agent_only_for_work_completions_and_deadlines() {
+    let mut due = Consumer::new();
+    due.deadline_ns = Some(0);
+    let mut idle = Consumer::new();
+    idle.deadline_ns = Some(i64::MAX);
+    let mut invoker = invoker(&[&idle, &due], ReadyDriven::default());
+    // An agent's first duty cycle needs no reason, because it has requested no deadline yet.
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 1);
+    assert_eq!(due.duty_cycles.load_acquire(), 10);
+    idle.requests.fetch_add(1);
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 1);
+    idle.requests.fetch_add(BIND);
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 2);
+}
+
+#[test]
+fn round_robin_runs_every_agent_in_every_cycle() {
+    let idle = Consumer::new();
+    let mut invoker = invoker(&[&idle], RoundRobin::default());
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &idle), 10);
+}
+
+/// A scheduler that never runs an agent.
+struct Unfair;
+
+impl Scheduler for Unfair {
+    fn run_cycle(&mut self, agents: &mut Agents<'_>) {
+        assert_eq!(agents.name(0), "consumer");
+    }
+}
+
+#[test]
+fn an_unfair_scheduler_can_neither_park_over_work_nor_prevent_a_stop() {
+    let consumer = Consumer::new();
+    let mut invoker = invoker(&[&consumer], Unfair);
+    consumer.requests.fetch_add(1);
+    assert_eq!(duty_cycles_of_ten(&mut invoker, &consumer), 0);
+    // The first park starts the agent, and the second runs it.
+    invoker.park(u64::MAX).unwrap();
+    invoker.park(u64::MAX).unwrap();
+    assert_eq!(consumer.requests.load_acquire(), 0);
+    invoker.halt().request("test", "done");
+    assert_eq!(invoker.cycle().unwrap(), CycleStatus::Ended);
+}
+
+#[test]
+fn the_simulator_finds_a_missed_wake_up() {
+    for forgets_requests in [false, true] {
+        let consumer = Consumer {
+            forgets_requests,
+            ..Consumer::new()
+        };
+        let mut simulation = Simulation::new(Settings::seeded(1));
+        let host = simulation.add_host("host", &[ip(1)]);
+        start(
+            &mut simulation,
+            "process",
+            host,
+            vec![Box::new(consumer.clone())],
+        );
+        simulation.run_for(SECOND_NS / 10);
+        consumer.requests.fetch_add(1);
+        simulation.run_for(SECOND_NS);
+        let faults = simulation.take_faults();
+        let missed = faults.iter().filter(|it| it.1.contains("missed wake-up"));
+        assert_eq!(missed.count(), usize::from(forgets_requests), "{faults:?}");
+    }
+}
