@@ -411,6 +411,13 @@ pub(crate) struct Queues<In, Out> {
     pub(crate) outbox: Outbox<Out>,
 }
 
+impl<In, Out> Queues<In, Out> {
+    /// Returns whether an item waits to be taken or handed over.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.inbox.is_empty() || !self.outbox.is_flushed()
+    }
+}
+
 /// The sending end of a queue. Messages that do not fit are buffered here in order, so sending
 /// never blocks.
 #[derive(Debug)]
@@ -436,6 +443,11 @@ impl<T> Outbox<T> {
     /// Buffers a message until the next [`flush`](Self::flush).
     pub(crate) fn push(&mut self, item: T) {
         self.waiting.push_back(item);
+    }
+
+    /// Returns whether everything has been handed over.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.waiting.is_empty()
     }
 
     pub(crate) fn flush(&mut self) {

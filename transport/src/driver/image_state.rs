@@ -21,6 +21,8 @@ use taranis_runtime::mem::{
     seqlock::{SeqReader, SeqWriter, seqlock},
 };
 
+use super::notifications::Notifier;
+
 const WINDOW_UPDATE: usize = 0;
 const GAP: usize = 32;
 const LAST_PACKET: usize = 64;
@@ -34,6 +36,8 @@ const BYTES: usize = 192;
 /// The conductor's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ConductorImageState {
+    /// Notifies the receiver of changes that it must act on.
+    pub(crate) notifier: Notifier,
     window_update: SeqWriter<2>,
     gap: SeqWriter<2>,
     last_packet: Word64,
@@ -47,6 +51,8 @@ pub(crate) struct ConductorImageState {
 /// The receiver's handle to an image's shared state.
 #[derive(Debug)]
 pub(crate) struct ReceiverImageState {
+    /// Notifies the conductor of changes that it must act on.
+    pub(crate) notifier: Notifier,
     window_update: SeqReader<2>,
     gap: SeqReader<2>,
     last_packet: Word64,
@@ -83,6 +89,7 @@ pub(crate) fn image_state(
     let (promise_writer, window_update) = seqlock(&region, WINDOW_UPDATE)?;
     let (gap_writer, gap) = seqlock(&region, GAP)?;
     let conductor = ConductorImageState {
+        notifier: Notifier::default(),
         window_update: promise_writer,
         gap: gap_writer,
         last_packet: region.word64(LAST_PACKET)?,
@@ -96,6 +103,7 @@ pub(crate) fn image_state(
     conductor.high_water_mark.store_release(join);
     conductor.complete.store_release(join);
     let receiver = ReceiverImageState {
+        notifier: Notifier::default(),
         window_update,
         gap,
         last_packet: conductor.last_packet.clone(),
@@ -114,12 +122,14 @@ impl ConductorImageState {
     pub(crate) fn window_update(&mut self, window_update: WindowUpdate) {
         self.window_update
             .publish([window_update.position, window_update.window.into()]);
+        self.notifier.notify();
     }
 
     /// Reports a gap, which the receiver NAKs or, on an unreliable stream, fills with padding.
     pub(crate) fn report_gap(&mut self, gap: Gap) {
         let place = i64::from(gap.term_id) << 32 | i64::from(gap.term_offset);
         self.gap.publish([place, gap.length.into()]);
+        self.notifier.notify();
     }
 
     /// Returns the monotonic time at which the last packet arrived.
@@ -191,12 +201,14 @@ impl ReceiverImageState {
     /// Records the end position of the furthest packet received.
     pub(crate) fn set_high_water_mark(&self, position: i64) {
         self.high_water_mark.store_release(position);
+        self.notifier.notify();
     }
 
     /// Records the position up to which the data is contiguous. Call this only after the data is in
     /// the log buffer.
     pub(crate) fn set_complete(&self, position: i64) {
         self.complete.store_release(position);
+        self.notifier.notify();
     }
 
     /// Records a measured round-trip time.

@@ -16,6 +16,7 @@
 //! the sender or the receiver. To remove a stream, it asks that agent to release its half, and
 //! frees the resources only after the agent has acknowledged. Read [`MediaDriver`] first.
 
+mod agenda;
 mod conductor;
 mod context;
 pub(crate) mod delegates;
@@ -27,6 +28,7 @@ pub(crate) mod image_state;
 mod interceptors;
 mod name_settings;
 mod network_counters;
+mod notifications;
 pub(crate) mod receiver;
 mod send_failures;
 mod sender;

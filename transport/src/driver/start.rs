@@ -30,6 +30,7 @@ use super::{
         name_table::NameTable,
         ports::Ports,
         reply::{Refusal, Reply},
+        visits::{AgentNotifications, Visits},
     },
     context::DriverSettings,
     delegates::{FromReceiver, FromSender, Queues, ToReceiver, ToSender, queues},
@@ -161,6 +162,7 @@ impl MediaDriver {
             settings.conductor_cycle_threshold.0.0,
         );
         cnc.ready(now.epoch_ms());
+        let visits = Visits::new();
         let core = ConductorTables {
             sender_ports: Ports::new(settings.sender_wildcard_port_range),
             receiver_ports: Ports::new(settings.receiver_wildcard_port_range),
@@ -186,6 +188,7 @@ impl MediaDriver {
             next_endpoint_id: 0,
             // Receiver id 0 is the wildcard in RTT measurements.
             next_receiver_id: rng.i64(1..),
+            notifications: AgentNotifications::of(&visits, &sender, &receiver),
             to_sender: sender_near.outbox,
             to_receiver: receiver_near.outbox,
             unawaited_blocking_ops: std::collections::VecDeque::new(),
@@ -198,6 +201,7 @@ impl MediaDriver {
             commands,
             from_sender: sender_near.inbox,
             from_receiver: receiver_near.inbox,
+            visits,
             stall,
             on_terminate,
         };

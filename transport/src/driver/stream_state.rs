@@ -17,6 +17,8 @@
 
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
+use super::notifications::Notifier;
+
 const HAS_RECEIVERS: usize = 0;
 const UNICAST_EOS: usize = 8;
 const SENT_POSITION: usize = 16;
@@ -29,6 +31,8 @@ const BYTES: usize = 128;
 /// The conductor's handle to a publication's shared state.
 #[derive(Debug)]
 pub(crate) struct ConductorState {
+    /// Notifies the sender of changes that it must act on.
+    pub(crate) notifier: Notifier,
     has_receivers: Word64,
     has_enough: Word64,
     unicast_eos: Word64,
@@ -41,6 +45,8 @@ pub(crate) struct ConductorState {
 /// The sender's handle to a publication's shared state.
 #[derive(Debug)]
 pub(crate) struct SenderState {
+    /// Notifies the conductor of changes that it must act on.
+    pub(crate) notifier: Notifier,
     has_receivers: Word64,
     has_enough: Word64,
     unicast_eos: Word64,
@@ -55,6 +61,7 @@ pub(crate) struct SenderState {
 pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), OutOfRegion> {
     let region = Region::heap(BYTES);
     let conductor = ConductorState {
+        notifier: Notifier::default(),
         has_receivers: region.word64(HAS_RECEIVERS)?,
         has_enough: region.word64(HAS_ENOUGH)?,
         unicast_eos: region.word64(UNICAST_EOS)?,
@@ -65,6 +72,7 @@ pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), 
     };
     conductor.sent_position.store_release(start);
     let sender = SenderState {
+        notifier: Notifier::default(),
         has_receivers: conductor.has_receivers.clone(),
         has_enough: conductor.has_enough.clone(),
         unicast_eos: conductor.unicast_eos.clone(),
@@ -74,6 +82,15 @@ pub(crate) fn stream_state(start: i64) -> Result<(ConductorState, SenderState), 
         end_of_stream: conductor.end_of_stream.clone(),
     };
     Ok((conductor, sender))
+}
+
+/// Stores a value in a word that only the caller writes, and returns whether it has changed.
+fn update(word: &Word64, value: i64) -> bool {
+    let has_changed = word.load_relaxed() != value;
+    if has_changed {
+        word.store_release(value);
+    }
+    has_changed
 }
 
 impl ConductorState {
@@ -100,24 +117,26 @@ impl ConductorState {
 
     /// Publishes the position of the furthest spy, or `None` if there are no spies.
     pub(crate) fn set_spies(&self, furthest: Option<i64>) {
-        if let Some(position) = furthest {
-            self.spy_position.store_release(position);
+        let has_moved = furthest.is_some_and(|position| update(&self.spy_position, position));
+        if update(&self.has_spies, furthest.is_some().into()) || has_moved {
+            self.notifier.notify();
         }
-        self.has_spies.store_release(furthest.is_some().into());
     }
 
     /// Notifies the sender that no more data follows what is in the log.
     pub(crate) fn set_end_of_stream(&self) {
         self.end_of_stream.store_release(1);
+        self.notifier.notify();
     }
 }
 
 impl SenderState {
     /// Publishes whether any receiver is live, and whether as many are as flow control requires.
     pub(crate) fn set_receivers(&self, are_live: bool, are_enough: bool) {
-        self.has_receivers.store_release(are_live.into());
-        self.has_enough
-            .store_release((are_live && are_enough).into());
+        let has_changed = update(&self.has_receivers, are_live.into());
+        if update(&self.has_enough, (are_live && are_enough).into()) || has_changed {
+            self.notifier.notify();
+        }
     }
 
     /// Notifies the conductor that the unicast receiver has signalled end of stream.
@@ -127,7 +146,9 @@ impl SenderState {
 
     /// Publishes the position up to which the stream has been sent.
     pub(crate) fn set_sent_position(&self, position: i64) {
-        self.sent_position.store_release(position);
+        if update(&self.sent_position, position) {
+            self.notifier.notify();
+        }
     }
 
     /// Returns the last published sent position, which is initially the start of the stream.

@@ -38,6 +38,15 @@ impl Tails {
         self.shape.position(raw.term_id(), raw.offset(&self.shape))
     }
 
+    /// Returns the producer position, which `read` loads from the word that the next claim will
+    /// change. Returns `None` if the active term is full, because the next claim then rotates the log.
+    #[inline]
+    pub(crate) fn watch(&self, read: impl FnOnce(&Word64) -> i64) -> Option<i64> {
+        let raw = RawTail(read(self.word(Partition::of(self.active_term_count()))));
+        let offset = raw.offset(&self.shape);
+        (offset < self.shape.term_length()).then(|| self.shape.position(raw.term_id(), offset))
+    }
+
     /// Returns the number of terms before the active one.
     #[inline]
     pub fn active_term_count(&self) -> i32 {

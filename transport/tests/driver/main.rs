@@ -18,6 +18,7 @@ mod harness;
 #[path = "../client/held_files.rs"]
 mod held_files;
 mod hostile;
+mod idle_streams;
 mod instructions;
 mod interfaces;
 mod java_clients;

@@ -7,7 +7,7 @@ use taranis_runtime::{
     config::Bytes,
     cycle::Rng,
     halt::Halt,
-    invoker::{CycleStatus, Invoker},
+    invoker::{BackendMaker, CycleStatus, Invoker},
     io::{BackendChoice, Backends, IoWork},
     mem::{FileRegions, RegionMapper},
     testing::{FreshDir, allocations},
@@ -37,6 +37,7 @@ pub(crate) struct SteppedDriver {
     turns: u32,
     streams: i32,
     fresh: FreshDir,
+    clock: Box<dyn Fn() -> Now>,
 }
 
 impl SteppedDriver {
@@ -61,29 +62,44 @@ impl SteppedDriver {
     }
 
     pub(crate) fn on(test: &str, settings: DriverSettings, io: &Backends) -> Self {
+        let backend = || io.maker(RegionMapper::of_files(), None).unwrap();
+        Self::with_clock(test, settings, backend, Box::new(Now::read))
+    }
+
+    /// Creates a driver whose backends read the same clock as `clock` does.
+    pub(crate) fn with_clock(
+        test: &str,
+        settings: DriverSettings,
+        backend: impl Fn() -> BackendMaker,
+        clock: Box<dyn Fn() -> Now>,
+    ) -> Self {
         let fresh = FreshDir::in_shm(test);
         let dir = fresh.join("driver");
         for folder in ["publications", "images"] {
             std::fs::create_dir_all(dir.join(folder)).unwrap();
         }
-        let seeds = (Now::read(), Rng::new());
+        let seeds = (clock(), Rng::new());
         let driver =
             MediaDriver::new(settings, &dir, &FileRegions, seeds, Box::new(|_| false)).unwrap();
         let mut turns = Self {
-            network: invoker(vec![Box::new(driver.sender), Box::new(driver.receiver)], io),
-            conductor: invoker(vec![Box::new(driver.conductor)], io),
+            network: invoker(
+                vec![Box::new(driver.sender), Box::new(driver.receiver)],
+                backend(),
+            ),
+            conductor: invoker(vec![Box::new(driver.conductor)], backend()),
             client: None,
             allocated: 0,
             turns: 0,
             streams: 0,
             fresh,
+            clock,
         };
         let context = Context::new(&dir);
-        let mut connect = Connect::new(context, Handlers::default(), Now::read()).unwrap();
+        let mut connect = Connect::new(context, Handlers::default(), (turns.clock)()).unwrap();
         while turns.client.is_none() {
             turns.turn();
             turns.client = connect
-                .poll(Now::read(), &RegionMapper::of_files())
+                .poll((turns.clock)(), &RegionMapper::of_files())
                 .unwrap();
         }
         turns
@@ -99,12 +115,18 @@ impl SteppedDriver {
         });
         self.allocated += counted.here;
         if let Some((_, conductor)) = &mut self.client {
-            conductor.turn(Now::read(), &RegionMapper::of_files());
+            conductor.turn((self.clock)(), &RegionMapper::of_files());
         }
         match self.conductor.cycle().unwrap() {
             CycleStatus::Worked(work) => work,
             CycleStatus::Ended => panic!("the conductor has ended"),
         }
+    }
+
+    /// Runs one cycle of the driver's agents, without the client.
+    pub(crate) fn cycle_driver(&mut self) {
+        self.network.cycle().unwrap();
+        self.conductor.cycle().unwrap();
     }
 
     /// Returns the contents of the only log buffer in `publications` or `images`.
@@ -158,8 +180,7 @@ impl SteppedDriver {
     }
 }
 
-fn invoker(agents: Vec<Box<dyn Agent>>, backends: &Backends) -> Invoker {
-    let backend = backends.maker(RegionMapper::of_files(), None).unwrap();
+fn invoker(agents: Vec<Box<dyn Agent>>, backend: BackendMaker) -> Invoker {
     let on_fault = Box::new(|agent: &str, fault: &_| panic!("{agent}: {fault}"));
     Invoker::new(agents, backend, Rng::new(), Halt::new(), on_fault)
 }

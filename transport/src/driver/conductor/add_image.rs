@@ -119,8 +119,10 @@ impl ConductorTables {
             })?;
         let constants = self.image_constants(request, correlation_id, first, is_group);
         let mut log = LogBuffer::create(region.clone(), constants, join)?;
-        let (shared, state) =
+        let (mut shared, mut state) =
             image_state(join, now_ns).map_err(|error| Refusal::invalid(error.to_string()))?;
+        shared.notifier = self.notifications.receiver.notifier(correlation_id);
+        state.notifier = self.notifications.conductor.notifier(correlation_id);
         let window = params.initial_window_length.min(request.term_length / 2);
         let congestion = self.congestion(request, window)?;
         let is_adaptive = matches!(congestion, Congestion::Cubic(_));

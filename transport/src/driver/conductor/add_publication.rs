@@ -380,8 +380,10 @@ impl ConductorTables {
             session_id,
         };
         let (log, start) = self.init_log(new, region.clone(), group)?;
-        let (shared, state) =
+        let (mut shared, mut state) =
             stream_state(start).map_err(|error| Refusal::invalid(error.to_string()))?;
+        shared.notifier = self.notifications.sender.notifier(id);
+        state.notifier = self.notifications.conductor.notifier(id);
         let path = self.publication_path(id);
         let mut batch = self.counters.batch(self.now.epoch_ms());
         let receivers =

@@ -28,6 +28,7 @@ use super::{
     ports::Ports,
     reply::{Refusal, Reply},
     subscriptions::Subscription,
+    visits::AgentNotifications,
     work::unexpected,
 };
 use crate::{
@@ -77,6 +78,7 @@ pub(crate) struct ConductorTables {
 
     pub(in crate::driver) to_sender: Outbox<ToSender>,
     pub(in crate::driver) to_receiver: Outbox<ToReceiver>,
+    pub(in crate::driver) notifications: AgentNotifications,
     /// Queued blocking operations whose result is not awaited: unlinking and unmapping logs.
     pub(in crate::driver) unawaited_blocking_ops: VecDeque<BlockingOp>,
     pub(in crate::driver) is_storage_low: bool,

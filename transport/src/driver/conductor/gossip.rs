@@ -89,6 +89,11 @@ impl Bootstrap {
 }
 
 impl Gossip {
+    /// Returns whether the socket is not open yet, or the bootstrap neighbors must be checked.
+    pub(super) fn has_work(&self, now_ns: i64) -> bool {
+        !matches!(self.socket, State::Open(_)) || now_ns >= self.bootstrap_rounds.next_ns()
+    }
+
     /// Creates the gossip state and allocates its counters.
     pub(crate) fn new(
         settings: GossipSettings,

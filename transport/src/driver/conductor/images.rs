@@ -7,10 +7,11 @@ use taranis_runtime::{clock::Now, cycle::Rng};
 
 use super::{
     core::ConductorTables, counters::AllocatedCounter, links::Source, responses::Responses,
-    subscribers::Subscribers,
+    subscribers::Subscribers, visits::Visited,
 };
 use crate::{
     driver::{
+        agenda::Watches,
         delegates::{ImageRequest, ReceiveEndpointId, SessionStateKind, ToReceiver},
         event_log::Code,
         image_state::ConductorImageState,
@@ -134,13 +135,31 @@ impl PublicationImage {
         !is_over && self.subscribers.has_working()
     }
 
+    /// Tracks an image that has readers, and watches them.
+    pub(super) fn visit(
+        &mut self,
+        watches: &mut Watches,
+        now: Now,
+        rng: &mut Rng,
+        report: &mut LossReport,
+    ) -> Visited {
+        if !self.is_followed() {
+            return Visited::default();
+        }
+        self.subscribers.watch(watches);
+        let work = self.track(now, rng, report);
+        Visited {
+            work,
+            due_ns: self.loss.due_ns(),
+            // A congestion window changes with time.
+            is_unwatched: self.counters.congestion.is_some(),
+        }
+    }
+
     /// Advances the rebuild position, reports gaps, cleans old terms and publishes the receiver
     /// window (03 §4.7). Returns a work count, because senders may be waiting for the window.
     fn track(&mut self, now: Now, rng: &mut Rng, report: &mut LossReport) -> usize {
         let now_ns = now.mono_ns;
-        if !self.is_followed() {
-            return 0;
-        }
         let mut work = 0;
         // The receiver tracks where the contiguous data ends, so scan only beyond that.
         let known = self.rebuilt.max(self.shared.complete());
@@ -185,21 +204,6 @@ impl PublicationImage {
 }
 
 impl ConductorTables {
-    /// Runs `track` on every image. Called in each duty cycle.
-    pub(super) fn track_images(&mut self) -> usize {
-        let (now, rng, report) = (self.now, &mut self.rng, &mut self.loss_report);
-        let mut work = 0;
-        self.images
-            .for_each_mut(|_, image| work += image.track(now, rng, report));
-        work
-    }
-
-    /// Returns the earliest time at which a gap of any image is due to be reported.
-    pub(super) fn next_gap_ns(&self) -> Option<i64> {
-        let images = self.images.values().filter(|image| image.is_followed());
-        images.filter_map(|image| image.loss.due_ns()).min()
-    }
-
     /// Advances the lifecycle of each image, in reverse order. Runs once per timer interval.
     pub(super) fn check_images(&mut self) {
         let ids: Vec<i64> = self.images.keys().collect();

@@ -8,8 +8,9 @@ use super::{
     publication_log::{PublicationLog, window},
     reply::Refusal,
     subscribers::Subscribers,
+    visits::Visited,
 };
-use crate::{counters::SystemCounter, uri::PublicationParams};
+use crate::{counters::SystemCounter, driver::agenda::Watches, uri::PublicationParams};
 
 /// The length up to which a term counts as short. A publisher can fill half of such a term before
 /// another thread completes a duty cycle.
@@ -114,12 +115,22 @@ impl IpcPublication {
         Some(removed)
     }
 
+    /// Updates an active publication, and watches its publishers and readers.
+    pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
+        if self.state != State::Active {
+            return Visited::default();
+        }
+        self.subscribers.watch(watches);
+        Visited {
+            is_unwatched: !self.log.watch(watches),
+            work: self.update(),
+            due_ns: None,
+        }
+    }
+
     /// Updates `pub-pos`, raises the publisher limit and cleans consumed data (04 §2.7). Returns a
     /// work count, because publishers may be waiting for the limit.
     fn update(&mut self) -> usize {
-        if self.state != State::Active {
-            return 0;
-        }
         let position = self.log.publish_position();
         let window = self.window;
         let (slowest, is_raised) = match (
@@ -187,14 +198,6 @@ fn own_window(params: &PublicationParams) -> i64 {
 }
 
 impl ConductorTables {
-    /// Runs `update` on every IPC publication. Called in each duty cycle.
-    pub(super) fn update_ipc(&mut self) -> usize {
-        let mut work = 0;
-        self.ipc
-            .for_each_mut(|_, publication| work += publication.update());
-        work
-    }
-
     /// Sets the window of each IPC publication. A publication that an Aeron client holds gets
     /// Aeron's window, because Aeron applications rely on where back pressure begins.
     pub(super) fn fit_ipc_windows(&mut self) {

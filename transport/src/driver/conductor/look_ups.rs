@@ -81,6 +81,11 @@ impl LookUps {
         self.table.as_ref().map_or(Ok(host), |it| it.host_for(host))
     }
 
+    /// Returns whether a lookup is in progress or waits to start.
+    pub(super) fn is_pending(&self) -> bool {
+        self.in_progress.is_some() || !self.hosts.is_empty()
+    }
+
     /// Queues `host` for re-resolution, unless it is already queued or in progress.
     pub(super) fn want(&mut self, host: String) {
         let is_under_way = self

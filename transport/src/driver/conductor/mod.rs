@@ -37,6 +37,7 @@ mod storage;
 mod subscribers;
 mod subscriptions;
 mod traffic_class;
+pub(crate) mod visits;
 mod wake_slots;
 mod work;
 
@@ -46,6 +47,7 @@ use taranis_runtime::{
     cycle::Cycle,
     io::{BlockingOp, Completion, Outcome, Ticket},
     mem::ring::mpsc::Consumer,
+    scheduler::Probe,
     wakers::WakerRegistry,
 };
 
@@ -53,6 +55,7 @@ use self::{
     core::ConductorTables,
     events::ImageWork,
     order::CommandScheduler,
+    visits::Visits,
     wake_slots::WakeSlots,
     work::{CommandIds, CommandStep, PendingCommand, Progress, WaitReason},
 };
@@ -78,6 +81,7 @@ pub struct DriverConductor {
     from_sender: crossbeam_channel::Receiver<FromSender>,
     from_receiver: crossbeam_channel::Receiver<FromReceiver>,
     order: CommandScheduler,
+    visits: Visits,
     wake_slots: WakeSlots,
     event_log: Option<EventLogReader>,
     image_work: Vec<ImageWork>,
@@ -100,6 +104,7 @@ pub(crate) struct ConductorParts {
     pub(crate) event_log: Option<EventLogReader>,
     pub(crate) from_sender: crossbeam_channel::Receiver<FromSender>,
     pub(crate) from_receiver: crossbeam_channel::Receiver<FromReceiver>,
+    pub(crate) visits: Visits,
     pub(crate) stall: StallTracker,
     pub(crate) on_terminate: TerminationValidator,
 }
@@ -140,6 +145,7 @@ impl DriverConductor {
             from_sender: ends.from_sender,
             from_receiver: ends.from_receiver,
             order: CommandScheduler::default(),
+            visits: ends.visits,
             wake_slots: WakeSlots::default(),
             event_log: ends.event_log,
             image_work: Vec::new(),
@@ -173,8 +179,7 @@ impl DriverConductor {
 
     fn take_time(&mut self, now: Now) {
         let core = &mut self.core;
-        let step_ns = (now.epoch_ns - core.now.epoch_ns) - (now.mono_ns - core.now.mono_ns);
-        if step_ns.abs() > CLOCK_STEP_NS {
+        if let Some(step_ns) = clock_step_ns(core.now, now) {
             // Aeron clients compare the heartbeat with their wall clock, so update it now rather
             // than at the next timer check.
             core.cnc.heartbeat(now.epoch_ms());
@@ -342,6 +347,12 @@ impl DriverConductor {
     }
 }
 
+/// Returns how far the wall clock has been set between two readings, if it has.
+fn clock_step_ns(before: Now, now: Now) -> Option<i64> {
+    let step_ns = (now.epoch_ns - before.epoch_ns) - (now.mono_ns - before.mono_ns);
+    (step_ns.abs() > CLOCK_STEP_NS).then_some(step_ns)
+}
+
 impl Agent for DriverConductor {
     fn name(&self) -> &str {
         "driver-conductor"
@@ -355,6 +366,28 @@ impl Agent for DriverConductor {
         self.next_timer_ns = cycle.now.mono_ns;
         self.stall.start(cycle.now.mono_ns);
         Ok(())
+    }
+
+    fn has_work(&mut self, probe: Probe) -> bool {
+        let (core, now_ns) = (&self.core, probe.now.mono_ns);
+        self.stall.measure(now_ns);
+        let ring = self.commands.ring();
+        let has_input = ring.consumer_position() != ring.producer_position()
+            || !self.from_sender.is_empty()
+            || !self.from_receiver.is_empty();
+        let has_output = !core.to_sender.is_flushed()
+            || !core.to_receiver.is_flushed()
+            || !core.unawaited_blocking_ops.is_empty();
+        let is_in_progress = !self.order.is_empty()
+            || !self.image_work.is_empty()
+            || self.next_image.is_some()
+            || core.look_ups.is_pending();
+        has_input
+            || has_output
+            || is_in_progress
+            || core.gossip.as_ref().is_some_and(|it| it.has_work(now_ns))
+            || clock_step_ns(core.now, probe.now).is_some()
+            || self.visits.has_work(probe)
     }
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
@@ -371,20 +404,23 @@ impl Agent for DriverConductor {
         work += self.take_events(cycle);
         work += self.work_on_gossip(cycle)?;
         work += self.work_on_names(cycle);
-        work += self.core.track_images();
-        work += self.core.update_network();
-        work += self.core.update_ipc();
+        let has_changed_tables = work > 0;
+        if has_changed_tables {
+            self.visits.on_tables_changed(&self.core);
+        }
+        let (visited, due_ns) = self.visits.run(&mut self.core, cycle.probe());
+        work += visited;
         self.flush(cycle);
         // Discard the completions that nothing waits for.
         self.discard_unawaited_completions();
-        if work > 0 {
+        if has_changed_tables {
             let mut clients = self.core.clients.keys();
             let are_there = clients.any(|client_id| !cycle.waker_registry.knows(client_id));
             cycle.waker_registry.expect_strangers(are_there);
         }
         cycle.wake.at(self.next_timer_ns);
-        if let Some(gap_ns) = self.core.next_gap_ns() {
-            cycle.wake.at(gap_ns);
+        if let Some(due_ns) = due_ns {
+            cycle.wake.at(due_ns);
         }
         if self.core.is_termination_requested {
             return Err(Fault::stop("a client requested termination of the driver"));

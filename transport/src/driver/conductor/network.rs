@@ -9,10 +9,12 @@ use super::{
     publication_log::{PublicationLog, window},
     reply::Refusal,
     subscribers::Subscribers,
+    visits::Visited,
 };
 use crate::{
     counters::SystemCounter,
     driver::{
+        agenda::Watches,
         delegates::{SendEndpointId, ToSender},
         stream_state::ConductorState,
     },
@@ -113,12 +115,22 @@ impl NetworkPublication {
         self.shared.sent_position()
     }
 
+    /// Updates an active publication, and watches its publishers and readers.
+    pub(super) fn visit(&mut self, watches: &mut Watches) -> Visited {
+        if self.state != State::Active {
+            return Visited::default();
+        }
+        self.spies.watch(watches);
+        Visited {
+            is_unwatched: !self.log.watch(watches),
+            work: self.update(),
+            due_ns: None,
+        }
+    }
+
     /// Updates `pub-pos`, raises the publisher limit, cleans old data and passes the spy position
     /// to the sender. Returns a work count, because publishers may be waiting for the limit.
     fn update(&mut self) -> usize {
-        if self.state != State::Active {
-            return 0;
-        }
         let window = window(&self.params);
         let position = self.log.publish_position();
         let sent = self.shared.sent_position();
@@ -215,14 +227,6 @@ enum DrainStatus {
 }
 
 impl ConductorTables {
-    /// Runs `update` on every network publication. Called in each duty cycle.
-    pub(super) fn update_network(&mut self) -> usize {
-        let mut work = 0;
-        self.network
-            .for_each_mut(|_, publication| work += publication.update());
-        work
-    }
-
     pub(super) fn release_network(&mut self, id: i64, revoke: bool) {
         let now_ns = self.now_ns();
         if let Some(publication) = self.network.get_mut(id) {

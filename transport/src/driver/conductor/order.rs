@@ -47,6 +47,10 @@ impl CommandScheduler {
             .max()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_progress.is_empty() && self.held.is_empty()
+    }
+
     pub(super) fn is_binding(&self) -> bool {
         self.in_progress.iter().any(|work| work.step.binds())
     }

@@ -8,6 +8,7 @@ use taranis_runtime::mem::Region;
 use super::counters::AllocatedCounter;
 use crate::{
     command::{Event, PublicationReady},
+    driver::agenda::Watches,
     log::{Cleaner, LogBuffer, LogError, Shape, StatusWriter, Tails, Unblocker},
     uri::PublicationParams,
 };
@@ -113,6 +114,11 @@ impl PublicationLog {
 
     pub(crate) fn is_revoked(&self) -> bool {
         self.log.status().is_publication_revoked()
+    }
+
+    /// Watches for the next claim, and returns whether that is possible.
+    pub(super) fn watch(&self, watches: &mut Watches) -> bool {
+        self.tails.watch(|tail| watches.add(tail)).is_some()
     }
 
     pub(crate) fn producer_position(&self) -> i64 {

@@ -1,7 +1,7 @@
 //! The subscribers of one stream. This module tracks their positions and times out untethered
 //! subscribers that lag (spec 04 §2.10, 03 §4.11).
 
-use crate::{frame::limits::FRAME_ALIGNMENT, uri::UntetheredTimeouts};
+use crate::{driver::agenda::Watches, frame::limits::FRAME_ALIGNMENT, uri::UntetheredTimeouts};
 
 use super::counters::AllocatedCounter;
 
@@ -143,6 +143,13 @@ impl Subscriber {
 }
 
 impl Subscribers {
+    /// Watches the positions of the subscribers that hold the stream back.
+    pub(super) fn watch(&self, watches: &mut Watches) {
+        for subscriber in self.list.iter().filter(|one| one.is_working()) {
+            watches.add(&subscriber.position.word);
+        }
+    }
+
     pub(crate) fn add(&mut self, subscriber: Subscriber) {
         self.list.push(subscriber);
     }

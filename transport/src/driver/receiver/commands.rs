@@ -242,6 +242,7 @@ impl Receiver {
                     endpoint.dispatcher.add_image(stream_id, session_id, id);
                 }
                 self.images.insert(id, image);
+                self.agenda.add(id);
             }
             Err(error) => {
                 if let Some(endpoint) = self.endpoints.get_mut(endpoint.0) {
@@ -255,6 +256,7 @@ impl Receiver {
     }
 
     fn remove_image(&mut self, id: i64) {
+        self.agenda.remove(id);
         if let Some(image) = self.images.remove(id)
             && let Some(endpoint) = self.endpoints.get_mut(image.endpoint.0)
         {

@@ -11,6 +11,7 @@ use taranis_runtime::{
 use super::{endpoint::Destinations, joined};
 use crate::{
     driver::{
+        agenda::Next,
         delegates::{ReceiveEndpointId, ReceiverSeed, ReceiverSettings},
         image_state::{Gap, ReceiverImageState},
         network_counters::ReceiverSystem,
@@ -376,6 +377,25 @@ impl Image {
             work += 1;
         }
         work + self.send_response_setup(control_sender, now_ns)
+    }
+
+    /// Returns when the image needs its next duty cycle, unless the conductor notifies it earlier.
+    pub(super) fn next(&self, control_sender: &ControlSender<'_>, now_ns: i64) -> Next {
+        if self.is_silent {
+            return Next::Rest;
+        }
+        let every_ns = self.settings.measures_every_ns;
+        let measure_ns = every_ns.map(|every_ns| self.measured_ns + every_ns + 1);
+        let response_ns = self.response_setup.map(|(_, due_ns)| due_ns);
+        let others = measure_ns.into_iter().chain(response_ns);
+        let due_ns = others
+            .filter(|_| self.rejected.is_none())
+            .fold(self.sm_due_ns + 1, i64::min);
+        if due_ns <= now_ns || !self.has_room(control_sender) {
+            Next::Busy
+        } else {
+            Next::RestUntil(due_ns)
+        }
     }
 
     /// Sends RSP_SETUP if it is due. It has its own timer, because the status message timeout never

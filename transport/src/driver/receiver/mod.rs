@@ -35,7 +35,8 @@ use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
     cycle::Cycle,
     idmap::IdMap,
-    io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket},
+    io::{Completion, Datagram, NetOut, Outcome, Run, Socket, Ticket, queues::TICK_NS},
+    scheduler::Probe,
 };
 
 use self::{
@@ -44,8 +45,10 @@ use self::{
     image::{ControlSender, Image, ReceiveOutcome},
 };
 use super::{
+    agenda::{Agenda, Next},
     delegates::{FromReceiver, ImageRequest, Queues, ReceiveEndpointId, ToReceiver},
     network_counters::ReceiverSystem,
+    notifications::Notifications,
     send_failures::SendFailures,
     silence::IntervalTimer,
     stall::StallTracker,
@@ -69,8 +72,9 @@ pub struct Receiver {
     stamped: Option<Vec<u8>>,
     /// The maximum number of images per stream and endpoint.
     session_limit: usize,
-    /// The index of the image that is served first in the next duty cycle.
-    first: usize,
+    agenda: Agenda,
+    /// When the endpoints' timeouts are checked next.
+    endpoint_check_ns: i64,
     failures: SendFailures,
     system: ReceiverSystem,
     stall: StallTracker,
@@ -103,13 +107,19 @@ impl Receiver {
             images: IdMap::new(),
             closing: Vec::new(),
             stamped: None,
-            first: 0,
+            // Images have no words to watch, so they need no sweep.
+            agenda: Agenda::new(i64::MAX),
+            endpoint_check_ns: i64::MIN,
             failures: SendFailures::new(),
             system,
             stall,
             rounds,
             tap: Tap::default(),
         }
+    }
+
+    pub(crate) fn notifications(&self) -> &Notifications {
+        self.agenda.notifications()
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
@@ -339,50 +349,46 @@ impl Receiver {
         }
     }
 
-    /// Sends the status messages and NAKs of all images, rotating which image goes first.
-    fn answer(&mut self, net: &mut NetOut, now_ns: i64) -> usize {
-        let Self {
-            endpoints,
-            images,
-            first,
-            system,
-            ..
-        } = self;
+    /// Sends the status messages and NAKs that are due. If the send queue fills up, the remaining
+    /// images come first in the next duty cycle.
+    fn answer(&mut self, cycle: &mut Cycle<'_>) -> usize {
+        let now_ns = cycle.now.mono_ns;
         let mut work = 0;
-        // If the send queue fills up, the next duty cycle starts after the image that filled it.
-        let mut next = None;
-        let mut visit = |at: usize, image: &mut Image| {
-            let had_room = net.remaining() > 0;
-            let Some(endpoint) = endpoints.get(image.endpoint.0) else {
-                return;
-            };
-            let mut control_sender = ControlSender {
-                net,
-                destinations: &endpoint.destinations,
-                receiver_id: endpoint.receiver_id,
-                group_tag: endpoint.group_tag,
-                system,
-            };
-            work += image.turn(&mut control_sender, now_ns);
-            if had_room && net.remaining() == 0 {
-                next = Some(at + 1);
+        for _ in 0..self.agenda.begin_visits(cycle.probe()) {
+            if cycle.net.remaining() == 0 {
+                break;
             }
-        };
-        if *first >= images.len() {
-            *first = 0;
-        }
-        for is_second_round in [false, true] {
-            let mut at = 0;
-            images.for_each_mut(|_, image| {
-                if (at < *first) == is_second_round {
-                    visit(at, image);
-                }
-                at += 1;
+            self.agenda.visit_next(|id, _| {
+                let Some(image) = self.images.get_mut(id) else {
+                    return Next::Gone;
+                };
+                let Some(endpoint) = self.endpoints.get(image.endpoint.0) else {
+                    return Next::Rest;
+                };
+                let mut control_sender = ControlSender {
+                    net: cycle.net,
+                    destinations: &endpoint.destinations,
+                    receiver_id: endpoint.receiver_id,
+                    group_tag: endpoint.group_tag,
+                    system: &self.system,
+                };
+                work += image.turn(&mut control_sender, now_ns);
+                image.next(&control_sender, now_ns)
             });
         }
-        *first = next.unwrap_or(*first + 1);
-        endpoints.for_each_mut(|_, endpoint| endpoint.check_pending(net, now_ns));
+        if self.agenda.has_backlog() {
+            cycle.wake.at(now_ns);
+        }
         work
+    }
+
+    /// Checks the endpoints' timeouts, which are a second long, about once per tick.
+    fn check_endpoints(&mut self, net: &mut NetOut, now_ns: i64) {
+        if now_ns >= self.endpoint_check_ns {
+            self.endpoint_check_ns = now_ns + TICK_NS / 2;
+            self.endpoints
+                .for_each_mut(|_, endpoint| endpoint.check_pending(net, now_ns));
+        }
     }
 }
 
@@ -396,13 +402,26 @@ impl Agent for Receiver {
         Ok(())
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        self.stall.measure(probe.now.mono_ns);
+        self.agenda.poll(probe)
+            || self.queues.has_work()
+            || probe.now.mono_ns >= self.endpoint_check_ns
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         self.stall.measure(now_ns);
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
+        if work > 0 {
+            // A command may concern any image or endpoint.
+            self.agenda.wake_all();
+            self.endpoint_check_ns = now_ns;
+        }
         work += self.receive(cycle);
-        work += self.answer(cycle.net, now_ns);
+        work += self.answer(cycle);
+        self.check_endpoints(cycle.net, now_ns);
         self.report_silence(now_ns);
         self.queues.outbox.flush();
         self.tap.log(cycle);

@@ -10,6 +10,7 @@ use taranis_runtime::{
     invoker::Invoker,
     io::{BlockingOp, Interest, Outcome, Socket, SocketOptions, SocketToken, Wake},
     mem::{Region, Word64},
+    scheduler::{Depth, Probe},
     sim::{Delay, Settings, Simulation},
     testing::held::HeldNet,
 };
@@ -479,7 +480,13 @@ fn a_turn_that_fills_the_queue_counts_as_work() {
         mono_ns: 0,
         epoch_ns: 0,
     };
-    assert!(sender.send(&mut held_io.net, &mut Wake::default(), now) > 0);
+    assert!(
+        sender.send(
+            &mut held_io.net,
+            &mut Wake::default(),
+            Probe::new(now, Depth::Quick)
+        ) > 0
+    );
     assert_eq!(held_io.net.remaining(), 0);
 }
 
@@ -519,7 +526,11 @@ fn streams_that_found_the_queue_full_come_first_in_the_next_turn() {
             mono_ns: second * 1_000_000_000,
             epoch_ns: 0,
         };
-        sender.send(&mut held_io.net, &mut Wake::default(), now);
+        sender.send(
+            &mut held_io.net,
+            &mut Wake::default(),
+            Probe::new(now, Depth::Quick),
+        );
         for send in held_io.take_sends() {
             if let Ok(Frame::Setup(setup)) = Frame::decode(&send.bytes) {
                 served.push(setup.session_id);

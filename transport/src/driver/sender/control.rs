@@ -86,6 +86,7 @@ impl Sender {
         let Some(stream) = stream else {
             return true;
         };
+        self.agenda.wake(stream.registration_id);
         let responds = stream.settings.role == Role::Responses;
         // Port 0 is never a valid reply address, and every send to it fails.
         if responds && message.asks_for_setup() && from.port() != 0 {
@@ -135,6 +136,7 @@ impl Sender {
             return false;
         }
         self.system.naks_received.increment();
+        self.agenda.wake(stream.registration_id);
         stream.on_nak(nak, &self.system, now_ns);
         true
     }
@@ -157,6 +159,7 @@ impl Sender {
         if !self.queues.outbox.has_room_for_more() || !stream.on_error(error.receiver_id) {
             return;
         }
+        self.agenda.wake(stream.registration_id);
         let report = PublicationError {
             registration_id: stream.registration_id,
             destination_registration_id: endpoint.destination_of(error.receiver_id, from),

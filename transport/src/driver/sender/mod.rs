@@ -27,10 +27,10 @@ use std::collections::BTreeMap;
 
 use taranis_runtime::{
     agent::{Agent, Fault, WorkStatus},
-    clock::Now,
     cycle::Cycle,
     idmap::IdMap,
     io::{Completion, Interest, NetOut, Outcome, Socket, Ticket, Wake},
+    scheduler::Probe,
 };
 
 use self::{
@@ -39,8 +39,10 @@ use self::{
     stream::{Stream, StreamOutput},
 };
 use super::{
+    agenda::{Agenda, Next},
     delegates::{FromSender, Queues, SendEndpointId, SendEndpointSeed, SenderSeed, ToSender},
     network_counters::SenderSystem,
+    notifications::Notifications,
     send_failures::SendFailures,
     silence::IntervalTimer,
     stall::StallTracker,
@@ -53,6 +55,8 @@ const COMMANDS_PER_CYCLE: usize = 4;
 const FLIGHTS_RESERVED: usize = 4096;
 /// The maximum time that a closing sender spends on sending the remaining data.
 const CLOSE_NS: i64 = 500_000_000;
+/// The sweep's time per idle publication. With 1,000 of them, a first message waits at most 32 µs.
+const SWEEP_NS: i64 = 32;
 
 /// The driver's sender agent, which transmits network publications and handles status messages and
 /// NAKs.
@@ -61,13 +65,13 @@ pub struct Sender {
     endpoints: IdMap<Endpoint>,
     by_socket: BTreeMap<Socket, SendEndpointId>,
     streams: IdMap<Stream>,
-    /// The registration ids of the streams, in round-robin order.
-    order: Vec<i64>,
+    agenda: Agenda,
     /// The registration id of each stream, by endpoint, stream id and session id.
     index: BTreeMap<(SendEndpointId, i32, i32), i64>,
     sends_in_flight: IdMap<InFlight>,
     closing: Vec<(Ticket, SendEndpointId)>,
-    first: usize,
+    /// Whether a stream or an endpoint has been removed but not yet released.
+    has_removals: bool,
     /// The deadline for shutdown, once closing has begun.
     ends_ns: Option<i64>,
     failures: SendFailures,
@@ -98,11 +102,11 @@ impl Sender {
             endpoints: IdMap::new(),
             by_socket: BTreeMap::new(),
             streams: IdMap::new(),
-            order: Vec::new(),
+            agenda: Agenda::new(SWEEP_NS),
             index: BTreeMap::new(),
             sends_in_flight: IdMap::with_capacity(FLIGHTS_RESERVED),
             closing: Vec::new(),
-            first: 0,
+            has_removals: false,
             ends_ns: None,
             failures: SendFailures::new(),
             system,
@@ -110,6 +114,10 @@ impl Sender {
             rounds,
             tap: Tap::default(),
         }
+    }
+
+    pub(crate) fn notifications(&self) -> &Notifications {
+        self.agenda.notifications()
     }
 
     fn take_completions(&mut self, cycle: &mut Cycle<'_>) {
@@ -127,6 +135,7 @@ impl Sender {
                 }
                 if let Some(stream) = self.streams.get_mut(in_flight.registration_id) {
                     stream.landed(in_flight.flight, sent);
+                    self.agenda.wake(in_flight.registration_id);
                 }
             } else if let Some(at) = self
                 .closing
@@ -178,6 +187,7 @@ impl Sender {
             ToSender::RemoveEndpoint(id) => {
                 if let Some(endpoint) = self.endpoints.get_mut(id.0) {
                     endpoint.is_closing = true;
+                    self.has_removals = true;
                 }
             }
             ToSender::AddPublication(seed) => self.add_stream(*seed, now_ns),
@@ -185,7 +195,11 @@ impl Sender {
                 registration_id, ..
             } => {
                 match self.streams.get_mut(registration_id) {
-                    Some(stream) => stream.is_removed = true,
+                    Some(stream) => {
+                        stream.is_removed = true;
+                        self.agenda.remove(registration_id);
+                        self.has_removals = true;
+                    }
                     // The sender could not attach to the log buffer, but the conductor still waits
                     // for the acknowledgement.
                     None => self
@@ -255,7 +269,7 @@ impl Sender {
                 }
                 self.index.insert(key, id);
                 self.streams.insert(id, stream);
-                self.order.push(id);
+                self.agenda.add(id);
             }
             Err(error) => self
                 .queues
@@ -283,52 +297,47 @@ impl Sender {
         }
     }
 
-    /// Runs each stream's duty cycle, rotating which stream goes first, and returns the number of
-    /// queued sends. If the send queue fills up, the next duty cycle starts after the stream that
-    /// filled it, so that no stream starves.
-    fn send(&mut self, net: &mut NetOut, wake: &mut Wake, now: Now) -> usize {
-        let count = self.order.len();
-        if self.first >= count {
-            self.first = 0;
-        }
-        let room = net.remaining();
-        let mut advance = 1;
-        for step in 0..count {
-            let id = self.order[(self.first + step) % count];
-            let before = net.remaining();
-            if let Some(due_ns) = self.turn_of(id, net, now) {
-                wake.at(due_ns);
+    /// Visits the streams that may have something to send, and returns the number of sends queued.
+    /// If the send queue fills up, the remaining streams come first in the next duty cycle.
+    fn send(&mut self, net: &mut NetOut, wake: &mut Wake, probe: Probe) -> usize {
+        let (now, room) = (probe.now, net.remaining());
+        for _ in 0..self.agenda.begin_visits(probe) {
+            if net.remaining() == 0 {
+                break;
             }
-            if before > 0 && net.remaining() == 0 {
-                advance = step + 1;
-            }
+            self.agenda.visit_next(|id, watches| {
+                let Some(stream) = self.streams.get_mut(id) else {
+                    return Next::Gone;
+                };
+                let Some(endpoint) = self.endpoints.get_mut(stream.endpoint.0) else {
+                    return Next::Rest;
+                };
+                let is_repeated = endpoint.has_one_target();
+                let mut track = |ticket: Ticket, registration_id: i64, flight: SendKind| {
+                    let in_flight = InFlight {
+                        registration_id,
+                        flight,
+                        is_repeated,
+                    };
+                    self.sends_in_flight.insert(key(ticket), in_flight);
+                };
+                let mut out = StreamOutput {
+                    net,
+                    flights: &mut track,
+                    system: &self.system,
+                    epoch_ns: now.epoch_ns,
+                };
+                let next = stream.visit(endpoint, &mut out, watches, now.mono_ns);
+                if let Some(due_ns) = stream.next_due_ns() {
+                    wake.at(due_ns);
+                }
+                next
+            });
         }
-        self.first = (self.first + advance) % count.max(1);
+        if self.agenda.has_backlog() {
+            wake.at(now.mono_ns);
+        }
         room - net.remaining()
-    }
-
-    /// Runs one stream's duty cycle, and returns the deadline for its next one, if any.
-    fn turn_of(&mut self, id: i64, net: &mut NetOut, now: Now) -> Option<i64> {
-        let stream = self.streams.get_mut(id).filter(|one| !one.is_removed)?;
-        let endpoint = self.endpoints.get_mut(stream.endpoint.0)?;
-        let (sends_in_flight, is_repeated) = (&mut self.sends_in_flight, endpoint.has_one_target());
-        let mut book = |ticket: Ticket, registration_id: i64, flight: SendKind| {
-            let in_flight = InFlight {
-                registration_id,
-                flight,
-                is_repeated,
-            };
-            sends_in_flight.insert(key(ticket), in_flight);
-        };
-        let mut out = StreamOutput {
-            net,
-            flights: &mut book,
-            system: &self.system,
-            epoch_ns: now.epoch_ns,
-        };
-        // If the send queue is full, the stream continues in the next duty cycle.
-        let _ = stream.turn(endpoint, &mut out, now.mono_ns);
-        stream.next_due_ns()
     }
 
     /// Releases the streams and endpoints that the conductor has removed, once they have no sends
@@ -338,7 +347,6 @@ impl Sender {
             endpoints,
             by_socket,
             streams,
-            order,
             index,
             queues,
             closing,
@@ -348,7 +356,6 @@ impl Sender {
             let is_over = stream.is_removed && stream.outstanding == 0;
             if is_over {
                 index.retain(|_, indexed| *indexed != id);
-                order.retain(|one| *one != id);
                 if let Some(endpoint) = endpoints.get_mut(stream.endpoint.0) {
                     endpoint.streams -= 1;
                 }
@@ -366,6 +373,7 @@ impl Sender {
             }
             !is_over
         });
+        self.has_removals = streams.values().any(|stream| stream.is_removed);
     }
 }
 
@@ -383,14 +391,21 @@ impl Agent for Sender {
         Ok(())
     }
 
+    fn has_work(&mut self, probe: Probe) -> bool {
+        self.stall.measure(probe.now.mono_ns);
+        self.agenda.poll(probe) || self.queues.has_work()
+    }
+
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
-        let now_ns = cycle.now.mono_ns;
+        let (now_ns, probe) = (cycle.now.mono_ns, cycle.probe());
         self.stall.measure(now_ns);
         self.take_completions(cycle);
         let mut work = self.take_commands(cycle);
         work += self.receive(cycle);
-        work += self.send(cycle.net, cycle.wake, cycle.now);
-        self.release(cycle);
+        work += self.send(cycle.net, cycle.wake, probe);
+        if self.has_removals {
+            self.release(cycle);
+        }
         self.report_silence(now_ns);
         self.queues.outbox.flush();
         self.tap.log(cycle);
@@ -403,7 +418,10 @@ impl Agent for Sender {
     fn close_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let now_ns = cycle.now.mono_ns;
         let ends_ns = *self.ends_ns.get_or_insert_with(|| now_ns + CLOSE_NS);
-        self.streams.for_each_mut(|_, stream| stream.is_last = true);
+        self.streams.for_each_mut(|id, stream| {
+            stream.is_last = true;
+            self.agenda.wake(id);
+        });
         let turn = self.do_work(cycle)?;
         let is_over = self.streams.values().all(Stream::is_over);
         Ok(if is_over || now_ns >= ends_ns {

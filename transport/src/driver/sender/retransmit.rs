@@ -100,6 +100,12 @@ impl Retransmits {
         self.actions.iter().filter_map(due).min()
     }
 
+    /// Returns whether a retransmission is delayed or partly sent.
+    pub(super) fn is_pending(&self) -> bool {
+        let mut states = self.actions.iter().map(|action| action.state);
+        states.any(|state| !matches!(state, State::Lingering { .. }))
+    }
+
     /// Returns the retransmission to send now, if any.
     pub(super) fn due(&mut self, now_ns: i64) -> Option<DueRetransmit> {
         self.advance(now_ns);

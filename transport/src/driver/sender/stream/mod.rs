@@ -1,6 +1,7 @@
 //! The sender's state and duty cycle for one network publication (spec 03 §2.2–§2.8).
 
 mod resend;
+mod rest;
 
 use taranis_runtime::io::{Full, NetOut, Ticket};
 
@@ -24,7 +25,7 @@ use crate::{
         Heartbeat, Setup, StatusMessage, StreamState,
         limits::{HEARTBEAT_INTERVAL_NS, SETUP_INTERVAL_NS},
     },
-    log::{Available, LogBuffer, LogError, Scanner, Shape, Status},
+    log::{Available, LogBuffer, LogError, Scanner, Shape, Status, Tails},
 };
 
 /// The maximum number of data sends per publication and duty cycle, so that no publication starves
@@ -46,6 +47,7 @@ pub(super) struct Stream {
     pub(super) stream_id: i32,
     pub(super) audience: Audience,
     scanner: Scanner,
+    tails: Tails,
     status: Status,
     mtu: i32,
     initial_term_id: i32,
@@ -115,6 +117,7 @@ impl Stream {
             mtu: constants.mtu,
             initial_term_id: constants.initial_term_id,
             scanner: log.scanner(),
+            tails: log.tails()?,
             status: log.status().clone(),
             state: seed.state,
             counters: seed.counters,

@@ -1,0 +1,325 @@
+//! The agenda of a driver agent, which selects the streams that a duty cycle visits, so that idle
+//! streams cost almost nothing.
+//!
+//! After a visit, a stream either stays busy or rests until one of these wakes it:
+//!
+//! | Source | Used for | Checked |
+//! |---|---|---|
+//! | [`Agenda::wake`] | The agent's own datagrams, completions and commands | At once |
+//! | [`Notifications`] | State that another agent of the driver writes | In each cycle, with one load |
+//! | A deadline | Heartbeats and status messages | In each cycle, with one comparison |
+//! | [`Watches`] | Words that clients write: log tails and subscriber positions | See below |
+//!
+//! Clients do not say which stream they have written to, so their words must be polled. Streams
+//! that changed recently are polled in each cycle. The others are swept at a fixed rate per stream,
+//! and all of them before the thread parks.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, BinaryHeap, VecDeque},
+};
+
+use taranis_runtime::{
+    idmap::IdMap,
+    mem::Word64,
+    scheduler::{Depth, Probe},
+};
+
+use super::notifications::{Notifications, bit_of};
+
+/// The number of housekeeping visits in one duty cycle, which bounds the delay for data.
+const BACKLOG_SLICE: usize = 16;
+/// This many streams are polled in each cycle, however long they have been idle.
+const ALWAYS_POLLED: usize = 8;
+/// Beyond that number, a stream is left to the sweep once it has been idle for this long.
+const RECENT_NS: i64 = 100_000_000;
+
+/// When a stream needs its next visit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    /// In the next duty cycle.
+    Busy,
+    /// When something wakes it.
+    Rest,
+    /// When something wakes it, or at this time at the latest.
+    RestUntil(i64),
+    /// Never, because the stream no longer exists.
+    Gone,
+}
+
+/// The shared words whose change wakes a resting stream.
+#[derive(Debug, Default)]
+pub(crate) struct Watches(Vec<(Word64, i64)>);
+
+impl Watches {
+    /// Watches a word, and returns its value. A visit must call this before it acts on the word, or
+    /// it may miss a change.
+    pub(crate) fn add(&mut self, word: &Word64) -> i64 {
+        let value = word.load_acquire();
+        self.0.push((word.clone(), value));
+        value
+    }
+
+    fn have_changed(&self) -> bool {
+        self.0
+            .iter()
+            .any(|(word, seen)| word.load_relaxed() != *seen)
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    id: i64,
+    watches: Watches,
+    /// The time of this stream's valid item in the deadline heap, or `i64::MAX`.
+    deadline_ns: i64,
+    /// When a watched word last changed. It is `None` unless the stream is in `recent`.
+    changed_ns: Option<i64>,
+    is_busy: bool,
+    is_in_backlog: bool,
+}
+
+/// Selects the streams that need a visit.
+#[derive(Debug)]
+pub(crate) struct Agenda {
+    entries: Vec<Entry>,
+    /// Each stream's index in `entries`.
+    indexes: IdMap<usize>,
+    /// The streams to visit in the next duty cycle.
+    busy: VecDeque<i64>,
+    /// The streams that need a housekeeping visit soon.
+    backlog: VecDeque<i64>,
+    deadlines: BinaryHeap<Reverse<(i64, i64)>>,
+    notifications: Notifications,
+    /// Each stream's notification bit and id.
+    by_bit: BTreeSet<(usize, i64)>,
+    /// The indexes of the streams that are polled in each cycle.
+    recent: Vec<usize>,
+    sweep_ns_per_stream: i64,
+    swept_ns: i64,
+    sweep_index: usize,
+}
+
+impl Agenda {
+    /// Creates an agenda whose sweep polls one idle stream every `sweep_ns_per_stream`.
+    pub(crate) fn new(sweep_ns_per_stream: i64) -> Self {
+        Self {
+            entries: Vec::new(),
+            indexes: IdMap::new(),
+            busy: VecDeque::new(),
+            backlog: VecDeque::new(),
+            deadlines: BinaryHeap::new(),
+            notifications: Notifications::default(),
+            by_bit: BTreeSet::new(),
+            recent: Vec::new(),
+            sweep_ns_per_stream,
+            swept_ns: 0,
+            sweep_index: 0,
+        }
+    }
+
+    pub(crate) fn notifications(&self) -> &Notifications {
+        &self.notifications
+    }
+
+    /// Adds a stream, which is visited in the next duty cycle. A known stream is left as it is.
+    pub(crate) fn add(&mut self, id: i64) {
+        if self.indexes.contains_key(id) {
+            return;
+        }
+        self.indexes.insert(id, self.entries.len());
+        self.by_bit.insert((bit_of(id), id));
+        self.entries.push(Entry {
+            id,
+            watches: Watches::default(),
+            deadline_ns: i64::MAX,
+            changed_ns: None,
+            is_busy: false,
+            is_in_backlog: false,
+        });
+        // Reserving here keeps the data path from allocating.
+        let count = self.entries.len();
+        self.busy.reserve(count);
+        self.backlog.reserve(count);
+        self.recent.reserve(count);
+        self.deadlines.reserve(2 * count);
+        self.wake(id);
+    }
+
+    /// Removes a stream, and releases the memory that it watches.
+    pub(crate) fn remove(&mut self, id: i64) {
+        let Some(index) = self.indexes.remove(id) else {
+            return;
+        };
+        self.by_bit.remove(&(bit_of(id), id));
+        self.entries.swap_remove(index);
+        self.recent.retain(|recent| *recent != index);
+        if let Some(moved) = self.entries.get(index) {
+            self.indexes.insert(moved.id, index);
+            let last = self.entries.len();
+            if let Some(recent) = self.recent.iter_mut().find(|recent| **recent == last) {
+                *recent = index;
+            }
+        }
+    }
+
+    /// Has a stream visited in the next duty cycle.
+    pub(crate) fn wake(&mut self, id: i64) {
+        if let Some(index) = self.indexes.get(id) {
+            self.entries[*index].make_busy(&mut self.busy);
+        }
+    }
+
+    /// Has every stream visited soon, a slice in each duty cycle.
+    pub(crate) fn wake_all(&mut self) {
+        for entry in &mut self.entries {
+            entry.postpone(&mut self.backlog);
+        }
+    }
+
+    /// Checks all sources, and returns whether a stream needs a visit.
+    pub(crate) fn poll(&mut self, probe: Probe) -> bool {
+        self.poll_notifications();
+        self.poll_deadlines(probe.now.mono_ns);
+        self.poll_recent(probe.now.mono_ns);
+        if self.recent.len() < self.entries.len() {
+            self.sweep(probe);
+        }
+        !self.busy.is_empty() || self.has_backlog()
+    }
+
+    /// Returns whether housekeeping visits are left. The thread must not park while there are.
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Polls, and returns the number of visits that this duty cycle should make.
+    pub(crate) fn begin_visits(&mut self, probe: Probe) -> usize {
+        self.poll(probe);
+        for _ in 0..BACKLOG_SLICE.min(self.backlog.len()) {
+            let index = self.backlog.pop_front().and_then(|id| self.indexes.get(id));
+            if let Some(entry) = index.map(|index| &mut self.entries[*index]) {
+                entry.is_in_backlog = false;
+                entry.make_busy(&mut self.busy);
+            }
+        }
+        if probe.depth == Depth::Audit {
+            for entry in &mut self.entries {
+                entry.make_busy(&mut self.busy);
+            }
+        }
+        self.busy.len()
+    }
+
+    /// Visits the stream that has waited longest. A stream that stays busy goes to the end of the
+    /// queue, so none starves when a duty cycle stops early.
+    pub(crate) fn visit_next(&mut self, visit: impl FnOnce(i64, &mut Watches) -> Next) {
+        let index = self.busy.pop_front().and_then(|id| self.indexes.get(id));
+        let Some(entry) = index.map(|index| &mut self.entries[*index]) else {
+            return;
+        };
+        let id = entry.id;
+        entry.is_busy = false;
+        entry.watches.0.clear();
+        match visit(id, &mut entry.watches) {
+            Next::Busy => entry.make_busy(&mut self.busy),
+            // A later deadline needs no new item, because an early visit does no harm.
+            Next::RestUntil(due_ns) if due_ns < entry.deadline_ns => {
+                entry.deadline_ns = due_ns;
+                self.deadlines.push(Reverse((due_ns, id)));
+            }
+            Next::RestUntil(_) | Next::Rest => {}
+            Next::Gone => self.remove(id),
+        }
+    }
+
+    fn poll_notifications(&mut self) {
+        self.notifications.take(|bit| {
+            for (_, id) in self.by_bit.range((bit, i64::MIN)..=(bit, i64::MAX)) {
+                if let Some(index) = self.indexes.get(*id) {
+                    self.entries[*index].make_busy(&mut self.busy);
+                }
+            }
+        });
+    }
+
+    fn poll_deadlines(&mut self, now_ns: i64) {
+        while let Some(&Reverse((due_ns, id))) = self.deadlines.peek()
+            && due_ns <= now_ns
+        {
+            self.deadlines.pop();
+            let entry = self.indexes.get(id).map(|index| &mut self.entries[*index]);
+            if let Some(entry) = entry.filter(|entry| entry.deadline_ns == due_ns) {
+                entry.deadline_ns = i64::MAX;
+                entry.postpone(&mut self.backlog);
+            }
+        }
+    }
+
+    fn poll_recent(&mut self, now_ns: i64) {
+        let mut at = 0;
+        while let Some(index) = self.recent.get(at) {
+            let entry = &mut self.entries[*index];
+            if entry.is_busy || entry.watches.have_changed() {
+                entry.changed_ns = Some(now_ns);
+                entry.make_busy(&mut self.busy);
+            } else if self.recent.len() > ALWAYS_POLLED
+                && entry.changed_ns.is_some_and(|ns| now_ns - ns > RECENT_NS)
+            {
+                entry.changed_ns = None;
+                self.recent.swap_remove(at);
+                continue;
+            }
+            at += 1;
+        }
+    }
+
+    fn sweep(&mut self, probe: Probe) {
+        let (now_ns, count) = (probe.now.mono_ns, self.entries.len());
+        let due = match probe.depth {
+            Depth::Quick => (now_ns - self.swept_ns).max(0) / self.sweep_ns_per_stream,
+            _ => i64::MAX,
+        };
+        if due == 0 {
+            return;
+        }
+        self.swept_ns = now_ns;
+        for _ in 0..count.min(due as usize) {
+            self.sweep_index += 1;
+            if self.sweep_index >= count {
+                self.sweep_index = 0;
+            }
+            let entry = &mut self.entries[self.sweep_index];
+            if entry.changed_ns.is_some() {
+                continue;
+            }
+            let has_changed = entry.watches.have_changed();
+            if has_changed {
+                entry.make_busy(&mut self.busy);
+            }
+            if has_changed || self.recent.len() < ALWAYS_POLLED {
+                entry.changed_ns = Some(now_ns);
+                self.recent.push(self.sweep_index);
+            }
+        }
+    }
+}
+
+impl Entry {
+    fn make_busy(&mut self, busy: &mut VecDeque<i64>) {
+        if !self.is_busy {
+            self.is_busy = true;
+            busy.push_back(self.id);
+        }
+    }
+
+    fn postpone(&mut self, backlog: &mut VecDeque<i64>) {
+        if !self.is_in_backlog {
+            self.is_in_backlog = true;
+            backlog.push_back(self.id);
+        }
+    }
+}

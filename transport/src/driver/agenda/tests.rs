@@ -1,0 +1,133 @@
+//! Tests of which streams an agenda visits, and when.
+
+use taranis_runtime::{clock::Now, mem::Region};
+
+use super::*;
+
+const SWEEP_NS: i64 = 32;
+const STREAMS: i64 = 1_000;
+
+/// An agenda with streams that each watch one word.
+struct Fixture {
+    agenda: Agenda,
+    words: Vec<Word64>,
+    now_ns: i64,
+}
+
+impl Fixture {
+    /// Returns once all streams have been idle for a long time.
+    fn idle() -> Self {
+        let region = Region::heap(8 * STREAMS as usize);
+        let mut fixture = Self {
+            agenda: Agenda::new(SWEEP_NS),
+            words: (0..STREAMS as usize)
+                .map(|at| region.word64(8 * at).unwrap())
+                .collect(),
+            now_ns: 0,
+        };
+        (0..STREAMS).for_each(|id| fixture.agenda.add(id));
+        assert_eq!(fixture.cycle(1, Depth::Quick).len() as i64, STREAMS);
+        assert_eq!(fixture.cycle(2 * RECENT_NS, Depth::Quick), []);
+        fixture
+    }
+
+    /// Advances the time, and returns the streams that the next duty cycle visits.
+    fn cycle(&mut self, step_ns: i64, depth: Depth) -> Vec<i64> {
+        self.cycle_with(step_ns, depth, |_| Next::Rest)
+    }
+
+    fn cycle_with(&mut self, step_ns: i64, depth: Depth, next: impl Fn(i64) -> Next) -> Vec<i64> {
+        self.now_ns += step_ns;
+        let now = Now {
+            mono_ns: self.now_ns,
+            epoch_ns: 0,
+        };
+        let mut visited = Vec::new();
+        for _ in 0..self.agenda.begin_visits(Probe::new(now, depth)) {
+            self.agenda.visit_next(|id, watches| {
+                watches.add(&self.words[id as usize]);
+                visited.push(id);
+                next(id)
+            });
+        }
+        visited
+    }
+
+    fn write(&self, id: i64) {
+        self.words[id as usize].add_release(1);
+    }
+}
+
+#[test]
+fn a_write_to_an_idle_stream_is_found_within_one_sweep_and_the_next_one_at_once() {
+    let mut fixture = Fixture::idle();
+    for id in [700, 31, 999] {
+        fixture.write(id);
+        let sweep = (0..STREAMS / 4).flat_map(|_| fixture.cycle(4 * SWEEP_NS, Depth::Quick));
+        assert_eq!(sweep.collect::<Vec<_>>(), [id]);
+        fixture.write(id);
+        assert_eq!(fixture.cycle(0, Depth::Quick), [id]);
+    }
+}
+
+#[test]
+fn no_write_is_missed_before_the_thread_parks() {
+    let mut fixture = Fixture::idle();
+    fixture.write(500);
+    assert_eq!(fixture.cycle(0, Depth::Quick), []);
+    assert_eq!(fixture.cycle(0, Depth::Thorough), [500]);
+}
+
+#[test]
+fn streams_that_were_active_once_are_not_polled_for_ever() {
+    let mut fixture = Fixture::idle();
+    (0..STREAMS).for_each(|id| fixture.write(id));
+    assert_eq!(fixture.cycle(0, Depth::Thorough).len() as i64, STREAMS);
+    fixture.cycle(2 * RECENT_NS, Depth::Quick);
+    assert_eq!(fixture.agenda.recent.len(), ALWAYS_POLLED);
+}
+
+#[test]
+fn a_notification_wakes_its_stream_at_once() {
+    let mut fixture = Fixture::idle();
+    fixture.agenda.notifications().notifier(640).notify();
+    assert_eq!(fixture.cycle(0, Depth::Quick), [640]);
+}
+
+#[test]
+fn housekeeping_runs_in_slices_behind_the_data() {
+    let mut fixture = Fixture::idle();
+    fixture.agenda.wake_all();
+    fixture.agenda.wake(999);
+    let mut visited = fixture.cycle(0, Depth::Quick);
+    assert_eq!((visited[0], visited.len()), (999, 1 + BACKLOG_SLICE));
+    while fixture.agenda.has_backlog() {
+        visited.extend(fixture.cycle(0, Depth::Quick));
+    }
+    assert_eq!(visited[1..], (0..STREAMS).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_earliest_deadline_counts_and_fires_once() {
+    let mut fixture = Fixture::idle();
+    let start_ns = fixture.now_ns;
+    for delay_ns in [900, 100, 500] {
+        fixture.agenda.wake(7);
+        fixture.cycle_with(0, Depth::Quick, |_| Next::RestUntil(start_ns + delay_ns));
+    }
+    assert_eq!(fixture.cycle(99, Depth::Quick), []);
+    assert_eq!(fixture.cycle(1, Depth::Quick), [7]);
+    assert_eq!(fixture.cycle(1_000, Depth::Quick), []);
+}
+
+#[test]
+fn removing_streams_leaves_the_others_watched() {
+    let mut fixture = Fixture::idle();
+    (0..STREAMS).for_each(|id| fixture.write(id));
+    let halve = |id| if id % 2 == 0 { Next::Gone } else { Next::Rest };
+    fixture.cycle_with(0, Depth::Thorough, halve);
+    (0..STREAMS).for_each(|id| fixture.write(id));
+    let mut visited = fixture.cycle(0, Depth::Quick);
+    visited.sort_unstable();
+    assert_eq!(visited, (1..STREAMS).step_by(2).collect::<Vec<_>>());
+}

@@ -1,0 +1,127 @@
+//! Notifications between the driver's agents, which say that the shared state of a stream has
+//! changed. They spare each agent from polling that state for every stream.
+
+use std::sync::Arc;
+
+use taranis_runtime::mem::Word64;
+
+const WORD_BITS: usize = u64::BITS as usize;
+
+/// One agent's pending notifications, as a bitmap with two levels. Any thread may set a bit, and the
+/// agent takes them. Streams whose ids have the same [`bit_of`] are notified together.
+#[derive(Clone, Debug)]
+pub(crate) struct Notifications(Arc<Bitmap>);
+
+#[derive(Debug)]
+struct Bitmap {
+    /// A bit for each of `words` that may be non-zero.
+    summary: Word64,
+    words: [Word64; WORD_BITS],
+}
+
+/// Notifies one agent about one stream. The default notifies nobody.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notifier(Option<(Notifications, usize)>);
+
+/// Returns the bit that stands for a stream.
+pub(crate) fn bit_of(id: i64) -> usize {
+    id as usize % (WORD_BITS * WORD_BITS)
+}
+
+impl Default for Notifications {
+    fn default() -> Self {
+        Self(Arc::new(Bitmap {
+            summary: Word64::alone(0),
+            words: std::array::from_fn(|_| Word64::alone(0)),
+        }))
+    }
+}
+
+impl Notifications {
+    pub(crate) fn notifier(&self, id: i64) -> Notifier {
+        Notifier(Some((self.clone(), bit_of(id))))
+    }
+
+    /// Clears the bits that are set, and calls `on_bit` for each.
+    pub(crate) fn take(&self, mut on_bit: impl FnMut(usize)) {
+        if self.0.summary.load_relaxed() == 0 {
+            return;
+        }
+        // SYNC notification: pairs with `notify`, so the changed state is visible afterwards.
+        for word in ones(self.0.summary.fetch_set(0)) {
+            ones(self.0.words[word].fetch_set(0)).for_each(|bit| on_bit(word * WORD_BITS + bit));
+        }
+    }
+}
+
+impl Notifier {
+    /// Announces a change. Call this after the change has been stored.
+    pub(crate) fn notify(&self) {
+        let Some((Notifications(bitmap), bit)) = &self.0 else {
+            return;
+        };
+        let word = bit / WORD_BITS;
+        // SYNC notification: pairs with `take`.
+        if bitmap.words[word].fetch_or(1 << (bit % WORD_BITS)) == 0 {
+            bitmap.summary.fetch_or(1 << word);
+        }
+    }
+}
+
+/// Returns the indexes of the bits that are set.
+fn ones(word: i64) -> impl Iterator<Item = usize> {
+    let mut word = word.cast_unsigned();
+    std::iter::from_fn(move || {
+        let index = (word != 0).then(|| word.trailing_zeros() as usize)?;
+        word &= word - 1;
+        Some(index)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    fn taken(notifications: &Notifications) -> Vec<usize> {
+        let mut bits = Vec::new();
+        notifications.take(|bit| bits.push(bit));
+        bits
+    }
+
+    #[test]
+    fn each_bit_is_taken_once() {
+        let notifications = Notifications::default();
+        for id in [4_095, 3, 70, 3, 4_096 + 70] {
+            notifications.notifier(id).notify();
+        }
+        assert_eq!(taken(&notifications), [3, 70, 4_095]);
+        assert!(taken(&notifications).is_empty());
+    }
+
+    #[test]
+    fn the_last_change_of_another_thread_is_never_missed() {
+        const CHANGES: i64 = 20_000;
+        let notifications = Notifications::default();
+        let values = [Word64::alone(0), Word64::alone(0)];
+        let mut seen = [0; 2];
+        let mut read = || notifications.take(|bit| seen[bit] = values[bit].load_relaxed());
+        thread::scope(|scope| {
+            let writers = [0, 1].map(|id| {
+                let (notifier, value) = (notifications.notifier(id), &values[id as usize]);
+                scope.spawn(move || {
+                    for change in 1..=CHANGES {
+                        value.store_relaxed(change);
+                        notifier.notify();
+                    }
+                })
+            });
+            while !writers.iter().all(|writer| writer.is_finished()) {
+                read();
+            }
+        });
+        read();
+        assert_eq!(seen, [CHANGES; 2]);
+    }
+}

@@ -1,0 +1,78 @@
+//! Decides when the sender must visit a network publication again.
+
+use taranis_runtime::io::Full;
+
+use super::{Stream, StreamOutput};
+use crate::{
+    driver::{
+        agenda::{Next, Watches},
+        sender::endpoint::Endpoint,
+    },
+    frame::limits::HEARTBEAT_INTERVAL_NS,
+    log::Available,
+};
+
+impl Stream {
+    /// Runs the publication's duty cycle, and returns when it needs the next one.
+    ///
+    /// The sender also wakes a publication for its control frames and completed sends. Timeouts of
+    /// receivers have no deadline of their own: they are checked with each heartbeat.
+    pub(in crate::driver::sender) fn visit(
+        &mut self,
+        endpoint: &mut Endpoint,
+        out: &mut StreamOutput<'_>,
+        watches: &mut Watches,
+        now_ns: i64,
+    ) -> Next {
+        let before = self.next;
+        if let Err(Full { .. }) = self.turn(endpoint, out, now_ns) {
+            return Next::Busy;
+        }
+        let is_busy = self.next != before
+            || self.retransmits.is_pending()
+            || self.next_due_ns().is_some()
+            || self.may_send_soon(watches);
+        if is_busy {
+            Next::Busy
+        } else {
+            Next::RestUntil(self.deadline_ns(now_ns))
+        }
+    }
+
+    /// Returns whether a frame that may be sent is committed or claimed. Otherwise, this watches for
+    /// the next claim, unless only a status message or a completion can let the stream go on.
+    fn may_send_soon(&self, watches: &mut Watches) -> bool {
+        let window = self.limit - self.next;
+        if window <= 0 || !self.flights.has_room() {
+            return false;
+        }
+        let claimed = self.tails.watch(|tail| watches.add(tail));
+        match self
+            .scanner
+            .scan(self.next, window.min(self.mtu.into()) as i32)
+        {
+            Available::Bytes { .. } => true,
+            Available::TooLong { .. } => false,
+            Available::Nothing => claimed.is_none_or(|position| position > self.next),
+        }
+    }
+
+    /// Returns when the next SETUP, heartbeat or end-of-stream is due.
+    fn deadline_ns(&self, now_ns: i64) -> i64 {
+        let setup_ns = self
+            .wants_setup()
+            .then(|| self.last_setup_ns + self.setup_pause_ns() + 1);
+        let end_ns = (self.state.is_end_of_stream() && !self.is_eos_sent)
+            .then(|| self.last_data_ns.saturating_add(self.settings.end_delay_ns));
+        // One that is overdue is held back by something else, which will wake the stream.
+        [
+            setup_ns,
+            end_ns,
+            Some(self.last_sent_ns + HEARTBEAT_INTERVAL_NS + 1),
+        ]
+        .into_iter()
+        .flatten()
+        .filter(|due_ns| *due_ns > now_ns)
+        .fold(now_ns + HEARTBEAT_INTERVAL_NS + 1, i64::min)
+    }
+}

@@ -1,0 +1,162 @@
+//! Idle streams add almost nothing to a driver's duty cycle. The driver runs with real sockets and
+//! files, but on a virtual clock, so that the counts do not depend on the machine's load.
+
+use taranis_runtime::{
+    clock::Now,
+    invoker::BackendMaker,
+    io::{Backend, BackendChoice, Backends, IoQueues, IoWork},
+    mem::{RegionMapper, Word64},
+    testing::{
+        free_ports, instructions,
+        skip::{left_out, say},
+    },
+};
+use taranis_transport::client::{ExclusivePublication, Subscription};
+
+use super::turns::{SteppedDriver, TERM_LENGTH};
+
+/// The time between two readings of the clock on a spinning thread.
+const SPINNING_STEP_NS: i64 = 50;
+const FAST_STEP_NS: i64 = 5_000;
+
+/// A clock that advances by a fixed step at each reading.
+#[derive(Clone)]
+struct Clock {
+    start: Now,
+    elapsed_ns: Word64,
+    step_ns: Word64,
+}
+
+impl Clock {
+    fn read(&self) -> Now {
+        let elapsed_ns = self.elapsed_ns.fetch_add(self.step_ns.load_relaxed());
+        Now {
+            mono_ns: self.start.mono_ns + elapsed_ns,
+            epoch_ns: self.start.epoch_ns + elapsed_ns,
+        }
+    }
+}
+
+/// A real backend with that clock.
+struct Clocked(Box<dyn Backend>, Clock);
+
+impl Backend for Clocked {
+    fn kind(&self) -> &'static str {
+        self.0.kind()
+    }
+
+    fn now(&mut self) -> Now {
+        self.1.read()
+    }
+
+    fn names(&self) -> &RegionMapper {
+        self.0.names()
+    }
+
+    fn submit(&mut self, queues: &mut IoQueues) {
+        self.0.submit(queues);
+    }
+
+    fn collect(&mut self) {
+        self.0.collect();
+    }
+
+    fn deliver(&mut self, queues: &mut IoQueues) {
+        self.0.deliver(queues);
+    }
+
+    fn retire(&mut self, queues: IoQueues) {
+        self.0.retire(queues);
+    }
+
+    fn park(&mut self, max_ns: u64) {
+        self.0.park(max_ns);
+    }
+
+    fn work(&self) -> IoWork {
+        self.0.work()
+    }
+}
+
+/// A spinning driver with UDP streams from itself to itself, which have all been idle for a while.
+struct IdleDriver {
+    streams: Vec<(ExclusivePublication, Subscription)>,
+    turns: SteppedDriver,
+    clock: Clock,
+}
+
+impl IdleDriver {
+    fn with_streams(count: usize) -> Self {
+        let clock = Clock {
+            start: Now::read(),
+            elapsed_ns: Word64::alone(0),
+            step_ns: Word64::alone(FAST_STEP_NS),
+        };
+        let backends = Backends::choose(BackendChoice::Plain).unwrap();
+        let backend = || -> BackendMaker {
+            let make = backends.maker(RegionMapper::of_files(), None).unwrap();
+            let clock = clock.clone();
+            Box::new(move || Box::new(Clocked(make(), clock)))
+        };
+        let (settings, read) = (SteppedDriver::settings(TERM_LENGTH), clock.clone());
+        let mut turns =
+            SteppedDriver::with_clock("idle", settings, backend, Box::new(move || read.read()));
+        let port = free_ports(1)[0];
+        let channel = format!("aeron:udp?endpoint=127.0.0.1:{port}");
+        let streams = (0..count).map(|_| turns.stream(&channel)).collect();
+        let idle_ns = clock.elapsed_ns.load_relaxed() + 300_000_000;
+        while clock.elapsed_ns.load_relaxed() < idle_ns {
+            turns.turn();
+        }
+        clock.step_ns.store_relaxed(SPINNING_STEP_NS);
+        Self {
+            streams,
+            turns,
+            clock,
+        }
+    }
+
+    /// Returns the median number of instructions in ten cycles, few of which send a heartbeat.
+    fn instructions_of_empty_cycles(&mut self) -> Option<u64> {
+        let mut counts = Vec::new();
+        for _ in 0..3 {
+            (0..2_000).for_each(|_| self.turns.cycle_driver());
+            let ten_cycles = || (0..10).for_each(|_| self.turns.cycle_driver());
+            counts.push(instructions(ten_cycles)?);
+        }
+        counts.sort_unstable();
+        Some(counts[1] / 10)
+    }
+
+    /// Returns the virtual time that a message takes through a stream.
+    fn latency_ns(&mut self, stream: usize) -> i64 {
+        let (publication, subscription) = &mut self.streams[stream];
+        let start_ns = self.clock.elapsed_ns.load_relaxed();
+        publication.offer(&[7; 32]).unwrap();
+        while subscription.poll(1, |_| {}) == 0 {
+            self.turns.cycle_driver();
+        }
+        self.clock.elapsed_ns.load_relaxed() - start_ns
+    }
+}
+
+#[test]
+fn a_thousand_idle_streams_cost_few_instructions_and_little_latency() {
+    let (mut one, mut many) = (IdleDriver::with_streams(1), IdleDriver::with_streams(1_000));
+    let counts = (one.instructions_of_empty_cycles()).zip(many.instructions_of_empty_cycles());
+    match counts {
+        Some((of_one, of_many)) => {
+            say(&format!(
+                "instructions per empty cycle: {of_one} with one stream, {of_many} with 1,000"
+            ));
+            assert!(of_many <= of_one * 3 / 2, "{of_many} and {of_one}");
+        }
+        None => left_out("no process may be stepped through"),
+    }
+    let alone_ns = one.latency_ns(0);
+    for stream in [999, 20, 500] {
+        let (first_ns, second_ns) = (many.latency_ns(stream), many.latency_ns(stream));
+        assert!(first_ns <= 40_000, "{first_ns}");
+        assert!(second_ns <= 2 * alone_ns, "{second_ns} and {alone_ns}");
+    }
+}
