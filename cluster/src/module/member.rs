@@ -318,6 +318,7 @@ impl Member {
             return Ok(0);
         }
         let pause_ns = if self.is_new(now_ns) {
+            self.peers.probe_tails(now_ns);
             self.soon_ns()
         } else {
             SLOW_TICK_NS

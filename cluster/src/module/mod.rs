@@ -89,6 +89,7 @@ mod snapshot;
 mod snapshot_install;
 mod standby;
 mod start;
+mod tail_probe;
 mod tasks;
 mod term_history_check;
 mod termination;

@@ -10,7 +10,8 @@ use taranis_transport::{
 
 use super::{
     channels, context::ModuleContext, error::ModuleError, introductions::Introductions,
-    notices::Notices, retry::Retry, snapshot_install::AboutSnapshots, termination::Ending,
+    notices::Notices, retry::Retry, snapshot_install::AboutSnapshots, tail_probe::TailProbe,
+    termination::Ending,
 };
 use crate::{
     codecs::{ConsensusMessage, consensus, digest::ServiceDigest, transfer::GetReady},
@@ -60,6 +61,7 @@ struct Peer {
     id: i32,
     channel: String,
     link: Link,
+    tail_probe: TailProbe,
 }
 
 #[derive(Debug)]
@@ -103,6 +105,7 @@ impl Connecting {
                 id: other.id,
                 channel: channels::consensus_publication(context, own, other)?,
                 link: Link::None(Retry::AT_ONCE),
+                tail_probe: TailProbe::default(),
             });
         }
         Ok(Self {
@@ -168,6 +171,18 @@ impl Peers {
             }
         }
         Ok(())
+    }
+
+    /// Sends the padding that lets other members notice the loss of a last message.
+    pub(super) fn probe_tails(&mut self, now_ns: i64) {
+        for peer in &mut self.peers {
+            if peer.tail_probe.poll(now_ns)
+                && let Link::There(publication) = &mut peer.link
+            {
+                // The driver's heartbeat does the same for a publication that refuses it.
+                let _ = publication.append_padding(0);
+            }
+        }
     }
 
     /// What is refused now is of another time.
@@ -364,7 +379,10 @@ impl Peer {
         };
         for _ in 0..OFFERS {
             match publication.offer(bytes) {
-                Ok(_) => return Ok(true),
+                Ok(_) => {
+                    self.tail_probe.on_message();
+                    return Ok(true);
+                }
                 Err(Refused::NotConnected) => return Ok(false),
                 Err(refused) if refused.is_temporary() => {}
                 Err(cause) => {

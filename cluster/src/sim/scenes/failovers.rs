@@ -42,6 +42,13 @@ fn nineteen_of_twenty_failovers_take_at_most_the_timeout_and_fifty_milliseconds(
     assert!(waits[18] <= TIMEOUT_MS + 50, "{waits:?}");
 }
 
+/// A failover is a chain of single datagrams, so the loss of any of them has to be noticed early.
+#[test]
+fn nineteen_of_twenty_failovers_meet_that_bound_if_one_datagram_in_a_hundred_is_lost() {
+    let waits = waits_ms(Stage::losing(1, 10_000), 40);
+    assert!(waits[37] <= TIMEOUT_MS + 50, "{waits:?}");
+}
+
 /// The second candidate's nomination delay ends before the first has its term on disk, so both
 /// stand in the same term.
 #[test]

@@ -45,6 +45,8 @@ pub(super) struct Image {
     naks_sent: Word64,
     settings: ReceiverSettings,
     connections: Vec<Connection>,
+    /// The position at which the image began.
+    join: i64,
     last_sm_position: i64,
     over_run_position: i64,
     sm_due_ns: i64,
@@ -135,6 +137,7 @@ impl Image {
             naks_sent: seed.naks_sent,
             settings: seed.settings,
             connections: vec![connection],
+            join,
             last_sm_position: join,
             // The first status message is sent at once.
             sm_due_ns: now_ns - 1,
@@ -153,6 +156,10 @@ impl Image {
     /// Records activity from a source that has repeated its SETUP.
     pub(super) fn refresh(&mut self, destination: i64, control: SocketAddr, now_ns: i64) {
         self.record_activity(destination, control, now_ns);
+        if self.highest == self.join && self.rejected.is_none() {
+            // The sender may have missed the first status message, and sends nothing without one.
+            self.sm_due_ns = now_ns - 1;
+        }
     }
 
     /// Adds a connection for a new destination of the endpoint. The stream now ends only after this

@@ -581,3 +581,12 @@ fn a_scribbled_high_water_mark_is_put_right() {
     fixture.data(0, &[32]);
     assert_eq!(fixture.highest(), 64);
 }
+
+#[test]
+fn a_repeated_setup_is_answered_at_once_while_no_data_has_arrived() {
+    let mut fixture = Fixture::advertised();
+    assert!(fixture.turn(MS).is_empty());
+    fixture.image.refresh(FIRST, source(FIRST), 2 * MS);
+    assert_eq!(fixture.turn(2 * MS).len(), 1);
+    assert!(fixture.turn(3 * MS).is_empty());
+}

@@ -253,6 +253,7 @@ impl Receiver {
             OnSetup::Refresh(id) => {
                 if let Some(image) = self.images.get_mut(id) {
                     image.refresh(source.destination, source.control, now_ns);
+                    self.agenda.wake(id);
                 }
             }
             OnSetup::OverLimit => {

@@ -2,9 +2,11 @@
 
 mod resend;
 mod rest;
+mod tail_probe;
 
 use taranis_runtime::io::{Full, NetOut, Ticket};
 
+use self::tail_probe::TailProbe;
 use super::{
     endpoint::{Audience, Endpoint},
     flights::{InFlightBatches, SendExtent, SendKind, SendProgress},
@@ -77,6 +79,7 @@ pub(super) struct Stream {
     gathers_until_ns: i64,
     last_sent_ns: i64,
     last_data_ns: i64,
+    tail_probe: TailProbe,
     is_eos_sent: bool,
     counts_limits: bool,
     /// Whether the driver is shutting down, so that no more data follows what is in the log.
@@ -148,6 +151,7 @@ impl Stream {
             },
             last_sent_ns: now_ns - HEARTBEAT_INTERVAL_NS - 1,
             last_data_ns: i64::MIN,
+            tail_probe: TailProbe::new(now_ns),
             is_eos_sent: false,
             counts_limits: false,
             is_last: false,
@@ -192,7 +196,15 @@ impl Stream {
         setup_ns
             .into_iter()
             .chain(self.retransmits.next_due_ns())
+            .chain(self.tail_probe_ns())
             .min()
+    }
+
+    /// When an early heartbeat is due. A stream that ends sends its last heartbeat instead.
+    fn tail_probe_ns(&self) -> Option<i64> {
+        let due_ns = self.tail_probe.due_ns()?;
+        let ends = self.is_last || self.state.is_end_of_stream();
+        (self.was_connected && self.flights.is_empty() && !ends).then_some(due_ns)
     }
 
     fn wants_setup(&self) -> bool {
@@ -347,6 +359,7 @@ impl Stream {
             }
             self.counts_limits = true;
             self.last_data_ns = now_ns;
+            self.tail_probe.on_data(now_ns);
             self.last_sent_ns = now_ns;
         }
         Ok(self.next > begin)
@@ -405,7 +418,9 @@ impl Stream {
             && (self.is_last
                 || self.status.is_publication_revoked()
                 || now_ns >= self.last_data_ns + self.settings.end_delay_ns);
-        let is_due = is_news || now_ns > self.last_sent_ns + HEARTBEAT_INTERVAL_NS;
+        let is_due = is_news
+            || now_ns > self.last_sent_ns + HEARTBEAT_INTERVAL_NS
+            || self.tail_probe_ns().is_some_and(|due_ns| now_ns >= due_ns);
         if !self.was_connected || !is_due || !self.flights.is_empty() {
             return Ok(());
         }
@@ -432,6 +447,7 @@ impl Stream {
         out.system.heartbeats_sent.increment();
         self.last_sent_ns = now_ns;
         self.is_eos_sent = has_ended;
+        self.tail_probe.on_heartbeat();
         Ok(())
     }
 
