@@ -1,8 +1,11 @@
 //! Liveness tests in which links between three members are cut permanently. Any two members that
 //! can still communicate in both directions must continue to serve (09 §19.4 G 5).
 
+use taranis_runtime::config::Nanos;
+
 use super::member::{Member, Process};
-use super::world::World;
+use super::world::{ROUND_NS, World};
+use crate::module::ModuleContext;
 use crate::rules::Rules;
 
 const MEMBERS: usize = 3;
@@ -31,37 +34,44 @@ pub fn one_or_two_cut() -> Vec<Cuts> {
 /// nothing was answered, in rounds, and the events.
 #[must_use]
 pub fn longest_pause(cuts: &Cuts, leader: usize, seed: u64, rounds: u64) -> (u64, Vec<String>) {
-    longest_pause_at_scale(cuts, leader, seed, rounds, 1)
+    pause_in(
+        World::new(MEMBERS, Rules::Strict, seed),
+        cuts,
+        leader,
+        rounds,
+    )
 }
 
-/// Like [`longest_pause`], with all timeouts and intervals multiplied by `scale`. At scale 1 the
-/// heartbeat timeout has 12 rounds, and each message and disk write takes one or two of them.
+/// Like [`longest_pause`], with a real member's timeouts and intervals, of which `round_ns` pass in
+/// each round. Every message and every disk write takes one or two rounds.
 #[must_use]
-pub fn longest_pause_at_scale(
+pub fn longest_pause_with_timeouts(
     cuts: &Cuts,
     leader: usize,
     seed: u64,
     rounds: u64,
-    scale: u8,
+    (context, round_ns): (&ModuleContext, i64),
 ) -> (u64, Vec<String>) {
     let mut world = World::new(MEMBERS, Rules::Strict, seed);
+    let in_model = |duration: Nanos| duration.0 / round_ns * ROUND_NS;
     for Member { settings, .. } in &mut world.members {
-        settings.leader_heartbeat_timeout_ns *= i64::from(scale);
-        settings.leader_heartbeat_interval_ns *= i64::from(scale);
-        settings.startup_canvass_timeout_ns *= i64::from(scale);
-        settings.election_timeout_ns *= i64::from(scale);
-        settings.election_status_interval_ns *= i64::from(scale);
+        settings.leader_heartbeat_timeout_ns = in_model(context.leader_heartbeat_timeout);
+        settings.leader_heartbeat_interval_ns = in_model(context.leader_heartbeat_interval);
+        settings.startup_canvass_timeout_ns = in_model(context.startup_canvass_timeout);
+        settings.election_timeout_ns = in_model(context.election_timeout);
+        settings.election_status_interval_ns = in_model(context.election_status_interval);
     }
+    pause_in(world, cuts, leader, rounds)
+}
+
+fn pause_in(mut world: World, cuts: &Cuts, leader: usize, rounds: u64) -> (u64, Vec<String>) {
     let appointed = world.members[leader].settings.member_id;
     for index in 0..MEMBERS {
         world.members[index].settings.appointed_leader = Some(appointed);
         world.start(index);
     }
     while !world.members.iter().all(is_in) {
-        assert!(
-            world.round < TIMEOUT * u64::from(scale),
-            "the cluster does not begin"
-        );
+        assert!(world.round < TIMEOUT, "the cluster does not begin");
         world.run_round();
     }
     for member in &mut world.members {

@@ -5,10 +5,14 @@
 use std::collections::BTreeSet;
 
 use taranis_cluster::election::Code;
-use taranis_cluster::model_test::links::{longest_pause, longest_pause_at_scale, one_or_two_cut};
+use taranis_cluster::model_test::links::{
+    longest_pause, longest_pause_with_timeouts, one_or_two_cut,
+};
 use taranis_cluster::model_test::random::{Java, Plan, Report, replay, run};
 use taranis_cluster::model_test::{Planted, Violation};
+use taranis_cluster::module::ModuleContext;
 use taranis_cluster::rules::Rules;
+use taranis_runtime::config::Nanos;
 use taranis_runtime::testing::skip::say;
 
 /// Walks of a plan in a full run, for which `TARANIS_WALKS` asks.
@@ -289,30 +293,39 @@ fn two_members_that_talk_both_ways_serve_whatever_other_links_are_cut_09_19_4_g(
     ));
 }
 
-/// The timeouts are ten times those of the walks, so that they dominate the pause as they do in a
-/// real cluster. An election is a chain of about twenty messages and disk writes, which alone takes
-/// more than two of the walks' timeouts.
+/// The timeouts are the product's defaults, and those of `taranis-bench compare cluster-outage`.
+/// Each message and each disk write takes 5 to 10 ms, which is far more than in a data centre.
 #[test]
 fn service_resumes_within_three_timeouts_after_any_one_or_two_links_are_cut_09_19_4_m() {
-    const SCALE: u8 = 10;
-    const TIMEOUT: u64 = 12 * SCALE as u64;
-    let mut longest = 0;
-    for cuts in &one_or_two_cut() {
-        for leader in 0..3 {
-            for seed in 0..walks().div_ceil(20) {
+    const ROUND_NS: i64 = 5_000_000;
+    let of_benchmark = ModuleContext {
+        leader_heartbeat_timeout: Nanos(1_000_000_000),
+        election_timeout: Nanos(500_000_000),
+        ..ModuleContext::default()
+    };
+    // A timeout of the defaults has ten times as many rounds, so they get fewer seeds.
+    for (context, seeds) in [
+        (of_benchmark, walks().div_ceil(20)),
+        (ModuleContext::default(), walks().div_ceil(200)),
+    ] {
+        let timeout = (context.leader_heartbeat_timeout.0 / ROUND_NS).unsigned_abs();
+        let timing = (&context, ROUND_NS);
+        let mut longest = 0;
+        for cuts in &one_or_two_cut() {
+            for (leader, seed) in (0..3).flat_map(|at| (0..seeds).map(move |seed| (at, seed))) {
                 let (pause, trace) =
-                    longest_pause_at_scale(cuts, leader, seed, 10 * TIMEOUT, SCALE);
+                    longest_pause_with_timeouts(cuts, leader, seed, 10 * timeout, timing);
                 assert!(
-                    pause <= 3 * TIMEOUT,
+                    pause <= 3 * timeout,
                     "{cuts:?}, leader {leader}, seed {seed}: nothing was answered for {pause} \
-                     rounds\n{}",
+                     rounds, and a timeout has {timeout}\n{}",
                     trace[..trace.len().min(80)].join("\n")
                 );
                 longest = longest.max(pause);
             }
         }
+        say(&format!(
+            "21 ways to cut links: the longest pause had {longest} rounds, and a timeout {timeout}"
+        ));
     }
-    say(&format!(
-        "21 ways to cut links: the longest pause had {longest} rounds, and a timeout {TIMEOUT}"
-    ));
 }
