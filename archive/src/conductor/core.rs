@@ -67,6 +67,7 @@ pub(super) struct ConductorState {
     pub(super) progress: Progress,
     pub(super) mark: ArchiveMark,
     pub(super) guards: AccessControl,
+    pub(super) owner: Option<String>,
     pub(super) control: Vec<Subscription>,
     pub(super) sessions: IdMap<ControlSession>,
     /// The recording subscriptions, by registration id.
@@ -116,6 +117,7 @@ impl ConductorState {
             repaired,
             mark,
             guards,
+            owner,
             names,
             recorder,
             replayer,
@@ -137,6 +139,7 @@ impl ConductorState {
             progress,
             mark,
             guards,
+            owner,
             control,
             sessions: IdMap::new(),
             subscriptions: IdMap::new(),

@@ -23,6 +23,7 @@ mod events;
 mod list;
 mod maintain;
 mod migrate;
+mod owner;
 mod record;
 mod recorders;
 mod removal;
@@ -37,6 +38,7 @@ mod start;
 mod threading;
 mod tokens;
 
+pub use owner::expect_owner;
 pub use setup::{ArchiveSettings, ArchiveSetup, SetupError};
 pub use threading::ArchiveThreadingMode;
 

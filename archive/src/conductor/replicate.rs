@@ -89,6 +89,8 @@ impl ConductorState {
             "" => settings.response_channel()?,
             asked => asked.to_owned(),
         };
+        let response_channel =
+            super::owner::pass_on(request.src_control_channel, response_channel)?;
         Ok(ArchiveContext {
             control_channel: request.src_control_channel.to_owned(),
             control_stream_id: request.src_control_stream_id,

@@ -145,6 +145,10 @@ impl ConductorState {
     }
 
     fn connect(&mut self, request: &AuthConnectRequest<'_>, image: &ImageInfo) {
+        if let Some(why) = super::owner::objection(self.owner.as_deref(), request.response_channel)
+        {
+            return self.warn(&format!("connect request refused: {why}"));
+        }
         let (image_id, stream_id) = (image.correlation_id(), request.response_stream_id);
         let settings = &self.settings;
         let made = ChannelUri::parse(request.response_channel)

@@ -132,6 +132,7 @@ pub struct ArchiveSetup {
     pub(super) repaired: Vec<i64>,
     pub(super) mark: ArchiveMark,
     pub(super) guards: AccessControl,
+    pub(super) owner: Option<String>,
     pub(super) names: RegionMapper,
     pub(super) recorder: Link<RecordingSession>,
     pub(super) replayer: Link<ReplaySession>,
@@ -207,6 +208,7 @@ impl ArchiveSetup {
                 repaired,
                 mark,
                 guards: AccessControl::default(),
+                owner: None,
                 names: RegionMapper::new(Arc::clone(names)),
                 recorder: Link::shared(),
                 replayer: Link::shared(),
@@ -226,6 +228,14 @@ impl ArchiveSetup {
     #[must_use]
     pub fn guarded_by(mut self, guards: AccessControl) -> Self {
         self.guards = guards;
+        self
+    }
+
+    /// Names the owner of the recordings. The archive then refuses a replication that
+    /// [expects](super::expect_owner) another owner.
+    #[must_use]
+    pub fn owned_by(mut self, owner: String) -> Self {
+        self.owner = Some(owner);
         self
     }
 

@@ -148,6 +148,16 @@ impl IdentityFiles {
     }
 }
 
+/// Returns the confirmed identity of a directory. A damaged file counts as none here, because the
+/// member or backup node reports it when it opens its files.
+pub(crate) fn stored_in(disk: &dyn Disk, directory: &Path) -> Option<Identity> {
+    Stored::read(disk, directory)
+        .ok()?
+        .content
+        .claim
+        .confirmed()
+}
+
 fn content_of(copies: &[Stored], at: usize) -> Content {
     copies.get(at).map(|copy| copy.content).unwrap_or_default()
 }

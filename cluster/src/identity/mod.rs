@@ -14,7 +14,7 @@ mod trailer;
 use std::{fmt, num::NonZeroU64};
 
 pub(crate) use agreement::Agreement;
-pub(crate) use files::{BACKUP, IdentityFiles};
+pub(crate) use files::{BACKUP, IdentityFiles, stored_in};
 pub(crate) use trailer::Trailer;
 
 /// The identity of a cluster. On the wire, zero stands for none.
@@ -33,6 +33,11 @@ impl Identity {
 
     pub(crate) const fn get(self) -> u64 {
         self.0.get()
+    }
+
+    /// The name by which archives know this cluster as their owner.
+    pub(crate) fn as_archive_owner(self) -> String {
+        format!("cluster-{self}")
     }
 }
 

@@ -147,6 +147,9 @@ impl World {
         if !is_up || self.members[source].process.is_none() {
             return Copied::Goes;
         }
+        if is_replication && self.members[source].refuses(&self.members[index]) {
+            return Copied::Goes;
+        }
         if !self.members[index].disk.has_recording {
             self.members[index].disk.has_recording = true;
             self.tell(index, copy, Outcome::Joined { recording_id: 0 });
@@ -242,6 +245,12 @@ impl World {
 }
 
 impl Member {
+    /// Whether its archive ignores the connect request of a replication for that member.
+    pub(crate) fn refuses(&self, destination: &Self) -> bool {
+        let owners = self.archive_owner.zip(destination.archive_owner);
+        owners.is_some_and(|(own, expected)| own != expected)
+    }
+
     fn publishes(&self, log_session_id: i32) -> bool {
         self.process
             .as_ref()

@@ -31,6 +31,8 @@ enum Rule {
     LeaderDraws,
     /// The identity is agreed, but no message is dropped.
     NothingDropped,
+    /// Messages are dropped, but an archive serves the replications of any cluster.
+    ArchivesServeAll,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -111,7 +113,10 @@ impl Walk {
     /// Restarts a member with the other release, or gives it a foreign disk, or takes that away.
     fn operate(&mut self) {
         let world = &mut self.world;
-        let index = world.rng.index(self.nodes.len());
+        // A disk that is swapped under a pending replication is the rarer and harder case.
+        let mut copies = world.members.iter().flat_map(|member| &member.copies);
+        let source = copies.find(|it| it.session.is_none()).map(|it| it.source);
+        let index = source.unwrap_or_else(|| world.rng.index(self.nodes.len()));
         let is_upgraded = self.nodes[index].is_upgraded;
         if self.foreign.is_none() && world.rng.one_in(if is_upgraded { 300 } else { 15 }) {
             random::stop(world, index, "gets another release");
@@ -119,16 +124,12 @@ impl Walk {
             random::start(world, index);
         }
         let is_protected = |node: &Node| node.is_upgraded && node.claim.confirmed().is_some();
-        // The archive protocol carries no identity. The walks assume that swapping a disk takes
-        // longer than a replication request to that machine lives.
-        let mut copies = world.members.iter().flat_map(|member| &member.copies);
-        let is_copied = copies.any(|copy| Some(copy.source) == self.foreign);
-        if is_copied || self.foreign.is_some() && world.rng.one_in(80) {
+        if self.foreign.is_some() && world.rng.one_in(80) {
             self.remove_foreign_disk();
         } else if self.foreign.is_none()
             && self.nodes.iter().all(is_protected)
             && random::are_others_whole(world, index)
-            && world.rng.one_in(40)
+            && world.rng.one_in(if source.is_some() { 5 } else { 40 })
         {
             world.wipe(index);
             let term = world
@@ -233,7 +234,7 @@ impl Walk {
         let role = member.is_settled();
         let is_settled = role.is_some() && !process.common.is_impaired();
         let next = match self.rule {
-            Rule::Agreed | Rule::NothingDropped => {
+            Rule::Agreed | Rule::NothingDropped | Rule::ArchivesServeAll => {
                 (node.agreement).next(node.claim, is_settled, now_ns, || world.rng.next())
             }
             Rule::LeaderDraws => (node.claim == Claim::None && matches!(role, Some((_, true))))
@@ -260,6 +261,11 @@ impl Walk {
     fn run_round(&mut self) -> Result<(), Failure> {
         self.follow_faults();
         self.receive();
+        if matches!(self.rule, Rule::Agreed | Rule::LeaderDraws) {
+            for (member, node) in self.world.members.iter_mut().zip(&self.nodes) {
+                member.archive_owner = node.claim.confirmed().filter(|_| node.is_upgraded);
+            }
+        }
         self.world.run_round();
         self.send();
         for index in 0..self.nodes.len() {
@@ -366,4 +372,15 @@ fn the_walks_find_lost_messages_if_a_foreign_disk_is_admitted() {
         Ok(_) | Err(Failure::TwoIdentities | Failure::NoIdentity) => false,
     };
     assert!((0..2_000).any(loses));
+}
+
+#[test]
+fn the_walks_find_foreign_messages_if_an_archive_serves_any_cluster() {
+    let copies_foreign = |seed: &u64| match walk(3, Rule::ArchivesServeAll, *seed) {
+        Err(Failure::Consensus(violation)) => !matches!(violation, Violation::NotLive { .. }),
+        Ok(_) | Err(Failure::TwoIdentities | Failure::NoIdentity) => false,
+    };
+    let seed = (0..20_000).find(copies_foreign).unwrap();
+    println!("seed {seed} copies from a foreign disk");
+    assert_eq!(walk(3, Rule::Agreed, seed).err(), None);
 }

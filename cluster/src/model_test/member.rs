@@ -12,6 +12,7 @@ use crate::election::{
     Closed, Common, Effect, Effects, Image, Input, Outcome, Settings, Source, State, StepInputs,
     Ticket, step,
 };
+use crate::identity::Identity;
 
 /// What a member does for itself takes a while; this is asked but not done.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct Process {
 pub(crate) struct Member {
     pub(crate) index: usize,
     pub(crate) settings: Settings,
+    /// The cluster that its archive belongs to, and that it expects of the archives it copies from.
+    pub(crate) archive_owner: Option<Identity>,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// What its archive does beside.

@@ -89,6 +89,9 @@ impl World {
         if self.round < restoring.due || !is_up || self.members[source].process.is_none() {
             return;
         }
+        if self.members[source].refuses(&self.members[index]) {
+            return;
+        }
         let planted = self.planted == Some(Planted::TakesUncommitted);
         let source = &self.members[source].disk;
         let own = &self.members[index].disk;

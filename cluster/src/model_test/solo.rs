@@ -67,6 +67,7 @@ impl Solo {
     fn new() -> Self {
         let settings = Settings::new(1, vec![1, 2, 3]);
         let member = Member {
+            archive_owner: None,
             index: 0,
             settings,
             disk: Disk::default(),

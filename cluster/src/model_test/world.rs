@@ -87,6 +87,7 @@ impl World {
             copies: Vec::new(),
             life: 0,
             asleep_until: 0,
+            archive_owner: None,
         };
         Self {
             members: ids.iter().enumerate().map(member).collect(),

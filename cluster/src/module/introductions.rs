@@ -35,6 +35,8 @@ pub(super) struct Introductions {
     agreement: Agreement,
     /// The claim that is on disk.
     claim: Claim,
+    /// The identity in the last admitted message that had one.
+    admitted: Option<Identity>,
     was_settled: bool,
     /// The time of the last slow tick.
     now_ns: i64,
@@ -62,6 +64,7 @@ impl Introductions {
             cluster_dir: context.dir.clone(),
             agreement: Agreement::new(context.member_id, &ids, CLAIM_TIMEOUT_NS),
             claim: Claim::None,
+            admitted: None,
             was_settled: false,
             now_ns: 0,
             due_ns: i64::MIN,
@@ -85,6 +88,11 @@ impl Introductions {
         }
     }
 
+    /// The identity of the cluster that this member takes part in, even if it is not stored yet.
+    pub(super) fn identity(&self) -> Option<Identity> {
+        self.claim.confirmed().or(self.admitted)
+    }
+
     /// Looks at a member's message before anything else does, and returns whether it may be used.
     pub(super) fn admit(&mut self, message: &[u8], report: &mut Vec<ModuleError>) -> bool {
         let Some(Trailer {
@@ -104,6 +112,7 @@ impl Introductions {
             return true;
         };
         let Some(other) = self.agreement.conflict(self.claim, theirs) else {
+            self.admitted = Some(theirs);
             return true;
         };
         if self.is_new(member_id, Conflict::Identity(theirs)) {

@@ -76,6 +76,7 @@ impl Member {
                 recording_id,
                 to,
             } => {
+                self.node.archive.ways.identity = self.peers.introductions.identity();
                 let replicate = Replicate::new(leader, recording_id, to);
                 self.begin(ticket, Task::Replicate(replicate));
             }
@@ -84,7 +85,10 @@ impl Member {
                 ticket,
                 leader,
                 committed,
-            } => self.begin_to_heal(ticket, leader, committed),
+            } => {
+                self.node.archive.ways.identity = self.peers.introductions.identity();
+                self.begin_to_heal(ticket, leader, committed);
+            }
             Effect::SubscribeLog {
                 ticket,
                 source,

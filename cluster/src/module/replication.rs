@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use taranis_archive::{
     client::{Replication, ReplicationOptions, Signal},
     codecs::RecordingSignal,
+    conductor::expect_owner,
 };
 use taranis_transport::uri::{ChannelUri, UriError, keys};
 
 use super::{
     archive_link::ArchiveLink, error::ModuleError, node::Node, orders::Order, tools::NOBODY,
 };
-use crate::{login::ArchiveLogin, members::Member};
+use crate::{identity::Identity, login::ArchiveLogin, members::Member};
 
 /// The archive of a member, as this node's reaches it.
 #[derive(Clone, Debug)]
@@ -30,7 +31,11 @@ pub(crate) struct Origin {
 /// How the archives of members with a response endpoint are reached. Earlier releases have not used that, so it may lead nowhere: after an attempt in vain
 /// the other way is taken.
 #[derive(Debug, Default)]
-pub(crate) struct Ways(BTreeMap<i32, Way>);
+pub(crate) struct Ways {
+    by_member: BTreeMap<i32, Way>,
+    /// The cluster that those archives must belong to.
+    pub(super) identity: Option<Identity>,
+}
 
 #[derive(Debug, Default)]
 struct Way {
@@ -49,7 +54,7 @@ impl Ways {
         let Some(endpoint) = &member.archive_response else {
             return Ok(None);
         };
-        let way = self.0.entry(member.id).or_default();
+        let way = self.by_member.entry(member.id).or_default();
         let was_in_vain = std::mem::replace(&mut way.is_in_doubt, true);
         way.is_plain ^= was_in_vain;
         if way.is_plain {
@@ -71,7 +76,7 @@ impl Ways {
 
     /// That member's archive has answered.
     pub(crate) fn confirm(&mut self, member_id: i32) {
-        if let Some(way) = self.0.get_mut(&member_id) {
+        if let Some(way) = self.by_member.get_mut(&member_id) {
             way.is_in_doubt = false;
         }
     }
@@ -96,6 +101,12 @@ impl Origin {
         let mut origin = Self::at(member_id, &member.archive, node)?;
         let ways = &mut node.archive.ways;
         origin.response_channel = ways.choose(member, &origin.replication_channel)?;
+        if let Some(identity) = ways.identity {
+            // The request may wait until another cluster's archive answers at that address.
+            let mut channel = ChannelUri::parse(&origin.control_channel)?;
+            expect_owner(&mut channel, &identity.as_archive_owner())?;
+            origin.control_channel = channel.to_string();
+        }
         Ok(Some(origin))
     }
 

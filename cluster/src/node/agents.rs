@@ -117,6 +117,9 @@ pub(crate) fn archive(
         now,
         (environment.me, before),
     )?;
+    if let Some(identity) = crate::identity::stored_in(&*environment.disk, &section.storage.dir) {
+        setup = setup.owned_by(identity.as_archive_owner());
+    }
     let relay = setup.relay_mark();
     Ok((setup.guarded_by(guards).into_agents(), relay))
 }

@@ -8,6 +8,7 @@ mod carrying;
 mod catch_ups;
 mod commits;
 mod failovers;
+mod foreign_archives;
 mod handovers;
 mod ledger;
 mod logins;

@@ -1,0 +1,70 @@
+//! Lets a replication name the owner of its source archive, so that it copies nothing from another
+//! archive that has taken over the source's address.
+//!
+//! Aeron's protocol has no field for this, so the name travels in a channel's `alias`, which other
+//! archives ignore. The destination moves it from the request's control channel to the response
+//! channel of its connect request. The source refuses that request if it has another owner. A
+//! control session ends with the source's process, so the check covers the whole replication.
+
+use taranis_transport::uri::{ChannelUri, UriError, keys};
+
+const ALIAS_PREFIX: &str = "archive-owner-";
+
+/// Makes a replication from this control channel fail if the source archive is
+/// [owned](super::ArchiveSetup::owned_by) by somebody else. An archive without an owner admits it.
+///
+/// # Errors
+/// [`UriError`] if `owner` cannot be part of a channel.
+pub fn expect_owner(src_control_channel: &mut ChannelUri, owner: &str) -> Result<(), UriError> {
+    let alias = format!("{ALIAS_PREFIX}{owner}");
+    src_control_channel.put(keys::ALIAS, &alias).map(drop)
+}
+
+fn expected_by(channel: &ChannelUri) -> Option<&str> {
+    channel.get(keys::ALIAS)?.strip_prefix(ALIAS_PREFIX)
+}
+
+/// Returns the response channel with the owner that the control channel expects, if there is one.
+pub(super) fn pass_on(control_channel: &str, response_channel: String) -> Result<String, UriError> {
+    let control = ChannelUri::parse(control_channel).ok();
+    let Some(owner) = control.as_ref().and_then(expected_by) else {
+        return Ok(response_channel);
+    };
+    let mut response = ChannelUri::parse(&response_channel)?;
+    expect_owner(&mut response, owner)?;
+    Ok(response.to_string())
+}
+
+/// Returns why an archive of `owner` refuses a connect request with this response channel.
+pub(super) fn objection(owner: Option<&str>, response_channel: &str) -> Option<String> {
+    let owner = owner?;
+    let channel = ChannelUri::parse(response_channel).ok()?;
+    let expected = expected_by(&channel).filter(|expected| *expected != owner)?;
+    Some(format!(
+        "it is for an archive of {}, and this archive belongs to {owner}",
+        expected.escape_default()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RESPONSE: &str = "aeron:udp?endpoint=b:0";
+
+    #[test]
+    fn only_an_archive_of_another_owner_objects() {
+        let mut control = ChannelUri::parse("aeron:udp?endpoint=a:1|alias=mine").unwrap();
+        let response = |control: &ChannelUri| pass_on(&control.to_string(), RESPONSE.into());
+        assert_eq!(response(&control).unwrap(), RESPONSE);
+        assert_eq!(objection(Some("ann"), RESPONSE), None);
+        expect_owner(&mut control, "ann").unwrap();
+        let response = response(&control).unwrap();
+        assert_eq!(objection(Some("ann"), &response), None);
+        assert_eq!(objection(None, &response), None);
+        assert_eq!(
+            objection(Some("bob"), &response).unwrap(),
+            "it is for an archive of ann, and this archive belongs to bob"
+        );
+    }
+}
