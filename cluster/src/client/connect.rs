@@ -18,6 +18,7 @@ use super::{
 use crate::codecs::{
     EgressMessage, EventCode,
     ingress::{ChallengeResponse, SessionConnectRequest},
+    resumption,
 };
 
 /// Version of the client protocol, 0.3.0 (08 §1.3).
@@ -184,7 +185,7 @@ impl Connect {
                 cluster_session_id,
                 encoded_credentials,
             } => {
-                let correlation_id = aeron.next_correlation_id();
+                let correlation_id = resumption::marked(aeron.next_correlation_id());
                 let response = ChallengeResponse {
                     correlation_id,
                     cluster_session_id,
@@ -272,7 +273,7 @@ impl Connect {
         let Some(response_channel) = egress.try_resolve_channel_endpoint_port() else {
             return Ok(Step::Request { egress, ingress });
         };
-        let correlation_id = aeron.next_correlation_id();
+        let correlation_id = resumption::marked(aeron.next_correlation_id());
         let client_info = format!(
             "name={} version={}",
             self.context.client_name,

@@ -24,6 +24,7 @@ mod endpoints;
 mod error;
 mod news;
 mod requester;
+mod resumption;
 mod session;
 #[cfg(test)]
 mod session_tests;

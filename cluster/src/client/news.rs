@@ -4,10 +4,11 @@
 use taranis_runtime::sbe::{Decode as _, Malformed};
 use taranis_transport::log::{Action, Fragment};
 
-use super::{admin::AdminResponse, egress::Egress, session::Opened};
+use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, session::Opened};
 use crate::codecs::{
     EgressMessage, EventCode,
     egress::NewLeaderEvent,
+    resumption::ResumeToken,
     transfer::{HandingOver, Invitation},
 };
 
@@ -42,6 +43,7 @@ impl News {
         &mut self,
         message: &Fragment<'_>,
         known: &Opened,
+        resumption: &mut Resumption,
         handler: &mut impl FnMut(i64, Egress<'_>),
     ) -> Action {
         // What has changed must be taken in before anything else is read, of the same stream or of another leader's.
@@ -56,7 +58,12 @@ impl News {
                 self.has_held = true;
                 return Action::Abort;
             }
-            Ok(EgressMessage::Unknown(_)) => self.change = of_a_transfer(message.payload, known),
+            Ok(EgressMessage::Unknown(_)) => match ResumeToken::decode(message.payload) {
+                Ok(token) if token.cluster_session_id == known.cluster_session_id => {
+                    resumption.on_message(token)
+                }
+                Ok(_) | Err(_) => self.change = of_a_transfer(message.payload, known),
+            },
             Ok(egress) => dispatch(&egress, (known, image_id), self, handler),
             Err(error) => self.malformed = Some(error),
         }

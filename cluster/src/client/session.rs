@@ -13,6 +13,7 @@ use super::{
     endpoints::Endpoints,
     error::ClusterError,
     news::{Change, NewLeader, News},
+    resumption::Resumption,
     transfer::{NOT_CARRIED, Transfer},
     way::Way,
 };
@@ -43,6 +44,7 @@ pub struct ClusterSession {
     new_leader_timeout_ns: i64,
     link: Link,
     transfer: Transfer,
+    resumption: Resumption,
     may_have_lost: bool,
     pub(super) admin_responses: VecDeque<AdminResponse>,
 }
@@ -103,6 +105,7 @@ impl ClusterSession {
             new_leader_timeout_ns,
             link,
             transfer: Transfer::default(),
+            resumption: Resumption::default(),
             may_have_lost: false,
             admin_responses: VecDeque::new(),
         }
@@ -282,7 +285,7 @@ impl ClusterSession {
         };
         let known = &self.opened;
         let polled = (self.egress).controlled_poll(FRAGMENT_LIMIT, |message| {
-            news.on_message(&message, known, handler)
+            news.on_message(&message, known, &mut self.resumption, handler)
         });
         (polled, news)
     }
@@ -364,7 +367,8 @@ impl ClusterSession {
                 Refused::NotConnected
             });
         };
-        let offered = ingress.offer_parts(parts);
+        let presented = self.resumption.present(ingress);
+        let offered = presented.and_then(|()| ingress.offer_parts(parts));
         match offered {
             Ok(_) => {
                 if matches!(self.link, Link::AwaitConnection { .. }) {
@@ -409,6 +413,7 @@ impl ClusterSession {
         self.opened.leadership_term_id = new_leader.leadership_term_id;
         self.opened.leader_member_id = new_leader.leader_member_id;
         self.opened.image_id = new_leader.image_id;
+        self.resumption.on_new_leader(new_leader.leadership_term_id);
         self.leave_ingress();
         self.may_have_lost = !self.transfer.conclude() || !self.context.carry_over;
         if !self.endpoints.is_empty() {

@@ -222,12 +222,13 @@ impl Sessions {
         } else {
             untold.new_leader = false;
             self.confirm_invitation(session);
-            session.egress.send(&NewLeaderEvent {
-                leadership_term_id: self.leadership_term_id,
-                cluster_session_id: id,
-                leader_member_id: self.settings.member_id,
-                ingress_endpoints: &self.settings.ingress_endpoints,
-            })
+            session.send_token(self.leadership_term_id)
+                && session.egress.send(&NewLeaderEvent {
+                    leadership_term_id: self.leadership_term_id,
+                    cluster_session_id: id,
+                    leader_member_id: self.settings.member_id,
+                    ingress_endpoints: &self.settings.ingress_endpoints,
+                })
         };
         if went && let Some(session) = self.by_id.get_mut(id) {
             session.untold = untold;

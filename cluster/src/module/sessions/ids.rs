@@ -1,4 +1,4 @@
-//! Generates session ids that other clients cannot guess.
+//! Generates session ids and resume tokens that other clients cannot guess.
 //!
 //! A leader ties a session to the ingress publication that opened it. After an election, Aeron's
 //! clients open a new publication and identify themselves only by the session id. In a cluster that
@@ -40,20 +40,30 @@ impl fmt::Debug for Entropy {
 #[derive(Debug)]
 pub(super) struct SecretIds(Box<ChaCha20Rng>);
 
+impl SecretIds {
+    pub(super) fn from_key(key: [u8; 32]) -> Self {
+        Self(Box::new(ChaCha20Rng::from_seed(key)))
+    }
+
+    /// Returns a token, which is never negative and therefore never SBE's null value.
+    pub(super) fn draw_token(&mut self) -> i64 {
+        (self.0.next_u64() >> 1).cast_signed()
+    }
+}
+
 impl Sessions {
-    /// Gives new sessions secret ids, if clients are authenticated. Without a key from the kernel
-    /// they follow from the agent's seed, so that a simulated run repeats.
+    /// Enables resume tokens, and secret session ids if clients are authenticated. Without a key
+    /// from the kernel they follow from the agent's seed, so that a simulated run repeats.
     pub(in crate::module) fn use_secret_ids(&mut self, entropy: Entropy, seeded: &mut Rng) {
-        if self.guards.authenticator.is_some() {
-            let from_seed = || std::array::from_fn(|_| seeded.u8(..));
-            let key = entropy.0.unwrap_or_else(from_seed);
-            self.secret_ids = Some(SecretIds(Box::new(ChaCha20Rng::from_seed(key))));
-        }
+        let from_seed = || std::array::from_fn(|_| seeded.u8(..));
+        let key = entropy.0.unwrap_or_else(from_seed);
+        self.secret_ids = Some(SecretIds::from_key(key));
     }
 
     /// Returns the id for a connect request to this leader.
     pub(super) fn take_session_id(&mut self) -> i64 {
-        let id = match &mut self.secret_ids {
+        let is_secret = self.guards.authenticator.is_some();
+        let id = match self.secret_ids.as_mut().filter(|_| is_secret) {
             Some(SecretIds(rng)) => (FIRST + rng.next_u64() % FIRST).cast_signed(),
             None => self.next_session_id,
         };

@@ -21,6 +21,7 @@ mod log_publisher;
 mod pending;
 mod question;
 mod requests;
+mod resumption;
 mod session;
 mod settings;
 mod table;

@@ -1,5 +1,6 @@
 //! Handles the requests and messages that clients send on the ingress (09 §6.3, §6.4).
 
+use taranis_runtime::sbe::Decode as _;
 use taranis_transport::{
     client::ImageInfo,
     log::{Action, Fragment, Refused},
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::codecs::{
     CloseReason, EventCode, IngressMessage, SessionMessage, SessionMessageHeader,
-    ingress::SessionConnectRequest,
+    ingress::SessionConnectRequest, resumption::ResumeToken,
 };
 use crate::dropped;
 
@@ -124,6 +125,13 @@ impl Sessions {
             }
             (IngressMessage::ChallengeResponse(response), SessionRole::Leader(_)) => {
                 self.on_response_from(Some(image.correlation_id()), &response, time);
+            }
+            (IngressMessage::Unknown(_), SessionRole::Leader(_)) => {
+                if let Ok(message) = ResumeToken::decode(fragment.payload)
+                    && let Some(session) = self.by_id.get_mut(message.cluster_session_id)
+                {
+                    session.on_token(&message, image.correlation_id());
+                }
             }
             // Of another term, or not for a follower; and what a newer client may say.
             (

@@ -23,6 +23,8 @@ pub struct ClusterSession {
     pub(super) egress: Egress,
     /// Correlation id of the ingress image its client speaks through.
     pub(super) ingress_image: Option<i64>,
+    /// The secret that its client has to return to this leader.
+    pub(super) resume_token: Option<i64>,
     /// Another image has named this session, and that has been reported.
     pub(super) has_foreign_sender: bool,
     pub(super) taken: Taken,
@@ -84,6 +86,7 @@ impl ClusterSession {
             },
             egress: Egress::default(),
             ingress_image: None,
+            resume_token: None,
             has_foreign_sender: false,
             taken: Taken::default(),
         }

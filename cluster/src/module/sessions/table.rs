@@ -25,7 +25,7 @@ use crate::{
         CloseReason, ClusterTimeUnit, EventCode, SessionMessageHeader,
         egress::SessionEvent,
         log::{SessionCloseEvent, SessionOpenEvent},
-        snapshot,
+        resumption, snapshot,
     },
     quorum::Committed,
 };
@@ -300,6 +300,11 @@ impl Sessions {
                 return;
             }
             session.connect(aeron, cluster_id);
+            session.ingress_image = None;
+            let secrets = self.secret_ids.as_mut();
+            session.resume_token = secrets
+                .filter(|_| resumption::is_marked(session.correlation_id))
+                .map(SecretIds::draw_token);
             session.taken = Taken::default();
             session.heard_ns = time.mono_ns;
             // Aeron tells a client of which nobody here knows that it was told, first that it is open.
@@ -322,12 +327,15 @@ impl Sessions {
     }
 
     /// Returns an open session if `image` may speak for it. That is the image of its connect
-    /// request, or after an election the first one that names it in the new term.
+    /// request, or after an election the one that the `resumption` module has chosen.
     #[inline]
     pub(super) fn session_of(&mut self, id: i64, image: &ImageInfo) -> Option<&mut ClusterSession> {
         let session = self.by_id.get_mut(id).filter(|session| session.is_open())?;
         let sender = image.correlation_id();
-        if *session.ingress_image.get_or_insert(sender) == sender {
+        if session.is_claimable() {
+            session.ingress_image = Some(sender);
+        }
+        if session.ingress_image == Some(sender) {
             return Some(session);
         }
         if !session.has_foreign_sender && self.faults.len() < FAULTS_MAX {

@@ -139,6 +139,16 @@ impl Agent for Guesser {
 fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
     let mut stage = Stage::new(2);
     stage.prepare = |parts| parts.guard_cluster(door(|_, _| Verdict::Authenticated(Vec::new())));
+    assert_stranger_is_kept_out(stage);
+}
+
+/// Without an authenticator, the session has id 1, which the stranger keeps naming.
+#[test]
+fn a_stranger_who_knows_the_id_gets_no_session_of_a_taranis_client() {
+    assert_stranger_is_kept_out(Stage::new(2));
+}
+
+fn assert_stranger_is_kept_out(mut stage: Stage) {
     let leader = stage.start_all();
     let (context, members) = (configs::client(&stage.members), stage.members.clone());
     let (calls, sent, stream_id) = (

@@ -94,6 +94,11 @@ fn after_a_start_of_the_whole_cluster_only_silent_clients_are_given_up() {
     world.sessions.on_session_open(&open_event(2), 512);
     world.sessions.lead(TERM, world.time);
     world.log.begin_term(&super::world::beginning()).unwrap();
+    world.commit(512);
+    world.until("the client knows the term", |world| {
+        world.lead();
+        (!world.sessions.get(2).unwrap().untold.new_leader).then_some(())
+    });
     world.pass(9);
     world.keep_alive(TERM, 2);
     world.lead();

@@ -7,7 +7,9 @@ use super::{
 use crate::codecs::{
     AdminRequestType,
     ingress::{AdminRequest, ChallengeResponse, SessionCloseRequest},
+    resumption::{self, ResumeToken},
 };
+use crate::module::sessions::ids::SecretIds;
 
 /// Ann has session 1. What is sent next comes from a client that has failed authentication.
 fn beside_a_rejected_client(test: &str) -> World {
@@ -86,8 +88,7 @@ fn another_client_cannot_answer_a_challenge() {
 fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term() {
     let mut world = World::leader("sessions-rebound");
     let id = world.open(1);
-    world.sessions.prepare_for_election(world.log.position());
-    world.sessions.lead(TERM, world.time);
+    elect_again(&mut world);
     world.send(TERM - 1, id, b"late");
     world.lead();
     world.speak_through(IPC);
@@ -98,4 +99,49 @@ fn after_an_election_a_session_belongs_to_the_first_publication_of_the_new_term(
     world.send(TERM, id, b"foreign");
     world.lead();
     assert_eq!(world.events(), []);
+}
+
+#[test]
+fn nobody_gets_a_session_whose_client_has_not_been_told_of_the_new_leader() {
+    let mut world = World::leader("sessions-untold");
+    let id = world.open(1);
+    world.deafen();
+    world.sessions.prepare_for_election(world.log.position());
+    world.sessions.lead(TERM, world.time);
+    world.speak_through(IPC);
+    world.send(TERM, id, b"foreign");
+    world.lead();
+    assert_eq!(world.events(), []);
+}
+
+#[test]
+fn a_wrong_or_missing_token_gets_no_session_of_a_taranis_client() {
+    let mut world = World::leader("sessions-token");
+    world.sessions.secret_ids = Some(SecretIds::from_key([7; 32]));
+    let id = world.open(resumption::marked(1));
+    elect_again(&mut world);
+    let right = world.sessions.get(id).unwrap().resume_token;
+    for (token, messages) in [(None, 0), (right.map(|it| it ^ 1), 0), (right, 1)] {
+        world.speak_through(IPC);
+        world.say(&ResumeToken {
+            cluster_session_id: id,
+            leadership_term_id: TERM,
+            token,
+        });
+        world.send(TERM, id, b"message");
+        world.lead();
+        assert_eq!(world.events().len(), messages, "{token:?}");
+    }
+}
+
+/// The member wins an election, and tells its client.
+fn elect_again(world: &mut World) {
+    world.commit(world.log.position());
+    world.sessions.prepare_for_election(world.log.position());
+    world.sessions.lead(TERM, world.time);
+    world.until("the client is told", |world| {
+        world.lead();
+        let mut heard = world.heard().into_iter();
+        heard.find(|it| it.starts_with("NewLeaderEvent"))
+    });
 }

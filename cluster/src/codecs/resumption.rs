@@ -1,0 +1,33 @@
+//! The message with which a Taranis client proves to a new leader that a session is its own.
+//! Aeron's members and clients ignore it (08 §1.1).
+
+use taranis_runtime::sbe;
+
+use super::CLUSTER;
+
+/// The high 16 bits of the correlation id of a client that returns tokens. The correlation id is
+/// the only value of a client's choice that Aeron's log and snapshots keep and do not interpret.
+const MARK: i64 = 0x5452;
+const MARK_SHIFT: u32 = 48;
+
+/// Returns the correlation id with the mark of a client that returns tokens.
+pub(crate) const fn marked(correlation_id: i64) -> i64 {
+    (MARK << MARK_SHIFT) | (correlation_id & ((1 << MARK_SHIFT) - 1))
+}
+
+/// Whether the client that opened a session with this correlation id returns tokens.
+pub(crate) const fn is_marked(correlation_id: i64) -> bool {
+    correlation_id >> MARK_SHIFT == MARK
+}
+
+sbe::messages! {
+    schema CLUSTER;
+
+    /// A new leader sends this on the egress before its `NewLeaderEvent`. The client returns it on
+    /// its new ingress publication, and the leader acknowledges it with a message without a token.
+    ResumeToken = 1021, block 24 {
+        cluster_session_id: i64,
+        leadership_term_id: i64,
+        token: Option<i64>,
+    }
+}
