@@ -8,6 +8,7 @@ use super::{admin::AdminResponse, egress::Egress, resumption::Resumption, sessio
 use crate::codecs::{
     EgressMessage, EventCode,
     egress::NewLeaderEvent,
+    pending_answers::AnswersPending,
     resumption::ResumeToken,
     transfer::{HandingOver, Invitation},
 };
@@ -27,6 +28,7 @@ pub(super) enum Change {
     NewLeader(NewLeader),
     HandingOver(HandingOver),
     Invitation(Invitation),
+    AnswersPending(AnswersPending),
     Admin(AdminResponse),
     Closed,
 }
@@ -77,6 +79,9 @@ fn of_a_transfer(message: &[u8], known: &Opened) -> Option<Change> {
         let is_of_its_leader = word.leadership_term_id == known.leadership_term_id;
         return (word.cluster_session_id == mine && is_of_its_leader)
             .then_some(Change::HandingOver(word));
+    }
+    if let Ok(pending) = AnswersPending::decode(message) {
+        return (pending.cluster_session_id == mine).then_some(Change::AnswersPending(pending));
     }
     let invitation = Invitation::decode(message).ok()?;
     (invitation.cluster_session_id == mine).then_some(Change::Invitation(invitation))

@@ -17,6 +17,9 @@ use crate::{codecs::EventCode, dropped};
 /// Polling sends the request, sends it again to each new leader, and keeps the session alive, also between requests. A request that
 /// was sent twice may be applied twice. Nothing is added to its bytes, and only the longest request and answer so far allocate.
 ///
+/// A leader that steps down as planned while a service is stalled reports which requests it has
+/// committed. Such a request is not sent again: it gets that service's late answer, or times out.
+///
 /// ```no_run
 /// # use taranis_cluster::client::{ClusterError, ClusterSession, Requester};
 /// # use taranis_runtime::clock::Now;
@@ -41,6 +44,8 @@ pub struct Requester {
     keep_alive_ns: i64,
     /// Until this time, a request is sent again only after a poll that found the egress empty.
     reads_first_until_ns: i64,
+    /// The ingress position after the request, unless its leader has reported it as committed.
+    unconfirmed_position: Option<i64>,
 }
 
 /// Says whether a message answers the request; without one, their order does.
@@ -78,6 +83,7 @@ impl From<ClusterSession> for Requester {
             deadline_ns: 0,
             keep_alive_ns: 0,
             reads_first_until_ns: i64::MIN,
+            unconfirmed_position: None,
         }
     }
 }
@@ -143,6 +149,12 @@ impl Requester {
             self.answers.on_egress(term, egress, matcher);
             handler(egress);
         })?;
+        if let Some(pending) = self.session.answers_pending.take()
+            && pending.leadership_term_id == self.answers.term
+        {
+            self.unconfirmed_position
+                .take_if(|position| *position <= pending.ingress_position);
+        }
         // Streams are read in any order, so the old leader's answer may still be unread.
         let may_be_answered = self.answers.stage == Stage::Sent
             && polled > 0
@@ -175,13 +187,14 @@ impl Requester {
     /// Sends the request if this leader lacks it; says whether it did.
     fn send(&mut self, now: Now) -> Result<bool, ClusterError> {
         let (term, answers) = (self.session.leadership_term_id(), &mut self.answers);
-        let is_due =
-            answers.stage == Stage::ToSend || answers.stage == Stage::Sent && answers.term != term;
+        let may_be_lost = answers.term != term && self.unconfirmed_position.is_some();
+        let is_due = answers.stage == Stage::ToSend || answers.stage == Stage::Sent && may_be_lost;
         if !is_due {
             return Ok(false);
         }
         match self.session.offer_uncarried(&self.request, now) {
-            Ok(_) => {
+            Ok(position) => {
+                self.unconfirmed_position = Some(position);
                 answers.owed = if answers.term == term {
                     answers.owed + 1
                 } else {

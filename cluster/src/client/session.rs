@@ -20,6 +20,7 @@ use super::{
 use crate::codecs::{
     SessionMessageHeader,
     ingress::{SessionCloseRequest, SessionKeepAlive},
+    pending_answers::AnswersPending,
     transfer::{HandingOver, Invitation},
 };
 
@@ -46,6 +47,8 @@ pub struct ClusterSession {
     transfer: Transfer,
     resumption: Resumption,
     may_have_lost: bool,
+    /// The last such notice that was read.
+    pub(super) answers_pending: Option<AnswersPending>,
     pub(super) admin_responses: VecDeque<AdminResponse>,
 }
 
@@ -107,6 +110,7 @@ impl ClusterSession {
             transfer: Transfer::default(),
             resumption: Resumption::default(),
             may_have_lost: false,
+            answers_pending: None,
             admin_responses: VecDeque::new(),
         }
     }
@@ -260,6 +264,7 @@ impl ClusterSession {
             Some(Change::NewLeader(new_leader)) => self.on_new_leader(new_leader, now)?,
             Some(Change::HandingOver(word)) => self.on_handing_over(&word, now),
             Some(Change::Invitation(invitation)) => self.on_invitation(invitation, now),
+            Some(Change::AnswersPending(pending)) => self.answers_pending = Some(pending),
             Some(Change::Admin(response)) => self.keep_admin_response(response),
             Some(Change::Closed) => self.end("closed by the cluster"),
             None if self.egress_is_gone() => self.lose_leader(now),

@@ -36,6 +36,7 @@ pub mod ingress;
 pub mod log;
 pub mod mark;
 pub mod node_state;
+pub(crate) mod pending_answers;
 pub(crate) mod resumption;
 pub mod service;
 pub mod session;

@@ -26,7 +26,7 @@ impl Member {
                 self.notices.on_enter(self.node.now.mono_ns, to, reason);
                 self.enter(from, to, reason.text());
                 if reason == Reason::HandedOver {
-                    self.sessions.take_leave(self.time());
+                    self.take_leave();
                 }
             }
             Effect::SetRole(role) => self.set_role(role),

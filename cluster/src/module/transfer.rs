@@ -7,6 +7,8 @@
 //!
 //! A client sends its unanswered requests again to the next leader. The leader therefore steps down
 //! only when its services have read the whole log, and have thus answered everything in it.
+//! If a service stalls for too long, the leader steps down anyway, and tells its clients which
+//! requests are committed, so that they do not send those again.
 
 use taranis_runtime::cycle::Cycle;
 
@@ -53,6 +55,8 @@ pub(super) struct Transfer {
     serves: bool,
     /// The leader waits for its services while this is set.
     draining: Option<Draining>,
+    /// The wait has ended before the services have read the whole log.
+    are_answers_pending: bool,
 }
 
 /// The progress of a leader's services towards the end of its log.
@@ -137,6 +141,7 @@ impl Member {
             from_ns: self.node.now.mono_ns + if serves { NOTICE_NS } else { 0 },
             serves,
             draining: None,
+            are_answers_pending: false,
         });
     }
 
@@ -229,16 +234,18 @@ impl Member {
         let Some(log_position) = log.map(|log| log.position()).filter(|_| waited_ns >= 0) else {
             return;
         };
-        if let Some((_, position)) = self.node.slowest_service()
-            && position < log_position
-            && let Some(transfer) = &mut self.control.transfer
-            && transfer.awaits_services(position, now_ns, timeout_ns)
-        {
-            return;
+        let slowest = self.node.slowest_service().map(|(_, position)| position);
+        let behind = slowest.filter(|position| *position < log_position);
+        if let Some(transfer) = &mut self.control.transfer {
+            if behind.is_some_and(|at| transfer.awaits_services(at, now_ns, timeout_ns)) {
+                return;
+            }
+            transfer.are_answers_pending = behind.is_some() && transfer.draining.is_some();
         }
         if self.control.is_leaving && !self.has_successor() && self.node.applied >= log_position {
+            self.take_leave();
             self.control.transfer = None;
-            return self.sessions.take_leave(self.time());
+            return;
         }
         if waited_ns < timeout_ns {
             let to = to.or_else(|| favourite.filter(|_| waited_ns < NOTICE_NS));
@@ -255,6 +262,13 @@ impl Member {
             reports.join(", ")
         );
         self.refuse_transfer(to, why);
+    }
+
+    /// Tells the clients that this member has stopped leading, and what it has committed.
+    pub(super) fn take_leave(&mut self) {
+        let transfer = self.control.transfer.as_ref();
+        let are_answers_pending = transfer.is_some_and(|it| it.are_answers_pending);
+        self.sessions.take_leave(self.time(), are_answers_pending);
     }
 
     fn has_successor(&self) -> bool {

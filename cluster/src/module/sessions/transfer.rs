@@ -9,13 +9,18 @@ use super::{
     session::ClusterSession,
     table::{Sessions, Time},
 };
-use crate::codecs::transfer::{HandingOver, Invitation};
+use crate::codecs::{
+    pending_answers::AnswersPending,
+    transfer::{HandingOver, Invitation},
+};
 
 /// A last word that a client's egress had no room for.
 #[derive(Debug)]
 pub(super) struct Farewell {
     egress: Egress,
     response: Response,
+    /// This is sent before the last word.
+    pending: Option<AnswersPending>,
     word: HandingOver,
     since_ns: i64,
 }
@@ -40,14 +45,21 @@ impl Sessions {
         }
     }
 
-    /// This leader has handed over, and all that it took is committed.
-    pub(in crate::module) fn take_leave(&mut self, time: Time) {
+    /// This leader has handed over, and all that it took is committed. With `are_answers_pending`,
+    /// clients are told not to send an unanswered request again.
+    pub(in crate::module) fn take_leave(&mut self, time: Time, are_answers_pending: bool) {
         self.by_id.for_each_mut(|_, session| {
             let word = last_word(session, self.leadership_term_id);
-            if session.is_open() && !session.egress.send(&word) {
+            let pending = are_answers_pending.then_some(AnswersPending {
+                cluster_session_id: session.id,
+                leadership_term_id: self.leadership_term_id,
+                ingress_position: session.taken.position,
+            });
+            if session.is_open() && !send_last(&session.egress, pending.as_ref(), &word) {
                 self.farewells.push(Farewell {
                     egress: std::mem::take(&mut session.egress),
                     response: session.response.clone(),
+                    pending,
                     word,
                     since_ns: time.mono_ns,
                 });
@@ -59,10 +71,15 @@ impl Sessions {
     pub(in crate::module) fn send_farewells(&mut self, time: Time) {
         let (aeron, patience_ns) = (&self.aeron, self.settings.leader_heartbeat_timeout_ns);
         self.farewells.retain_mut(|farewell| {
-            let Farewell { egress, word, .. } = farewell;
+            let Farewell {
+                egress,
+                pending,
+                word,
+                ..
+            } = farewell;
             let is_done = match egress.poll(aeron, &farewell.response, word.cluster_session_id) {
                 Ok(Progress::Absent) | Err(_) => true,
-                Ok(_) => egress.send(word),
+                Ok(_) => send_last(egress, pending.as_ref(), word),
             };
             !is_done && !is_over(Some(farewell.since_ns), time.mono_ns, patience_ns)
         });
@@ -125,6 +142,11 @@ impl Sessions {
                 .for_each_mut(|_, session| session.egress.disconnect());
         }
     }
+}
+
+/// Returns whether the egress has taken both messages.
+fn send_last(egress: &Egress, pending: Option<&AnswersPending>, word: &HandingOver) -> bool {
+    pending.is_none_or(|pending| egress.send(pending)) && egress.send(word)
 }
 
 fn last_word(session: &ClusterSession, leadership_term_id: i64) -> HandingOver {

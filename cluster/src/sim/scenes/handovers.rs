@@ -132,35 +132,82 @@ fn a_slow_service_answers_before_its_leader_hands_over() {
         stage.observer.order_transfer(None).unwrap();
     };
     for change_leader in [transfer, stop] {
-        let mut stage = Stage::new(4);
-        stage.log_channel = "aeron:udp?term-length=1m";
-        stage.service = |_| Box::new(Idle);
-        stage.set = |settings| settings.cluster.context.service_count = 2;
-        ALL.into_iter().for_each(|member| stage.start(member));
-        stage.simulation.run_for(20_000_000);
-        let services = ALL.map(|member| {
-            let settings = stage.settings(member);
-            let service = Counting {
-                count: Shared::default(),
-                member: 0,
-                pieces: 1,
-            };
-            let mut process = stage.machines[member].another_process("service");
-            let started = process.start(&mut stage.simulation, &settings, |parts| {
-                parts.add_service_as(&settings, 1, Box::new(service))
-            });
-            started.unwrap();
-            process.process.unwrap()
-        });
-        let leader = stage.settle();
-        let answered = Asker::start(&mut stage);
-        let stall = Act::Stall(services[leader], 60_000_000);
-        stage.simulation.act(stall);
-        change_leader(&mut stage, leader);
-        stage.until("another leads", |stage| {
-            stage.observer.leader().is_some_and(|next| next != leader)
-        });
+        let Stalled {
+            mut stage,
+            answered,
+            ..
+        } = change_leader_in_stall(60_000_000, change_leader);
         await_answers(&mut stage, &answered);
+    }
+}
+
+/// The stall outlasts the leader's wait. The old leader's service answers late after a transfer,
+/// and never after a stop, but in neither case does the client send the committed request again.
+#[test]
+fn a_request_is_applied_once_if_a_service_stalls_beyond_a_planned_change_of_leader() {
+    let stop: fn(&mut Stage, usize) = Stage::terminate;
+    let transfer: fn(&mut Stage, usize) = |stage, _| {
+        stage.observer.order_transfer(None).unwrap();
+    };
+    for (change_leader, is_answered) in [(transfer, true), (stop, false)] {
+        let Stalled {
+            mut stage,
+            answered,
+            counts,
+        } = change_leader_in_stall(800_000_000, change_leader);
+        let before = answered.get();
+        stage.simulation.run_for(100_000_000);
+        let leader = stage.observer.leader().unwrap();
+        assert_eq!((answered.get(), counts[leader].get()), (before, before + 1));
+        if is_answered {
+            await_answers(&mut stage, &answered);
+        }
+    }
+}
+
+/// A cluster that has changed its leader while the old leader's service was stalled.
+struct Stalled {
+    stage: Stage,
+    /// The client's count of answers.
+    answered: Shared,
+    /// Each member's count of applied requests.
+    counts: [Shared; 3],
+}
+
+fn change_leader_in_stall(stall_ns: u64, change_leader: fn(&mut Stage, usize)) -> Stalled {
+    let counts: [Shared; 3] = Default::default();
+    let mut stage = Stage::new(4);
+    stage.log_channel = "aeron:udp?term-length=1m";
+    stage.service = |_| Box::new(Idle);
+    stage.set = |settings| settings.cluster.context.service_count = 2;
+    ALL.into_iter().for_each(|member| stage.start(member));
+    stage.simulation.run_for(20_000_000);
+    let services = ALL.map(|member| {
+        let settings = stage.settings(member);
+        let service = Counting {
+            count: counts[member].clone(),
+            member: 0,
+            pieces: 1,
+        };
+        let mut process = stage.machines[member].another_process("service");
+        let started = process.start(&mut stage.simulation, &settings, |parts| {
+            parts.add_service_as(&settings, 1, Box::new(service))
+        });
+        started.unwrap();
+        process.process.unwrap()
+    });
+    let leader = stage.settle();
+    let answered = Asker::start(&mut stage);
+    let stall = Act::Stall(services[leader], stall_ns);
+    stage.simulation.act(stall);
+    change_leader(&mut stage, leader);
+    stage.until("another leads", |stage| {
+        stage.observer.leader().is_some_and(|next| next != leader)
+    });
+    Stalled {
+        stage,
+        answered,
+        counts,
     }
 }
 
