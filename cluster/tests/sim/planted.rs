@@ -179,9 +179,21 @@ fn an_answer_of_a_deposed_leader_is_found() {
     found_in_the_world(Bug::LeakyCuts, 3, "after it was cut off");
 }
 
+/// A follower that the leader cannot hear keeps up until it loses a datagram, so not every lasting
+/// cut keeps a member out.
 #[test]
 fn a_member_that_never_comes_back_is_found() {
-    found_in_the_world(Bug::LastingCuts, 5, "to be back after links were cut");
+    let bug = Bug::LastingCuts;
+    assert_eq!(bug.to_string().parse(), Ok(bug));
+    let finds = |seed| {
+        let options = Options {
+            seed,
+            ..options(3, || Box::new(Auction::new()))
+        };
+        let found = sim::run_planted(&options, Some(bug), None);
+        found.is_err_and(|it| it.to_string().contains("to be back after links were cut"))
+    };
+    assert!((5..20).any(finds));
 }
 
 #[test]
