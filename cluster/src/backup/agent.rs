@@ -20,7 +20,7 @@ use crate::{
     identity::IdentityFiles,
     login::{ArchiveLogin, Credentials},
     mark::ClusterMark,
-    module::ModuleContext,
+    module::{ModuleContext, garbage::Garbage},
     recording_log::RecordingLog,
 };
 
@@ -98,6 +98,14 @@ impl ClusterBackup {
     pub(crate) fn with_identity(mut self, files: IdentityFiles) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.identity = BackupIdentity::stored_in(files);
+        }
+        self
+    }
+
+    /// Keeps the list of unfinished copies in its file, so that a restart deletes them.
+    pub(crate) fn with_garbage(mut self, garbage: Garbage) -> Self {
+        if let Stage::Starting(starting) = &mut self.stage {
+            starting.garbage = garbage;
         }
         self
     }

@@ -22,7 +22,7 @@ use crate::{
         ModuleError, Offer,
         archive_link::ArchiveLink,
         copying::Copy,
-        purging::Purging,
+        garbage::Garbage,
         retention::{Purged, Retention},
     },
     recording_log::{Part, RecordingLog, SnapshotSet, Stamp},
@@ -55,8 +55,7 @@ pub(super) struct Backup {
     /// The cluster has gone another way than what was copied: its snapshot is wanted, wherever that is.
     is_other_log: bool,
     /// Recordings that nothing names any more, once the recording log is written.
-    doomed: Vec<i64>,
-    purging: Option<Purging>,
+    garbage: Garbage,
     retention: Retention,
     backoff: RetryBackoff,
     now: Now,
@@ -72,6 +71,7 @@ pub(super) struct Parts {
     pub(super) sources: Sources,
     pub(super) log: Box<RecordingLog>,
     pub(super) identity: BackupIdentity,
+    pub(super) garbage: Garbage,
 }
 
 /// What is being done beside following the log.
@@ -115,8 +115,7 @@ impl Backup {
             live: None,
             copied: None,
             is_other_log: false,
-            doomed: Vec::new(),
-            purging: None,
+            garbage: parts.garbage,
             retention: Retention::new(),
             backoff: RetryBackoff::forgiving(longest_ns / FIRST_PAUSE, longest_ns),
             now,
@@ -169,16 +168,19 @@ impl Backup {
         self.archive.close();
         self.counters.set_state(BackupState::Closed);
         self.write(cycle)?;
-        Ok(self.log.is_idle() && self.identity.is_idle())
+        Ok(self.log.is_idle() && self.identity.is_idle() && self.garbage.is_idle())
     }
 
     fn write(&mut self, cycle: &mut Cycle<'_>) -> Result<(), BackupError> {
         for completion in cycle.mail.take_completions() {
-            if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores) {
+            if let Some(completion) = self.log.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = self.garbage.take(completion, cycle.files, cycle.chores)
+            {
                 self.identity.take(completion, cycle.files, cycle.chores);
             }
         }
         self.identity.work(cycle.files, cycle.chores)?;
+        self.garbage.work(cycle.files, cycle.chores);
         self.log.work(cycle.files, cycle.chores)?;
         while self.log.next_done().is_some() {}
         Ok(())
@@ -197,7 +199,7 @@ impl Backup {
     }
 
     fn ask_for_turn(&self, cycle: &mut Cycle<'_>) {
-        let is_busy = self.retention.is_busy() || self.purging.is_some() || !self.log.is_idle();
+        let is_busy = self.retention.is_busy() || self.garbage.is_busy() || !self.log.is_idle();
         let pause_ns = match self.step {
             Step::Rest | Step::Pause if !is_busy => SLOW_TICK_NS,
             _ => SOON_NS,
@@ -364,6 +366,7 @@ impl Backup {
         let archive = (&mut *self.archive, &mut self.signals);
         let counters = self.aeron.counters();
         let polled = retrieval.copy.poll(archive, counters, self.now.mono_ns);
+        self.garbage.hold(retrieval.copy.recording_id());
         let copied = match polled {
             Ok(None) => return Ok(false),
             Ok(Some(copied)) => copied,
@@ -424,6 +427,8 @@ impl Backup {
             now: self.now,
         };
         let read = live.poll(&mut hands)?;
+        let is_new = |id: &i64| Some(*id) != self.log.recording_id();
+        self.garbage.hold(live.recording_id().filter(is_new));
         if let (Some(id), Some(recorded)) = (live.recording_id(), live.recorded()) {
             self.counters.set_position(recorded);
             self.name(id, recorded);
@@ -456,16 +461,22 @@ impl Backup {
         let may_be_named = is_named || (named.is_none() && live.has_beginning());
         let has_come = |copied: &mut Offer| copied.at.log_position <= recorded;
         if !may_be_named {
-            if let Some(copied) = self.copied.take_if(has_come) {
-                let mut before = self.log.recordings_before(i64::MAX);
-                before.extend(self.log.recording_id());
+            let mut before = self.log.recordings_before(i64::MAX);
+            before.extend(self.log.recording_id());
+            let is_ready = |copied: &mut Offer| {
+                has_come(copied)
+                    && self
+                        .garbage
+                        .prepare_replacement(&before, Some(recording_id))
+            };
+            if let Some(copied) = self.copied.take_if(is_ready) {
                 let (base, log_position) = (copied.term_base_log_position, copied.at.log_position);
                 tracing::info!(
                     log_position,
                     "begins with a snapshot, in the place of what was here"
                 );
                 self.log.take_over(&set_of(copied), base, stamp);
-                self.doomed.extend(before);
+                self.garbage.discard(before);
                 self.is_other_log = false;
                 self.counters.on_snapshot();
             }
@@ -501,41 +512,32 @@ impl Backup {
         if let Some(live) = self.live.take()
             && !is_named
         {
-            self.doomed.extend(live.recording_id());
+            self.garbage.discard(live.recording_id());
         }
     }
 
     /// It does not become whole.
     fn forget_parts(&mut self, retrieval: &Retrieval) {
         let parts = retrieval.parts.iter().map(|part| part.recording_id);
-        self.doomed
-            .extend(parts.chain(retrieval.copy.recording_id()));
+        self.garbage
+            .discard(parts.chain(retrieval.copy.recording_id()));
     }
 
     /// A newer one takes its place.
     fn forget_copied(&mut self) {
         if let Some(copied) = self.copied.take() {
             let parts = copied.parts.iter().map(|part| part.recording_id);
-            self.doomed.extend(parts);
+            self.garbage.discard(parts);
         }
     }
 
     /// Deletes what nothing names any more, and what is older than wanted.
     fn tidy(&mut self) {
         let now_ns = self.now.mono_ns;
-        if self.purging.is_none() && !self.doomed.is_empty() && self.log.is_idle() {
-            self.purging = Some(Purging::new(mem::take(&mut self.doomed)));
-        }
-        if let Some(purging) = &mut self.purging {
-            match purging.poll(&mut self.archive, now_ns) {
-                Ok(false) => {}
-                Ok(true) => self.purging = None,
-                Err(error) => {
-                    self.purging = None;
-                    self.faults.push(error.into());
-                }
-            }
-        }
+        let polled = self
+            .garbage
+            .poll(&mut self.archive, (&self.log, true), now_ns);
+        self.faults.extend(polled.err().map(Into::into));
         let recording_id = self.log.recording_id();
         let log = (&mut *self.log, recording_id);
         match self.retention.poll(&mut self.archive, log, now_ns) {

@@ -23,6 +23,7 @@ use crate::{
         ModuleContext, ModuleError,
         archive_link::ArchiveLink,
         channels::{archive_of, with_endpoint_if_none},
+        garbage::Garbage,
         replication::{Origin, Ways},
     },
     recording_log::RecordingLog,
@@ -81,6 +82,7 @@ pub(super) struct Starting {
     pub(super) contexts: Contexts,
     log: Option<Box<RecordingLog>>,
     pub(super) identity: BackupIdentity,
+    pub(super) garbage: Garbage,
     /// From the first turn on.
     connecting: Option<Box<Connecting>>,
 }
@@ -134,6 +136,7 @@ impl Starting {
             contexts,
             log: Some(Box::new(log)),
             identity: BackupIdentity::default(),
+            garbage: Garbage::default(),
             connecting: None,
         }
     }
@@ -167,6 +170,7 @@ impl Starting {
                 sources,
                 log,
                 identity: std::mem::take(&mut self.identity),
+                garbage: std::mem::take(&mut self.garbage),
             },
             now,
         ))))

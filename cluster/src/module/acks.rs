@@ -38,6 +38,8 @@ struct Service {
     is_ours: bool,
     /// Where the last snapshot is whose state it keeps while it is written.
     begun: Option<i64>,
+    /// The snapshot recordings that it has acked, if it is one of Aeron's.
+    recordings: Vec<i64>,
 }
 
 impl Acks {
@@ -66,8 +68,18 @@ impl Acks {
             }
             service.client_id = Some(ack.relevant_id).filter(|id| *id != UNSAID);
         }
+        // After its start, Aeron's container gives an id only in the ack of a snapshot.
+        if service.is_aerons && ack.ack_id > 0 && ack.relevant_id >= 0 {
+            service.recordings.push(ack.relevant_id);
+        }
         service.acks.push_back(ack);
         Ok(())
+    }
+
+    /// Returns the snapshot recordings that Aeron's containers have acked since the last call.
+    pub(super) fn take_recordings_of_aerons(&mut self) -> Vec<i64> {
+        let services = self.services.iter_mut();
+        services.flat_map(|it| it.recordings.drain(..)).collect()
     }
 
     /// All services are told to join a log that begins there.
@@ -367,6 +379,18 @@ mod tests {
             acks.queue(*one).unwrap();
         }
         acks
+    }
+
+    #[test]
+    fn only_the_snapshot_acks_of_aerons_services_name_recordings() {
+        for (joined, expected) in [(UNSAID, &[5][..]), (joined_log("log"), &[])] {
+            let mut acks = acks(&[ack(0, 0, 0, 71), ack(0, 1, 0, joined)]);
+            assert!(acks.take(0, None).unwrap() && acks.take(0, Some("log")).unwrap());
+            acks.queue(ack(0, 2, 96, 5)).unwrap();
+            acks.queue(ack(0, 3, 192, UNSAID)).unwrap();
+            assert_eq!(acks.take_recordings_of_aerons(), expected);
+            assert_eq!(acks.take_recordings_of_aerons(), []);
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat` and
-//! the cluster identity.
+//! The files that the consensus module stores: `recording.log`, `node-state.dat`, `healing.dat`,
+//! `garbage.dat` and the cluster identity.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use taranis_runtime::{
     io::{Disk, Durability},
 };
 
-use super::{error::ModuleError, sessions::Entropy, snapshot_install::NoteFile};
+use super::{error::ModuleError, garbage::Garbage, sessions::Entropy, snapshot_install::NoteFile};
 use crate::{
     election::{NodeStateEntry, Outcome, Ticket},
     identity::IdentityFiles,
@@ -27,6 +27,7 @@ pub struct ModuleFiles {
     pub(super) log: RecordingLog,
     state: NodeState,
     pub(super) snapshot_install: NoteFile,
+    pub(super) garbage: Garbage,
     pub(super) entropy: Entropy,
     pub(super) identity: IdentityFiles,
 }
@@ -77,10 +78,12 @@ impl ModuleFiles {
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
         let snapshot_install = NoteFile::open(disk, directory, &log, cache.known_id());
+        let garbage = Garbage::open(disk, directory, &log, |id| snapshot_install.names(id));
         Ok(Self {
             log,
             state,
             snapshot_install,
+            garbage,
             entropy: Entropy::read(disk),
             identity,
         })
@@ -111,6 +114,7 @@ impl ModuleFiles {
             log,
             state,
             snapshot_install,
+            garbage,
             identity,
             ..
         } = self;
@@ -118,6 +122,7 @@ impl ModuleFiles {
             if let Some(completion) = log.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = state.take(completion, cycle.files, cycle.chores)
                 && let Some(completion) = identity.take(completion, cycle.files, cycle.chores)
+                && let Some(completion) = garbage.take(completion, cycle.files, cycle.chores)
             {
                 snapshot_install
                     .writer
@@ -128,6 +133,7 @@ impl ModuleFiles {
         state.work(cycle.files, cycle.chores)?;
         identity.work(cycle.files, cycle.chores)?;
         snapshot_install.writer.work(cycle.files, cycle.chores)?;
+        garbage.work(cycle.files, cycle.chores);
         Ok(())
     }
 
@@ -136,6 +142,7 @@ impl ModuleFiles {
         self.log.is_idle()
             && self.state.is_idle()
             && self.snapshot_install.writer.is_idle()
+            && self.garbage.is_idle()
             && self.identity.is_idle()
     }
 

@@ -29,6 +29,7 @@
 //! | `node_control`, `standby` | Admin commands for one node; snapshots from standby nodes |
 //! | `retention`, `snapshot_install/`, `backups` | Log and snapshot retention; snapshot install; responses to backup queries |
 //! | `purge_hold`, `orphans` | Members for which a leader delays a purge; recordings of interrupted snapshots |
+//! | `garbage/` | The durable list of recordings that are to be deleted |
 //! | `replication`, `copying`, `purging` | Copying recordings from another archive, and deleting recordings |
 //! | `termination`, `transfer`, `held_log` | Cluster shutdown; leadership transfer; transfer because a service blocks the log |
 //! | `asked`, `timers/`, `service_messages/` | Timers and messages that services add to the log |
@@ -58,6 +59,7 @@ mod destinations;
 mod digests;
 mod error;
 mod files;
+pub(crate) mod garbage;
 mod held_log;
 mod ingress;
 mod introductions;
@@ -75,7 +77,7 @@ mod orphans;
 mod peers;
 mod perform;
 mod purge_hold;
-pub(crate) mod purging;
+mod purging;
 pub(crate) mod recording;
 mod replays;
 pub(crate) mod replication;

@@ -8,67 +8,115 @@
 //! - It is newer than the log's recording. Older ones belong to a log that an operator has replaced
 //!   or whose recording log was lost, and they are the operator's to delete.
 //! - It has stopped, and the recording log does not name it while no snapshot is in progress.
+//!
+//! [`ServiceRecordings`] identifies the recordings that this search cannot find.
+
+use std::mem;
 
 use super::{
-    archive_link::{ArchiveLink, Request},
-    context::ModuleContext,
-    error::ModuleError,
+    archive_link::Request, context::ModuleContext, error::ModuleError, files::ModuleFiles,
+    node::Node, snapshot::ServiceRecordings,
 };
 use crate::snapshot::{MODULE_STREAM, SERVICE_STREAM};
 
-/// A search through the archive, which is due at the start and after every snapshot. It also visits
-/// recordings that were named before, because an election can remove a snapshot's entries.
+/// A search through the archive, which is due at the start and after every snapshot. It asks the
+/// archive only for recordings that it has not seen yet.
 #[derive(Debug)]
 pub(super) struct OrphanSearch {
     owner: String,
-    stream_ids: Vec<i32>,
+    /// Each stream, and the recording id below which all its recordings have been seen stopped.
+    streams: Vec<(i32, i64)>,
     /// The index of the stream that is being searched, and the recording id at which that continues.
     cursor: (usize, i64),
+    /// The search has passed an active recording of this stream, to which the next one must return.
+    has_passed_active: bool,
+    /// The recordings that the recording log named when they were seen. They are checked again
+    /// after each search, because an election can remove a snapshot's entries.
+    named: Vec<i64>,
     request: Request,
+    services: ServiceRecordings,
 }
 
 impl OrphanSearch {
     pub(super) fn new(context: &ModuleContext) -> Self {
         let defaults = vec![SERVICE_STREAM, MODULE_STREAM];
+        let stream_ids = context.snapshot_stream_id.map_or(defaults, |id| vec![id]);
         Self {
             owner: context.snapshot_owner().to_string(),
-            stream_ids: context.snapshot_stream_id.map_or(defaults, |id| vec![id]),
+            streams: stream_ids.into_iter().map(|id| (id, 0)).collect(),
             cursor: (0, 0),
+            has_passed_active: false,
+            named: Vec::new(),
             request: Request::Unsent,
+            services: ServiceRecordings::default(),
         }
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.cursor.0 < self.stream_ids.len()
+        self.cursor.0 < self.streams.len()
     }
 
-    /// Starts again. An answer that is on its way is ignored, because it may describe a recording
-    /// of a snapshot that is still in progress.
-    pub(super) fn restart(&mut self) {
-        (self.cursor, self.request) = ((0, 0), Request::Unsent);
+    /// Continues the search, and discards the orphans that it finds.
+    pub(super) fn poll(
+        &mut self,
+        node: &mut Node,
+        files: &mut ModuleFiles,
+        is_taking: bool,
+    ) -> Result<(), ModuleError> {
+        self.services.poll(node, &mut files.garbage, is_taking);
+        if is_taking {
+            // An answer that is on its way may describe a recording of the snapshot in progress.
+            self.begin_stream(0);
+            return Ok(());
+        }
+        if !self.is_busy() {
+            return Ok(());
+        }
+        let found = self.next_stopped(node);
+        let mut candidates = Vec::from_iter(found.as_ref().ok().copied().flatten());
+        if !self.is_busy() {
+            candidates.extend(mem::take(&mut self.named));
+        }
+        for recording_id in candidates {
+            if !files.log.names(recording_id) {
+                files.garbage.discard([recording_id]);
+            } else if !self.named.contains(&recording_id) {
+                self.named.push(recording_id);
+            }
+        }
+        found.map(drop)
+    }
+
+    fn begin_stream(&mut self, index: usize) {
+        (self.cursor, self.request) = ((index, 0), Request::Unsent);
+        self.has_passed_active = false;
     }
 
     /// Returns the next recording of this member that has stopped and is newer than the log's.
-    pub(super) fn poll(
-        &mut self,
-        archive: &mut ArchiveLink,
-        log_recording_id: Option<i64>,
-    ) -> Result<Option<i64>, ModuleError> {
+    fn next_stopped(&mut self, node: &mut Node) -> Result<Option<i64>, ModuleError> {
         let (index, next) = self.cursor;
-        let Some(&stream_id) = self.stream_ids.get(index) else {
+        let Some((stream_id, seen_below)) = self.streams.get_mut(index) else {
             return Ok(None);
         };
-        let from = log_recording_id.map_or(i64::MAX, |log| next.max(log.saturating_add(1)));
-        let found = archive.find_from(&mut self.request, from, (&self.owner, stream_id));
-        if matches!(found, Ok(None)) {
-            return Ok(None);
+        let after = |log: i64| next.max(*seen_below).max(log.saturating_add(1));
+        let from = node.recording.id().map_or(i64::MAX, after);
+        let wanted = (&*self.owner, *stream_id);
+        let recording = match node.archive.find_from(&mut self.request, from, wanted) {
+            Ok(None) => return Ok(None),
+            Ok(Some(Some(recording))) => recording,
+            // An error ends the search of this stream, too.
+            ended => {
+                self.begin_stream(index + 1);
+                return ended.map(|_| None);
+            }
+        };
+        let next = recording.recording_id.saturating_add(1);
+        (self.cursor, self.request) = ((index, next), Request::Unsent);
+        let has_stopped = recording.stop_position >= 0;
+        self.has_passed_active |= !has_stopped;
+        if !self.has_passed_active {
+            *seen_below = next;
         }
-        // An error ends the search of this stream, too.
-        (self.cursor, self.request) = ((index + 1, 0), Request::Unsent);
-        let Some(recording) = found?.flatten() else {
-            return Ok(None);
-        };
-        self.cursor = (index, recording.recording_id.saturating_add(1));
-        Ok((recording.stop_position >= 0).then_some(recording.recording_id))
+        Ok(has_stopped.then_some(recording.recording_id))
     }
 }

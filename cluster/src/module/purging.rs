@@ -30,11 +30,6 @@ impl Purging {
         }
     }
 
-    /// These go after the others.
-    pub(super) fn add(&mut self, recordings: Vec<i64>) {
-        self.recordings.splice(..0, recordings);
-    }
-
     /// Whether all are gone. What the archive does not know was gone before.
     pub(crate) fn poll(
         &mut self,

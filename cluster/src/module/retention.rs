@@ -269,18 +269,12 @@ impl Member {
 
     /// Deletes the recordings of interrupted snapshots.
     fn delete_orphans(&mut self) {
-        if self.control.is_taking() {
-            return self.orphans.restart();
-        }
-        let node = &mut self.node;
-        match self.orphans.poll(&mut node.archive, node.recording.id()) {
-            Ok(Some(recording_id)) if !self.files.log.names(recording_id) => {
-                let member = node.own.id;
-                tracing::info!(member, recording_id, "deletes an interrupted snapshot");
-                self.delete_copies(vec![recording_id]);
-            }
-            Ok(_) => {}
-            Err(error) => node.report(error),
+        let is_taking = self.control.is_taking();
+        let polled = self
+            .orphans
+            .poll(&mut self.node, &mut self.files, is_taking);
+        if let Err(error) = polled {
+            self.node.report(error);
         }
     }
 

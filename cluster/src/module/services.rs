@@ -51,7 +51,7 @@ const MESSAGE_MAX: usize = 8192;
 pub(super) struct Services {
     publication: Publication,
     subscription: Subscription,
-    acks: Acks,
+    pub(super) acks: Acks,
     unjoined: Unjoined,
     awaited: Awaited,
     pub(super) asked: Asked,

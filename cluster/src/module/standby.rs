@@ -3,7 +3,10 @@
 
 use std::{collections::VecDeque, mem};
 
-use super::{copying::Copy, error::ModuleError, member::Member, node::Node, replication::Origin};
+use super::{
+    copying::Copy, error::ModuleError, garbage::Garbage, member::Member, node::Node,
+    replication::Origin,
+};
 use crate::{
     recording_log::{Part, SnapshotSet},
     snapshot::At,
@@ -31,7 +34,11 @@ impl Fetching {
     }
 
     /// One step further; the snapshot, once all of it is here.
-    fn poll(&mut self, node: &mut Node) -> Result<Option<SnapshotSet>, ModuleError> {
+    fn poll(
+        &mut self,
+        node: &mut Node,
+        garbage: &mut Garbage,
+    ) -> Result<Option<SnapshotSet>, ModuleError> {
         let Some((endpoint, set)) = self.sources.front() else {
             return Ok(None);
         };
@@ -47,7 +54,9 @@ impl Fetching {
             return Ok(None);
         };
         let archive = (&mut node.archive, &mut node.signals);
-        if let Some(copied) = copy.poll(archive, node.aeron.counters(), node.now.mono_ns)? {
+        let polled = copy.poll(archive, node.aeron.counters(), node.now.mono_ns);
+        garbage.hold(copy.recording_id());
+        if let Some(copied) = polled? {
             self.parts.push(Part {
                 recording_id: copied.id,
                 end: Some(copied.end),
@@ -111,7 +120,7 @@ impl Member {
             }
             return counts;
         }
-        let polled = fetching.poll(&mut self.node);
+        let polled = fetching.poll(&mut self.node, &mut self.files.garbage);
         let Some((endpoint, _)) = fetching.sources.front() else {
             return true;
         };

@@ -21,6 +21,7 @@ impl Member {
             || self.control.node_order.is_some()
             || self.retention.is_busy()
             || self.orphans.is_busy()
+            || self.files.garbage.is_busy()
             || self.snapshot_install.is_busy();
         let mut wake_at = |mono_ns| cycle.wake.at(self.clock.to_system_ns(mono_ns));
         if !is_quiet || !self.tasks.is_empty() || is_busy {

@@ -27,7 +27,7 @@ use crate::{
     identity::IdentityFiles,
     login::Credentials,
     mark::{ClusterMark, MarkSpec, NONE},
-    module::{ConsensusModule, Departure, ModuleError, ModuleFiles},
+    module::{ConsensusModule, Departure, ModuleError, ModuleFiles, garbage::Garbage},
     recording_log::{RecordingLog, layout},
     service::{ClusteredService, ServiceContainer, ServiceContext},
 };
@@ -181,9 +181,11 @@ pub(super) fn backup(
         path: context.dir.join(layout::FILE_NAME),
         cause: cause.into(),
     })?;
+    let garbage = Garbage::open(&*environment.disk, &context.dir, &log, |_| false);
     let contexts = (settings.backup.clone(), context, archive);
     let backup = ClusterBackup::new(aeron, contexts, log, Some(mark))?
         .with_identity(identity)
+        .with_garbage(garbage)
         .with_credentials(credential_overrides.to_members.clone())
         .with_archive_credentials(credential_overrides.to_archives.clone());
     let agents: Agents = vec![

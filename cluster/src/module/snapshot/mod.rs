@@ -9,8 +9,10 @@
 
 mod content;
 mod restoring;
+mod service_recordings;
 mod taking;
 
 pub(super) use content::load;
 pub(super) use restoring::{Restored, Restoring};
+pub(super) use service_recordings::ServiceRecordings;
 pub(super) use taking::{Taking, Took};

@@ -27,9 +27,7 @@ pub(super) use offer::AboutSnapshots;
 
 pub(crate) use offer::{Offer, Told};
 
-use super::{
-    copying::Copy, error::ModuleError, member::Member, purging::Purging, replication::Origin,
-};
+use super::{copying::Copy, error::ModuleError, member::Member, replication::Origin};
 use crate::{
     codecs::backup::BackupQuery,
     election::{Input, Outcome, State, Ticket, To},
@@ -51,8 +49,6 @@ pub(super) struct SnapshotInstaller {
     begun: Begun,
     /// What a leader said last.
     told: Option<Told>,
-    /// What was copied in vain.
-    leftovers: Option<Purging>,
 }
 
 /// A snapshot of the leader's on its way here.
@@ -72,10 +68,12 @@ enum Step {
     Ask(i64, Option<i64>),
     /// Its recordings are copied, the log last.
     Copy(Offer, Vec<Part>, Box<Copy>),
+    /// The recordings that the copies replace are noted on disk. The option is the log's copy.
+    Note(Offer, Vec<Part>, Option<i64>),
     /// They are named.
     Write(Vec<i64>),
     /// What was before is deleted, until then.
-    Purge(i64, Purging),
+    Purge(i64),
     /// The node is to start again on its new files.
     Done,
     /// Only while a step is being taken.
@@ -88,13 +86,12 @@ impl SnapshotInstaller {
             under_way: None,
             begun: Begun::found_in(file),
             told: None,
-            leftovers: None,
         }
     }
 
     /// Whether it waits for the archive.
     pub(super) const fn is_busy(&self) -> bool {
-        self.under_way.is_some() || self.leftovers.is_some()
+        self.under_way.is_some()
     }
 }
 
@@ -152,6 +149,7 @@ impl Member {
         while self.files.next_done().is_some() {}
         let work = self.node.archive.poll(&mut self.node.faults)?;
         self.heal(cycle);
+        self.poll_garbage(true);
         self.has_ended = self.needs_restart();
         Ok(work)
     }
@@ -197,25 +195,19 @@ impl Member {
 
     /// Has recordings go that were made in vain. Their replications end with the orders.
     pub(super) fn delete_copies(&mut self, recordings: Vec<i64>) {
-        match &mut self.snapshot_install.leftovers {
-            Some(leftovers) => leftovers.add(recordings),
-            None if recordings.is_empty() => {}
-            None => self.snapshot_install.leftovers = Some(Purging::new(recordings)),
-        }
+        self.files.garbage.discard(recordings);
     }
 
     /// Deletes what was copied in vain. What the archive refuses is left to it.
     pub(super) fn delete_leftovers(&mut self) {
-        if let Some(leftovers) = &mut self.snapshot_install.leftovers {
-            let now_ns = self.node.now.mono_ns;
-            match leftovers.poll(&mut self.node.archive, now_ns) {
-                Ok(false) => {}
-                Ok(true) => self.snapshot_install.leftovers = None,
-                Err(error) => {
-                    self.snapshot_install.leftovers = None;
-                    self.node.report(error);
-                }
-            }
+        self.poll_garbage(!self.control.is_taking());
+    }
+
+    fn poll_garbage(&mut self, may_delete: bool) {
+        let (node, files) = (&mut self.node, &mut self.files);
+        let log = (&files.log, may_delete);
+        if let Err(error) = files.garbage.poll(&mut node.archive, log, node.now.mono_ns) {
+            node.report(error);
         }
     }
 
@@ -228,6 +220,8 @@ impl Member {
         Ok(match step {
             // The search could mistake a copy for an orphan, and sees no orphan of the old log later.
             step @ Step::Ask(..) if self.orphans.is_busy() => step,
+            // What the previous process has listed could be mistaken for a new copy.
+            step @ Step::Ask(..) if !self.files.garbage.is_checked() => step,
             step @ Step::Ask(..) if !self.snapshot_install.begun.is_checked() => step,
             Step::Ask(asked_ns, correlation_id) => {
                 let begun = self.snapshot_install.begun.source();
@@ -249,24 +243,20 @@ impl Member {
                 }
             }
             Step::Copy(offer, parts, copy) => self.copy_on(snapshot_install, offer, parts, copy)?,
+            Step::Note(offer, parts, log) => self.name(offer, parts, log),
             Step::Write(before) if self.files.log.has_written_snapshots() => {
                 self.snapshot_install
                     .begun
                     .forget(&mut self.files.snapshot_install);
                 // Replays that were kept for services are of the old log.
                 self.node.replays = super::replays::Replays::default();
-                let until_ns = now_ns.saturating_add(PURGING_NS);
-                Step::Purge(until_ns, Purging::new(before))
+                self.files.garbage.discard(before);
+                Step::Purge(now_ns.saturating_add(PURGING_NS))
             }
-            Step::Purge(until_ns, mut purging) => {
-                let is_done = purging.poll(&mut self.node.archive, now_ns);
-                let is_done = is_done.unwrap_or(true);
-                if is_done || now_ns >= until_ns {
-                    Step::Done
-                } else {
-                    Step::Purge(until_ns, purging)
-                }
+            Step::Purge(until_ns) if now_ns < until_ns && self.files.garbage.has_unwanted() => {
+                Step::Purge(until_ns)
             }
+            Step::Purge(_) => Step::Done,
             step @ (Step::Write(_) | Step::Done | Step::Taken) => step,
         })
     }
@@ -341,7 +331,7 @@ impl Member {
             return Ok(Step::Copy(offer, parts, copy));
         };
         let Some(part) = offer.parts.get(parts.len()) else {
-            return Ok(self.name(&offer, parts, Some(recording.id)));
+            return Ok(Step::Note(offer, parts, Some(recording.id)));
         };
         parts.push(Part {
             service_id: part.service_id,
@@ -349,16 +339,20 @@ impl Member {
             end: Some(recording.end),
         });
         if offer.is_seed() && parts.len() == offer.parts.len() {
-            return Ok(self.name(&offer, parts, None));
+            return Ok(Step::Note(offer, parts, None));
         }
         self.begin_copy(snapshot_install, offer, parts)
     }
 
     /// All is there: one write has it count.
-    fn name(&mut self, offer: &Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
+    fn name(&mut self, offer: Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
         let files = &mut self.files.log;
         let mut before = files.recordings_before(i64::MAX);
         before.extend(self.node.recording.id());
+        let successor = log.or(parts.first().map(|part| part.recording_id));
+        if !self.files.garbage.prepare_replacement(&before, successor) {
+            return Step::Note(offer, parts, log);
+        }
         let set = SnapshotSet {
             at: offer.at,
             parts,

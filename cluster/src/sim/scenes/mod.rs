@@ -9,6 +9,7 @@ mod catch_ups;
 mod commits;
 mod failovers;
 mod foreign_archives;
+mod garbage;
 mod handovers;
 mod ledger;
 mod logins;

@@ -1,0 +1,95 @@
+//! Identifies the snapshot recordings of services that the orphan search cannot find: those of
+//! Aeron's containers, whose channels name no owner, and those on a stream that it does not cover.
+//!
+//! A recording is known to be such a snapshot if the service has acknowledged it, or if it records
+//! a publication that the service's client has on the snapshot channel during a snapshot.
+
+use taranis_archive::recorder::RecPosKey;
+use taranis_runtime::mem::counters::CountersReader;
+use taranis_transport::counters::{StreamKey, type_id};
+
+use crate::{
+    module::{garbage::Garbage, node::Node},
+    snapshot::SERVICE_STREAM,
+};
+
+/// The time between two searches through the counters.
+const LOOK_INTERVAL_NS: i64 = 1_000_000;
+
+/// The recordings that services have made since the end of the last snapshot.
+#[derive(Debug, Default)]
+pub(in crate::module) struct ServiceRecordings {
+    recording_ids: Vec<i64>,
+    was_taking: bool,
+    look_ns: i64,
+}
+
+impl ServiceRecordings {
+    /// Lists new recordings in `garbage`, and discards them when the snapshot ends. Those of a
+    /// complete snapshot stay, because the recording log names them.
+    pub(in crate::module) fn poll(
+        &mut self,
+        node: &mut Node,
+        garbage: &mut Garbage,
+        is_taking: bool,
+    ) {
+        let mut found = node.services.acks.take_recordings_of_aerons();
+        if is_taking && node.now.mono_ns >= self.look_ns {
+            self.look_ns = node.now.mono_ns.saturating_add(LOOK_INTERVAL_NS);
+            found.extend(being_recorded(node));
+        }
+        for recording_id in found {
+            if !self.recording_ids.contains(&recording_id) {
+                self.recording_ids.push(recording_id);
+                garbage.hold([recording_id]);
+            }
+        }
+        if std::mem::replace(&mut self.was_taking, is_taking) && !is_taking {
+            garbage.discard(self.recording_ids.drain(..));
+        }
+    }
+}
+
+fn being_recorded(node: &Node) -> Vec<i64> {
+    let acks = &node.services.acks;
+    let searched = node.context.snapshot_stream_id.unwrap_or(SERVICE_STREAM);
+    let aerons = acks.clients_of_aerons().map(|client| (client, searched));
+    // A service in another process may have kept the default stream.
+    let all = acks.clients().flatten();
+    let on_default = all.filter(|_| searched != SERVICE_STREAM);
+    let streams = aerons.chain(on_default.map(|client| (client, SERVICE_STREAM)));
+    let (counters, archive_id) = (node.aeron.counters(), node.archive.archive_id());
+    streams
+        .flat_map(|stream| sessions_of(counters, stream, &node.context.snapshot_channel))
+        .filter_map(|session_id| only_recording_of(counters, archive_id, session_id))
+        .collect()
+}
+
+/// Returns the session ids of a client's publications on a stream.
+fn sessions_of(
+    counters: &CountersReader,
+    (client_id, stream_id): (i64, i32),
+    channel: &str,
+) -> Vec<i32> {
+    let limits = counters.iter().filter(|counter| {
+        counter.type_id() == type_id::PUBLISHER_LIMIT && counter.owner_id() == client_id
+    });
+    let sessions = limits.filter_map(|counter| {
+        let bytes = counter.key();
+        let key = StreamKey::decode(&bytes)?;
+        let is_snapshot = key.stream_id == stream_id && key.channel.starts_with(channel.as_bytes());
+        is_snapshot.then_some(key.session_id)
+    });
+    sessions.collect()
+}
+
+/// Returns nothing if there are several, because it is then unknown which one is the service's.
+fn only_recording_of(counters: &CountersReader, archive_id: i64, session_id: i32) -> Option<i64> {
+    let mut keys = counters
+        .iter()
+        .filter(|counter| counter.type_id() == type_id::RECORDING_POSITION)
+        .filter_map(|counter| RecPosKey::decode(&counter.key()))
+        .filter(|key| (key.archive_id, key.session_id) == (archive_id, session_id));
+    let first = keys.next()?;
+    keys.next().is_none().then_some(first.recording_id)
+}
