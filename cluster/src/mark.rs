@@ -10,7 +10,7 @@ use taranis_runtime::{
     clock::Now,
     heartbeat::Heartbeats,
     mem::{
-        OutOfRegion, RegionSource,
+        OutOfRegion, Region, RegionSource,
         dir_lock::{Owner, Predecessors},
         error_log::DistinctErrorLog,
         mark_file::{
@@ -28,6 +28,9 @@ const BEAT_NS: i64 = 1_000_000_000;
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 /// The value of a header field that does not apply to the file's owner.
 pub(crate) const NONE: i32 = -1;
+/// The last bytes of the header are a note that each owner passes on to the next. Aeron ignores it.
+const NOTE_LEN: usize = 16;
+const NOTE_AT: usize = layout::HEADER_LEN - NOTE_LEN;
 
 /// The path of a mark file and the header fields that describe its owner.
 #[derive(Clone, Debug)]
@@ -102,8 +105,12 @@ impl ClusterMark {
             previous,
         };
         take_over(names, &spec.path, spec, activation)
-            .and_then(|()| end_link(names, spec, activation))
-            .and_then(|()| Self::create_file(spec, page_size, names, owner))
+            .and_then(|note| {
+                end_link(names, spec, activation)?;
+                let mark = Self::create_file(spec, page_size, names, owner)?;
+                mark.file.region().write(NOTE_AT, &note)?;
+                Ok(mark)
+            })
             .map_err(|cause| ClusterMarkError {
                 path: spec.path.clone(),
                 cause,
@@ -136,7 +143,7 @@ impl ClusterMark {
         }
         file.set64(cluster::CANDIDATE_TERM_ID, NONE.into())?;
         let strings = strings(&spec.texts);
-        let max = layout::HEADER_LEN.saturating_sub(layout::VARIABLE_DATA_OFFSET);
+        let max = NOTE_AT.saturating_sub(layout::VARIABLE_DATA_OFFSET);
         if strings.len() > max {
             return Err(Cause::TooLong {
                 len: strings.len(),
@@ -195,19 +202,25 @@ impl ClusterMark {
         let _ = self.file.set32(cluster::MEMBER_ID, member_id);
     }
 
+    /// Returns the note, which begins as the previous owner left it.
+    pub(crate) fn note(&self) -> Option<Region> {
+        self.file.region().part(NOTE_AT, NOTE_LEN).ok()
+    }
+
     pub(crate) fn record(&mut self, now: Now, text: &str) {
         // A full error log drops new distinct errors, but the error counter still counts them.
         let _ = self.errors.record(now.epoch_ms(), 0, text);
     }
 }
 
-/// Checks that an existing mark file has no live owner and belongs to a compatible component.
+/// Makes sure that nobody lives in a file that is there, and returns its note.
 fn take_over(
     names: &dyn RegionSource,
     path: &Path,
     spec: &MarkSpec,
     activation: Activation,
-) -> Result<(), Cause> {
+) -> Result<[u8; NOTE_LEN], Cause> {
+    let mut note = [0; NOTE_LEN];
     let region = match names.open_own(path) {
         Ok(region) => region,
         Err(error)
@@ -216,7 +229,7 @@ fn take_over(
                 io::ErrorKind::NotFound | io::ErrorKind::InvalidData
             ) =>
         {
-            return Ok(());
+            return Ok(note);
         }
         Err(error) => return Err(error.into()),
     };
@@ -229,7 +242,11 @@ fn take_over(
         || found == spec.component as i32
         || is_seeded;
     if is_ours {
-        Ok(())
+        // In Aeron's legacy layout, these bytes belong to the error log.
+        if !file.is_legacy() {
+            file.region().read(NOTE_AT, &mut note)?;
+        }
+        Ok(note)
     } else {
         let wanted = spec.component as i32;
         Err(Cause::Component { found, wanted })

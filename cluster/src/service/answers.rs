@@ -1,14 +1,16 @@
 //! A running digest of a service's output, which members compare to detect divergence.
 //!
 //! The digest covers messages to clients, messages to the cluster, timer requests and rejected
-//! events. There is one digest per 1,000 units of cluster time, which is one second if the unit is
-//! milliseconds. A deterministic service produces the same digest on every member, including
-//! followers, whose messages to clients are not actually sent.
+//! events. There is one digest per second of cluster time. A deterministic service produces the
+//! same digest on every member, including followers, whose messages to clients are not actually
+//! sent.
+
+use crate::codecs::ClusterTimeUnit;
 
 /// An odd number whose bits are well mixed.
 const FACTOR: u128 = 0x9E37_79B9_7F4A_7C15;
-/// In the cluster's unit of time.
-const STRETCH: i64 = 1_000;
+/// Members compare only stretches with the same two ends, so they need not agree on this length.
+const STRETCH_NS: i64 = 1_000_000_000;
 
 /// A running digest.
 #[derive(Debug, Default)]
@@ -50,10 +52,11 @@ impl Answers {
     }
 
     /// An event of the log begins the next stretch; gives the one before.
-    pub(super) fn next(&mut self, position: i64, time: i64) -> Stretch {
+    pub(super) fn next(&mut self, position: i64, time: i64, unit: ClusterTimeUnit) -> Stretch {
+        let length = unit.of_nanos(STRETCH_NS);
         self.next = time
-            .saturating_sub(time.rem_euclid(STRETCH))
-            .saturating_add(STRETCH);
+            .saturating_sub(time.rem_euclid(length))
+            .saturating_add(length);
         let begun = Stretch {
             from: Some(position),
             ..Stretch::default()
@@ -122,14 +125,14 @@ const fn mix(digest: u64, word: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{ClusterTimeUnit::*, *};
 
     fn wanted() -> Answers {
         let mut answers = Answers {
             is_wanted: true,
             ..Answers::default()
         };
-        answers.next(96, 10_000);
+        answers.next(96, 10_000, Millis);
         answers
     }
 
@@ -138,7 +141,7 @@ mod tests {
         for (at, to, message) in offers {
             answers.on_offer(*at, *to, message);
         }
-        answers.next(960, 11_000)
+        answers.next(960, 11_000, Millis)
     }
 
     #[test]
@@ -178,7 +181,10 @@ mod tests {
         for (at, to, message) in [first, second, first] {
             follower.on_offer(at, to, message);
         }
-        assert_eq!(leader.next(960, 11_000), follower.next(960, 11_000));
+        assert_eq!(
+            leader.next(960, 11_000, Millis),
+            follower.next(960, 11_000, Millis)
+        );
     }
 
     #[test]
@@ -189,10 +195,35 @@ mod tests {
             ..Answers::default()
         };
         assert!(!early.are_over(10_999) && late.are_over(10_400));
-        assert_eq!(late.next(480, 10_400).from, None, "it has not seen all");
+        assert_eq!(
+            late.next(480, 10_400, Millis).from,
+            None,
+            "it has not seen all"
+        );
         assert!(early.are_over(11_005) && late.are_over(11_005));
-        assert_eq!(early.next(512, 11_005).from, Some(96));
-        assert_eq!(late.next(512, 11_005).from, Some(480), "not comparable");
-        assert_eq!(early.next(640, 12_500), late.next(640, 12_500));
+        assert_eq!(early.next(512, 11_005, Millis).from, Some(96));
+        assert_eq!(
+            late.next(512, 11_005, Millis).from,
+            Some(480),
+            "not comparable"
+        );
+        assert_eq!(
+            early.next(640, 12_500, Millis),
+            late.next(640, 12_500, Millis)
+        );
+    }
+
+    #[test]
+    fn a_stretch_lasts_a_second_in_every_time_unit() {
+        for (unit, second) in [
+            (Millis, 1_000),
+            (Micros, 1_000_000),
+            (Nanos, 1_000_000_000_i64),
+        ] {
+            let mut answers = wanted();
+            answers.next(96, 0, unit);
+            assert!(!answers.are_over(second.saturating_sub(1)), "{unit:?}");
+            assert!(answers.are_over(second), "{unit:?}");
+        }
     }
 }

@@ -27,6 +27,10 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 /// An error stops the node if the callback may have left the replicated state incomplete; each
 /// callback says whether it does. An error that comes of [`Cluster::idle`] saying that the node is
 /// stopping is not counted as one, so `?` is the right thing to do with it.
+///
+/// # Panics
+/// A panic in any callback stops the node. If it happens while a snapshot is taken, or in
+/// [`Self::digest`], the node leaves that work out when it replays the log after its restart.
 pub trait ClusteredService: Send {
     /// Once, before anything else. Sending is not allowed here; asking for counters is.
     ///

@@ -186,19 +186,30 @@ impl Node {
     /// What the service has made of the log since the last time, for the other members.
     #[cold]
     fn tell_digest(&mut self, log_position: i64, time: i64, service: &dyn ClusteredService) {
-        let stretch = self.answers.next(log_position, time);
+        let stretch = self
+            .answers
+            .next(log_position, time, self.convention().time_unit);
         let Some(from_position) = stretch.from else {
             return;
         };
+        let state = self.state_digest(service);
         self.module.say_digest(&ServiceDigest {
             from_position,
             to_position: log_position,
             sent: stretch.sent,
             answers: stretch.digest.cast_signed(),
-            state: service.digest().map(u64::cast_signed),
+            state: state.map(u64::cast_signed),
             member_id: self.member_id.unwrap_or(-1),
             service_id: self.service_id,
         });
+    }
+
+    fn state_digest(&self, service: &dyn ClusteredService) -> Option<u64> {
+        if self.panics.rule_out_digest() {
+            return None;
+        }
+        let _guard = self.panics.guard_digest();
+        service.digest()
     }
 
     fn flow(&self) -> Flow {

@@ -211,4 +211,10 @@ pub enum ContainerError {
         /// Where it should have ended.
         termination_position: i64,
     },
+    /// The service's state digest is left out, so that its panic does not recur on replay.
+    #[error(
+        "the service's digest() panicked in the previous process, so it is not called until the \
+         next start"
+    )]
+    DigestPanicked,
 }

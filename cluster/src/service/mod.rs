@@ -18,6 +18,7 @@
 //! | `container`, `running`, `burst` | The agent: its start-up stages, its duty cycle, and the limit on work per cycle |
 //! | `log`, `missed`, `commit`, `dispatch` | Joining a log, replaying a missed range, reading the commit position, and dispatching events |
 //! | `answers` | The digest of the service's output, which members compare |
+//! | `panics` | The note that keeps a panic in a snapshot or digest from recurring on replay |
 //! | `module`, `recovery` | The consensus module's control streams and recovery counter |
 //! | `snapshot/` | Taking and loading snapshots of the service's state |
 //! | `node` | The state that the callbacks and the container share |
@@ -42,6 +43,7 @@ mod log;
 mod missed;
 mod module;
 mod node;
+mod panics;
 mod recovery;
 mod rejection;
 mod running;

@@ -11,6 +11,7 @@ use super::{
     context::ServiceContext,
     error::{ContainerError, NotSent},
     module::ModuleProxy,
+    panics::Panics,
     recovery::RecoveryState,
     session::{MOCKED_OFFER, Sessions, encoded},
 };
@@ -50,6 +51,7 @@ pub(super) struct Node {
     pub(super) was_stopped: bool,
     /// The monotonic time from which the next rejection is recorded.
     pub(super) records_rejection_from_ns: i64,
+    pub(super) panics: Panics,
     pub(super) mark: Option<ClusterMark>,
     /// To be reported when the turn ends: at most one an event.
     pub(super) faults: Vec<ContainerError>,
@@ -71,6 +73,10 @@ impl Node {
         (module, mark): (ModuleProxy, Option<ClusterMark>),
         recovery: RecoveryState,
     ) -> Self {
+        let panics = Panics::noted_in(mark.as_ref().and_then(ClusterMark::note));
+        let digest_fault = panics
+            .rule_out_digest()
+            .then_some(ContainerError::DigestPanicked);
         Self {
             aeron,
             cluster_id: context.cluster_id,
@@ -94,8 +100,9 @@ impl Node {
             silent_in: None,
             was_stopped: false,
             records_rejection_from_ns: i64::MIN,
+            panics,
             mark,
-            faults: Vec::new(),
+            faults: Vec::from_iter(digest_fault),
         }
     }
 

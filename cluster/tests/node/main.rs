@@ -23,6 +23,7 @@ mod budgets;
 mod client_of_java;
 mod customers;
 mod dictionary;
+mod failing_snapshots;
 mod figures;
 mod frozen_disks;
 mod full_terms;

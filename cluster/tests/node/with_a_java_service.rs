@@ -18,7 +18,7 @@ pub(crate) fn service_on(driver: &Path, cluster: &Path) -> Option<Peer> {
     service_as(0, driver, cluster)
 }
 
-fn service_as(id: i32, driver: &Path, cluster: &Path) -> Option<Peer> {
+pub(crate) fn service_as(id: i32, driver: &Path, cluster: &Path) -> Option<Peer> {
     let (driver, cluster) = (driver.to_str().unwrap(), cluster.to_str().unwrap());
     let arguments = [driver, cluster, &id.to_string()];
     Peer::java("tests/peers/ServicePeer.java", &arguments)

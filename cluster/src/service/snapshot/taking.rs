@@ -19,6 +19,8 @@ use crate::{
 
 /// Pieces that are written in one turn.
 const PIECES_MAX: usize = 64;
+/// Why a snapshot is left out on replay.
+const PANICKED: &str = "the service panicked in this snapshot or a later one before its restart";
 
 /// The snapshot that is being taken, if there is one.
 pub(in crate::service) struct Snapshots {
@@ -74,12 +76,18 @@ impl Snapshots {
             let Some(at) = node.snapshot_asked.take() else {
                 return Ok(0);
             };
+            if node.panics.rule_out_snapshot(at.timestamp) {
+                fail(node, at, PANICKED.into());
+                return Ok(1);
+            }
+            let _guard = node.panics.guard_snapshot(at.timestamp);
             return self.begin(at, node, service, cycle).map(|()| 1);
         }
         let Some(taking) = &mut self.taking else {
             return Ok(0);
         };
         let at = taking.at;
+        let _guard = node.panics.guard_snapshot(at.timestamp);
         let step = if is_overtaken {
             // The consensus module waits for services to join: it has given the snapshot up.
             Err(Failed::Overtaken.into())

@@ -1,0 +1,92 @@
+//! Keeps a panic in a callback that cannot change the replicated state from stopping the node again
+//! when it replays the log.
+//!
+//! A panic always stops its node. While the stack unwinds, a guard notes in the service's mark file
+//! which work was under way. The next process reads that note and leaves the work out.
+
+use std::thread;
+
+use taranis_runtime::mem::Region;
+
+/// The offset of the cluster time of the last snapshot that panicked. Zero means none.
+const SNAPSHOT_AT: usize = 0;
+/// The offset of a word that is not zero if the state digest has panicked.
+const DIGEST_AT: usize = 8;
+
+/// The panics of earlier processes, and the place to note the next one.
+#[derive(Debug)]
+pub(super) struct Panics {
+    /// A container without a mark file remembers nothing.
+    note: Option<Region>,
+    snapshot_timestamp: i64,
+    has_digest_panicked: bool,
+}
+
+/// Writes a word of the note if a panic drops it.
+pub(super) struct Guard {
+    note: Option<Region>,
+    at: usize,
+    value: i64,
+}
+
+impl Panics {
+    /// Reads the note. The digest is tried again by the next process, which may have a fix.
+    pub(super) fn noted_in(note: Option<Region>) -> Self {
+        let word = |at| {
+            let mut bytes = [0; 8];
+            let read = note.as_ref().map(|note| note.read(at, &mut bytes));
+            read.and_then(Result::ok)
+                .map_or(0, |()| i64::from_le_bytes(bytes))
+        };
+        let (snapshot_timestamp, has_digest_panicked) = (word(SNAPSHOT_AT), word(DIGEST_AT) != 0);
+        if has_digest_panicked {
+            write(note.as_ref(), DIGEST_AT, 0);
+        }
+        Self {
+            note,
+            snapshot_timestamp,
+            has_digest_panicked,
+        }
+    }
+
+    /// Whether the snapshot of this cluster time, or a later one, has panicked. Times are compared
+    /// because positions start again at zero in a seeded log.
+    pub(super) const fn rule_out_snapshot(&self, timestamp: i64) -> bool {
+        self.snapshot_timestamp != 0 && timestamp <= self.snapshot_timestamp
+    }
+
+    /// Whether the state digest has panicked in the previous process.
+    pub(super) const fn rule_out_digest(&self) -> bool {
+        self.has_digest_panicked
+    }
+
+    /// Guards work on the snapshot of this cluster time.
+    pub(super) fn guard_snapshot(&self, timestamp: i64) -> Guard {
+        self.guard(SNAPSHOT_AT, timestamp)
+    }
+
+    /// Guards a call for the state digest.
+    pub(super) fn guard_digest(&self) -> Guard {
+        self.guard(DIGEST_AT, 1)
+    }
+
+    fn guard(&self, at: usize, value: i64) -> Guard {
+        let note = self.note.clone();
+        Guard { note, at, value }
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            write(self.note.as_ref(), self.at, self.value);
+        }
+    }
+}
+
+fn write(note: Option<&Region>, at: usize, value: i64) {
+    if let Some(note) = note {
+        // Both words lie within every note.
+        let _ = note.write(at, &value.to_le_bytes());
+    }
+}

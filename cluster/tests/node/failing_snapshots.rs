@@ -1,0 +1,163 @@
+//! A node of one member in this process, whose service panics in work that cannot change its state,
+//! or fails a snapshot.
+
+use std::{
+    fs,
+    sync::mpsc::{Sender, channel},
+};
+
+use taranis_cluster::{
+    codecs::log::NewLeadershipTermEvent,
+    node::{Flag, NodeBuilder, NodeSettings, Running},
+    service::{ClientSession, Cluster, ClusteredService, Role, ServiceError, Snapshot},
+};
+use taranis_runtime::testing::{FreshDir, free_ports, until, wait_for};
+
+use crate::{harness::TIMEOUT, with_a_java_service::service_as};
+
+const SNAPSHOTS: &str = "cluster.snapshot_interval=1s";
+
+/// Panics at the place of this name, and reports when its member leads. It supports no snapshots.
+struct Fragile {
+    panics_in: &'static str,
+    leads: Sender<()>,
+}
+
+impl ClusteredService for Fragile {
+    fn on_session_message(
+        &mut self,
+        _: &mut Cluster<'_>,
+        _: Option<ClientSession>,
+        _: i64,
+        _: &[u8],
+    ) -> Result<(), ServiceError> {
+        Ok(())
+    }
+
+    fn on_new_leadership_term_event(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        _: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        // The first event of the next second makes the container ask for the digest.
+        cluster.schedule_timer(1, cluster.time() + 1_000)?;
+        Ok(())
+    }
+
+    fn on_role_change(&mut self, _: &mut Cluster<'_>, role: Role) -> Result<(), ServiceError> {
+        if role == Role::Leader {
+            self.leads.send(())?;
+        }
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        assert_ne!(self.panics_in, "on_take_snapshot", "a planted panic");
+        if self.panics_in != "pieces" {
+            return Ok(Snapshot::NotSupported);
+        }
+        let pieces = std::iter::from_fn(|| panic!("a planted panic"));
+        Ok(Snapshot::InPieces(Box::new(pieces)))
+    }
+
+    fn digest(&self) -> Option<u64> {
+        assert_ne!(self.panics_in, "digest", "a planted panic");
+        None
+    }
+}
+
+struct Directories {
+    shm: FreshDir,
+    disk: FreshDir,
+}
+
+impl Directories {
+    fn new(test: &str) -> Self {
+        Self {
+            shm: FreshDir::in_shm(test),
+            disk: FreshDir::on_disk(test),
+        }
+    }
+
+    fn start(&self, more: &[&str], service: Fragile) -> Running {
+        let ports = free_ports(5).into_iter();
+        let endpoints: Vec<_> = ports.map(|port| format!("localhost:{port}")).collect();
+        let own = [
+            format!("driver.dir={}", self.shm.join("driver").display()),
+            format!("archive.dir={}", self.disk.join("archive").display()),
+            format!("cluster.dir={}", self.disk.join("cluster").display()),
+            format!("cluster.members=0,{}", endpoints.join(",")),
+        ];
+        let small = [
+            "driver.term_buffer_length=64k",
+            "driver.ipc_term_buffer_length=64k",
+            "archive.segment_file_length=64k",
+            "cluster.log_channel=aeron:udp?term-length=64k",
+        ];
+        let texts = own.iter().map(String::as_str).chain(small);
+        let texts = texts.chain(more.iter().copied());
+        let flags: Vec<_> = texts.map(|text| Flag::parse(text).unwrap()).collect();
+        let settings = NodeSettings::load(&[], |_| None, &flags).unwrap();
+        let mut parts = NodeBuilder::without_signals();
+        parts.add_driver(&settings).unwrap();
+        parts.add_archive(&settings).unwrap();
+        let service = Box::new(service);
+        parts.add_member(&settings, Some(service)).unwrap();
+        parts.run(&settings.process).unwrap()
+    }
+}
+
+fn stops_only_once(panics_in: &'static str) {
+    let directories = Directories::new(&format!("panic-{panics_in}"));
+    let (leads, _has_led) = channel();
+    let node = directories.start(&[SNAPSHOTS], Fragile { panics_in, leads });
+    let reason = until("the node stops", || node.reason());
+    assert!(reason.why.contains("a planted panic"), "{reason:?}");
+    drop(node.wait());
+
+    let (leads, has_led) = channel();
+    let node = directories.start(&[], Fragile { panics_in, leads });
+    wait_for("the node has replayed its log and leads", || {
+        assert_eq!(node.reason(), None);
+        has_led.try_recv().is_ok()
+    });
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_panic_at_the_start_of_a_snapshot_does_not_recur_on_replay() {
+    stops_only_once("on_take_snapshot");
+}
+
+#[test]
+fn a_panic_in_the_pieces_of_a_snapshot_does_not_recur_on_replay() {
+    stops_only_once("pieces");
+}
+
+#[test]
+fn a_panic_in_the_digest_does_not_recur_on_replay() {
+    stops_only_once("digest");
+}
+
+#[test]
+fn the_part_of_a_java_service_is_deleted_when_another_service_fails_the_snapshot() {
+    let directories = Directories::new("java-part-of-failed-snapshot");
+    let (panics_in, (leads, _has_led)) = ("nothing", channel());
+    let more = [SNAPSHOTS, "cluster.service_count=2"];
+    let node = directories.start(&more, Fragile { panics_in, leads });
+    let (driver, cluster) = (
+        directories.shm.join("driver"),
+        directories.disk.join("cluster"),
+    );
+    let Some(mut java) = service_as(1, &driver, &cluster) else {
+        return drop(node.stop());
+    };
+    java.ready(TIMEOUT).unwrap();
+    wait_for("the recording has been listed and deleted", || {
+        let files = fs::read_dir(directories.disk.join("archive")).unwrap();
+        let mut names = files.map(|file| file.unwrap().file_name());
+        fs::read(cluster.join("garbage.dat")).is_ok_and(|list| list.is_empty())
+            && !names.any(|name| name.to_string_lossy().starts_with("1-"))
+    });
+    node.stop().unwrap();
+}
