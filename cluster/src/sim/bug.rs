@@ -1,6 +1,11 @@
 //! Bugs that can be injected into the simulation, to prove that each of its checks is able to fail.
 
-use std::{fmt, ops::RangeBounds, str::FromStr};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    ops::RangeBounds,
+    str::FromStr,
+};
 
 use taranis_runtime::{
     mem::counters::METADATA_RECORD_LEN,
@@ -12,7 +17,7 @@ use taranis_transport::{
 };
 
 use super::{
-    configs::{self, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
+    configs::{self, CLIENT, CONSENSUS_PORT, INGRESS_PORT, LOG_PORT},
     machine::Machine,
 };
 
@@ -28,6 +33,8 @@ const APPEND_POSITION: u8 = 54;
 /// Of a session message's fields; and of a bid behind them, where what services send each other is shorter.
 const SESSION_FIELDS: usize = 24;
 const BID_MIN: usize = 32;
+/// An answer begins with the id of its bid.
+const BID_ID_LENGTH: usize = 8;
 /// A high byte of a timer event's id, and one of its time.
 const TIMER_ID_AT: usize = 8 + 6;
 const TIMER_TIME_AT: usize = 16 + 6;
@@ -66,11 +73,15 @@ pub enum Bug {
     WipedCommits,
     /// Memory forgets commit positions that services have seen. They are ahead of it.
     LostCommits,
+    /// Each member's process records a stream that nothing names. The recording is never deleted.
+    StrayRecordings,
+    /// The network gives later answers the contents of the first. The history is not linearizable.
+    StaleAnswers,
 }
 
 impl Bug {
     /// In the order of their declaration.
-    const NAMES: [(Self, &str); 12] = [
+    const NAMES: [(Self, &str); 14] = [
         (Self::LyingDisks, "lying-disks"),
         (Self::FlippedBits, "flipped-bits"),
         (Self::FlippedBids, "flipped-bids"),
@@ -83,6 +94,8 @@ impl Bug {
         (Self::StuckTerms, "stuck-terms"),
         (Self::WipedCommits, "wiped-commits"),
         (Self::LostCommits, "lost-commits"),
+        (Self::StrayRecordings, "stray-recordings"),
+        (Self::StaleAnswers, "stale-answers"),
     ];
 
     pub(super) fn plant(self, world: &mut Simulation, members: &[Machine]) {
@@ -107,14 +120,26 @@ impl Bug {
                 ))
             }
             Self::LostCommits => world.let_memory_fail(memory(COMMIT_POSITION, |at| at.min(4_096))),
+            Self::StaleAnswers => world.set_wire(Some(repeat_first_answer())),
+            // The story plants it whenever it starts a member.
+            Self::StrayRecordings => {}
         }
     }
 }
 
 /// Changes the fields of a datagram's first message, if it goes to that port and is of that template.
-fn wire(port: u16, template: u8, mut change: impl FnMut(&mut [u8]) + 'static) -> Wire {
+fn wire(port: u16, template: u8, change: impl FnMut(&mut [u8]) + 'static) -> Wire {
+    wire_to(move |to| to.port() == port, template, change)
+}
+
+/// Does the same for any destination that `is_target` accepts.
+fn wire_to(
+    is_target: impl Fn(SocketAddr) -> bool + 'static,
+    template: u8,
+    mut change: impl FnMut(&mut [u8]) + 'static,
+) -> Wire {
     Box::new(move |datagram| {
-        if datagram.to.port() == port
+        if is_target(datagram.to)
             && let [a, b, c, d, _, _, DATA, ..] = *datagram.bytes
             && datagram.bytes.get(TEMPLATE_AT) == Some(&template)
             && let Some(fields) = datagram
@@ -132,6 +157,19 @@ fn flip_last(port: u16, lengths: impl RangeBounds<usize> + 'static) -> Wire {
     wire(port, SESSION_MESSAGE, move |message| {
         if lengths.contains(&message.len().saturating_sub(SESSION_FIELDS)) {
             message[message.len() - 1] ^= 1;
+        }
+    })
+}
+
+/// Each answer keeps the id of its bid, and gets the rest from the first answer.
+fn repeat_first_answer() -> Wire {
+    let mut first = None;
+    let is_client = |to: SocketAddr| to.ip() == IpAddr::from(configs::ip(CLIENT));
+    wire_to(is_client, SESSION_MESSAGE, move |message| {
+        if let Some(contents) = message.get_mut(SESSION_FIELDS + BID_ID_LENGTH..) {
+            let first: &Vec<u8> = first.get_or_insert_with(|| contents.to_vec());
+            let length = first.len().min(contents.len());
+            contents[..length].copy_from_slice(&first[..length]);
         }
     })
 }

@@ -46,6 +46,7 @@ mod scenes;
 mod several_services;
 #[cfg(test)]
 mod slow_names;
+mod stray;
 mod timer_workload;
 mod timer_workload_snapshot;
 #[cfg(test)]

@@ -29,6 +29,8 @@ const BLACKOUTS: [Blackout; 2] = [Blackout::All, Blackout::Majority];
 const DEAF_NS: std::ops::Range<i64> = 200_000_000..600_000_000;
 /// A large snapshot has this many pieces of padding, which is 512 KiB.
 const PADDING: usize = 128;
+/// This many bids fill the first segment of a log that is purged.
+const SEGMENT_BIDS: usize = 250;
 
 /// How members go down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub(super) struct Plan {
     pub(super) has_purges: bool,
     /// The follower that loses its disk copies a large snapshot over a slow link.
     pub(super) slow_install: Option<SlowInstall>,
+    /// After this many bids, a follower's election ends during its first purge.
+    pub(super) slow_purge_at: Option<usize>,
     /// What the services do in addition to the bids.
     pub(super) burden: Burden,
     /// The leader is killed once so many bids are answered, then a follower.
@@ -91,6 +95,7 @@ impl Plan {
         });
         Self {
             slow_install,
+            slow_purge_at: (seed % 15 == 2 && bids >= SEGMENT_BIDS * 6).then_some(SEGMENT_BIDS),
             burden: Burden {
                 padding: slow_install.map_or(0, |_| PADDING),
                 flood,
@@ -135,6 +140,7 @@ mod tests {
             let is_so = |plan: Plan| plan.has_purges && plan.slow_install == Some(install);
             assert!(has(&is_so), "{install:?}");
         }
+        assert!(has(&|plan| plan.has_purges && plan.slow_purge_at.is_some()));
         assert!(has(&|plan| plan.burden.flood.is_some()));
         for level in [0, 1] {
             for trouble in Trouble::ALL {

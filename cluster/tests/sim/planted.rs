@@ -183,17 +183,17 @@ fn an_answer_of_a_deposed_leader_is_found() {
 /// cut keeps a member out.
 #[test]
 fn a_member_that_never_comes_back_is_found() {
-    let bug = Bug::LastingCuts;
-    assert_eq!(bug.to_string().parse(), Ok(bug));
-    let finds = |seed| {
-        let options = Options {
-            seed,
-            ..options(3, || Box::new(Auction::new()))
-        };
-        let found = sim::run_planted(&options, Some(bug), None);
-        found.is_err_and(|it| it.to_string().contains("to be back after links were cut"))
-    };
-    assert!((5..20).any(finds));
+    found_in_the_world(Bug::LastingCuts, 1, "to be back after links were cut");
+}
+
+#[test]
+fn a_recording_that_nothing_names_is_found() {
+    found_in_the_world(Bug::StrayRecordings, 2, "has leaked recording");
+}
+
+#[test]
+fn a_history_that_is_not_linearizable_is_found() {
+    found_in_the_world(Bug::StaleAnswers, 2, "not linearizable");
 }
 
 #[test]

@@ -349,7 +349,7 @@ impl Member {
         let files = &mut self.files.log;
         let mut before = files.recordings_before(i64::MAX);
         before.extend(self.node.recording.id());
-        let successor = log.or(parts.first().map(|part| part.recording_id));
+        let successor = log.or_else(|| parts.first().map(|part| part.recording_id));
         if !self.files.garbage.prepare_replacement(&before, successor) {
             return Step::Note(offer, parts, log);
         }

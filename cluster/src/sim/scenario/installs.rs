@@ -96,7 +96,7 @@ impl Scenario<'_> {
     }
 
     /// Sets the delay between a member and the other members.
-    fn set_delay(&mut self, member: usize, delay: Delay) {
+    pub(super) fn set_delay(&mut self, member: usize, delay: Delay) {
         let mut link = configs::world(self.options.seed).link;
         link.delay = delay;
         let host = self.machines[member].host;

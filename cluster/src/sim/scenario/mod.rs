@@ -11,6 +11,7 @@ mod kills;
 mod mistakes;
 mod overruns;
 mod purges;
+mod slow_purges;
 
 use std::{
     any::Any,
@@ -39,6 +40,7 @@ use super::{
     observer::{Observer, WATCHED},
     options::Options,
     plan::Plan,
+    stray,
     timer_workload::TimerWorkload,
 };
 use crate::{
@@ -114,6 +116,7 @@ fn tell(mut scenario: Scenario<'_>) -> Result<Outcome, SimError> {
     scenario.wait("a leader", |scenario| scenario.observer.leader().is_some())?;
     let election_ns = scenario.simulation.now_ns();
     scenario.overrun_follower()?;
+    scenario.end_election_during_purge()?;
     let failover_ns = (members > 1)
         .then(|| scenario.kill_one_by_one())
         .transpose()?;
@@ -153,6 +156,7 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
 struct Scenario<'o> {
     options: &'o Options,
     plan: Plan,
+    bug: Option<Bug>,
     simulation: Simulation,
     rng: Rng,
     members: Members,
@@ -204,6 +208,7 @@ impl<'o> Scenario<'o> {
         let mut scenario = Self {
             options,
             plan,
+            bug,
             simulation,
             rng: Rng::with_seed(options.seed ^ KILLS),
             members: configs::members(options.members),
@@ -262,7 +267,11 @@ impl<'o> Scenario<'o> {
         let service = Box::new(timer_workload.with_burden(self.plan.burden));
         let machine = &mut self.machines[member];
         machine.start(&mut self.simulation, &settings, |parts| {
-            machine::add_member(parts, &settings, service)
+            machine::add_member(parts, &settings, service)?;
+            if self.bug == Some(Bug::StrayRecordings) {
+                stray::add_recorder(parts, &settings)?;
+            }
+            Ok(())
         })?;
         let names = self.simulation.names(machine.host);
         self.observer.on_start(member, &names);
