@@ -95,6 +95,8 @@ fn a_node_that_is_wiped_after_a_purge_is_back_from_snapshot_and_tail() {
         let log = nodes.log(id);
         assert!(log.contains("its snapshot is copied"), "{log}");
         assert!(log.contains("starts from a snapshot"), "{log}");
+        // A wiped member cannot vote before its election is over, and the leader is killed next.
+        nodes.until("it has settled", || nodes.has_settled(id).then_some(()));
         bidder.resume();
     }
 }
