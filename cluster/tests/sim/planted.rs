@@ -119,15 +119,22 @@ fn breaks(members: usize, service: fn() -> Box<dyn ClusteredService>, expected: 
     assert!(is_expected, "{expected}: {broken:?}");
 }
 
-/// What one of the first 50 seeds finds, which has the fault that brings the bug out.
-fn found_in_the_world(bug: Bug, seed: u64, expected: &str) {
-    let options = Options {
-        seed,
-        ..options(3, || Box::new(Auction::new()))
-    };
+/// Asserts that a checker reports a planted bug with the expected text. Which seed brings a bug out
+/// changes with the timing of any message, so this tries a few, beginning with `first_seed`.
+fn found_in_the_world(bug: Bug, first_seed: u64, expected: &str) {
     assert_eq!(bug.to_string().parse(), Ok(bug));
-    let found = sim::run_planted(&options, Some(bug), None).unwrap_err();
-    assert!(found.to_string().contains(expected), "{found}");
+    let mut others = Vec::new();
+    for seed in first_seed..first_seed + 16 {
+        let options = Options {
+            seed,
+            ..options(3, || Box::new(Auction::new()))
+        };
+        match sim::run_planted(&options, Some(bug), None) {
+            Err(found) if found.to_string().contains(expected) => return,
+            other => others.extend(other.err()),
+        }
+    }
+    panic!("no seed reported `{expected}`; they reported {others:?}");
 }
 
 /// These seeds have a blackout at level 1. What was not synced may be there all the same.

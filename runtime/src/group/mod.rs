@@ -101,6 +101,7 @@ struct Slot {
 
 /// What decides whether an agent must run.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Progress {
     /// Whether its completion queue holds something that it has not seen. This lasts until it runs.
     has_completions: bool,

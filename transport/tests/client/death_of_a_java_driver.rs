@@ -3,9 +3,9 @@
 use std::{
     process::Command,
     sync::mpsc::{Receiver, channel},
-    time::{Duration, Instant},
 };
 
+use taranis_runtime::clock::Now;
 use taranis_transport::client::{
     Client, ClientError, Context, Counter, Handlers, Millis, Publication, Refused, Subscription,
 };
@@ -178,14 +178,14 @@ fn a_client_that_slept_too_long_learns_it_in_its_first_turn() {
     };
     let mut sleeper = Client::invoked(driver.context(), handlers).unwrap();
     let publication = sleeper.add_publication("aeron:ipc", 1).unwrap();
-    let asleep = Instant::now();
+    let timeout_ns = Now::read().mono_ns + 3_000_000_000;
     let id = sleeper.aeron().client_id();
     let watcher = driver.client();
     let counters = watcher.aeron().counters();
     let heartbeat = taranis_transport::counters::type_id::CLIENT_HEARTBEAT;
     // The driver counts from the last heartbeat, and the client from its last duty cycle.
     wait_for("both sides' timeouts have passed", || {
-        counters.find(heartbeat, id).is_none() && asleep.elapsed() > Duration::from_secs(3)
+        counters.find(heartbeat, id).is_none() && Now::read().mono_ns > timeout_ns
     });
     assert_eq!(
         counters.get(24).unwrap().value(),
