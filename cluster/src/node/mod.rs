@@ -30,6 +30,7 @@ mod metrics;
 mod origins;
 mod process;
 mod properties;
+mod renamed;
 mod resolvers;
 mod run;
 mod session_capacity;
@@ -49,6 +50,8 @@ pub use flag::Flag;
 pub use invoked::Invoked;
 pub use process::{Io, Process, ThreadingMode};
 pub use properties::Properties;
+#[doc(hidden)]
+pub use renamed::with_current_names;
 pub use run::{Running, needs_restart};
 pub use settings::{NodeSettings, ProcessRole};
 pub use stat::{StatView, show_counters};
