@@ -121,7 +121,7 @@ impl Invoked {
     /// most `max_ns`. Use it in loops that can afford to block.
     ///
     /// The wait also ends when another thread of this process has work for the invoked agents
-    /// (`process.bells`). Shared-memory messages from other processes do not end it.
+    /// (`process.wakers`). Shared-memory messages from other processes do not end it.
     ///
     /// # Errors
     /// As [`Self::cycle`].

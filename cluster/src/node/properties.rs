@@ -9,7 +9,7 @@ use std::{
 
 use taranis_runtime::config::ConfigError;
 
-use super::error::NodeError;
+use super::{error::NodeError, renamed::other_variable};
 
 /// A set of Aeron properties, keyed by the equivalent environment variable. For example,
 /// `aeron.mtu.length` is stored as `AERON_MTU_LENGTH`.
@@ -113,7 +113,12 @@ impl Properties {
             _ => name.to_ascii_uppercase().replace('.', "_"),
         };
         let (value, place) = (value.to_owned(), format!("{origin}{name}"));
-        self.0.insert(variable, Property { value, place });
+        let property = Property { value, place };
+        // A property overrides earlier properties and the environment under both of its names.
+        if let Some(other) = other_variable(&variable) {
+            self.0.insert(other.to_owned(), property.clone());
+        }
+        self.0.insert(variable, property);
     }
 }
 

@@ -23,6 +23,7 @@ use super::{
     origins::Origins,
     process::{Process, ThreadingMode},
     properties::is_properties_file,
+    renamed::{BothNames, RenamedSection, duplicate_keys, preferring_current_variables},
     toml_text,
     variables::unused_variables,
 };
@@ -318,41 +319,46 @@ impl NodeSettings {
             Ok(file) => file,
             Err(error) => return vec![error],
         };
-        file.take(PROCESS, &mut self.process);
+        self.process.by_both_names(|both| file.take(PROCESS, both));
         file.take(DRIVER, &mut self.driver);
         file.take(ARCHIVE, &mut self.archive);
-        file.take(CLUSTER, &mut self.cluster);
+        self.cluster.by_both_names(|both| file.take(CLUSTER, both));
         file.take(BACKUP, &mut self.backup);
         self.origins.take_file(path, &file);
-        file.finish()
+        let duplicates = duplicate_keys(path, file.taken());
+        [file.finish(), duplicates].concat()
     }
 
     fn take_env(&mut self, lookup: impl Fn(&str) -> Option<String> + Copy) -> Vec<ConfigError> {
+        let lookup = preferring_current_variables(lookup);
         let mode = lookup("AERON_THREADING_MODE");
         self.is_invoker = mode.is_some_and(|mode| mode.trim().eq_ignore_ascii_case("INVOKER"));
         let origins = &mut self.origins;
-        origins.take_env::<Process>(PROCESS, lookup);
+        origins.take_env::<BothNames<Process>>(PROCESS, lookup);
         origins.take_env::<DriverSettings>(DRIVER, lookup);
         origins.take_env::<ArchiveSection>(ARCHIVE, lookup);
-        origins.take_env::<ClusterSettings>(CLUSTER, lookup);
+        origins.take_env::<BothNames<ClusterSettings>>(CLUSTER, lookup);
         origins.take_env::<BackupContext>(BACKUP, lookup);
-        let mut faults = apply_env(&mut self.process, with_normalised_values::<Process>(lookup));
+        let normalised = with_normalised_values::<BothNames<Process>>(lookup);
+        let mut faults = self
+            .process
+            .by_both_names(|both| apply_env(both, normalised));
         faults.extend(apply_env(
             &mut self.driver,
             with_normalised_values::<DriverSettings>(lookup),
         ));
         faults.extend(apply_env(&mut self.archive, lookup));
-        faults.extend(apply_env(&mut self.cluster, lookup));
+        faults.extend(self.cluster.by_both_names(|both| apply_env(both, lookup)));
         faults.extend(apply_env(&mut self.backup, lookup));
         faults
     }
 
     fn take_flag(&mut self, flag: &Flag) -> Result<(), ConfigError> {
         let (section, key) = match flag.section.as_str() {
-            PROCESS => (PROCESS, take(&mut self.process, flag)?),
+            PROCESS => (PROCESS, self.process.by_both_names(|it| take(it, flag))?),
             DRIVER => (DRIVER, take(&mut self.driver, flag)?),
             ARCHIVE => (ARCHIVE, take(&mut self.archive, flag)?),
-            CLUSTER => (CLUSTER, take(&mut self.cluster, flag)?),
+            CLUSTER => (CLUSTER, self.cluster.by_both_names(|it| take(it, flag))?),
             BACKUP => (BACKUP, take(&mut self.backup, flag)?),
             section => {
                 return Err(ConfigError::UnknownKey {

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use taranis_runtime::config::{Row, Settings};
 
+use super::renamed::with_current_names;
+
 /// The width at which comments are wrapped.
 const WIDTH: usize = 110;
 
@@ -13,9 +15,10 @@ pub(super) fn section<S: Settings>(name: &str, settings: &S, text: &mut String) 
     // Writing into a string can't fail.
     let _ = writeln!(text, "[{name}]");
     for row in S::rows() {
-        comment(row, text);
+        let current = with_current_names(row);
+        comment(&current, text);
         let value = settings.get(row.key).unwrap_or_default();
-        let _ = writeln!(text, "{} = {}\n", row.key, value_of(&value));
+        let _ = writeln!(text, "{} = {}\n", current.key, value_of(&value));
     }
 }
 

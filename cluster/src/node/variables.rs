@@ -8,7 +8,7 @@ use taranis_transport::driver::DriverSettings;
 
 use super::{
     archive_settings::ArchiveSection, cluster_settings::ClusterSettings, error::NodeError,
-    process::Process,
+    process::Process, renamed::RenamedSection,
 };
 use crate::backup::BackupContext;
 
@@ -140,10 +140,10 @@ pub fn ignored_variables(names: Vec<String>) -> Result<Vec<String>, NodeError> {
 
 fn rows() -> impl Iterator<Item = &'static Row> {
     [
-        Process::rows(),
+        Process::rows_of_both_names(),
         DriverSettings::rows(),
         ArchiveSection::rows(),
-        ClusterSettings::rows(),
+        ClusterSettings::rows_of_both_names(),
         BackupContext::rows(),
     ]
     .into_iter()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use taranis_cluster::node::{
-    Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables,
+    Flag, NodeError, NodeSettings, ProcessRole, Properties, unused_variables, with_current_names,
 };
 use taranis_runtime::config::{Settings, system_environment, system_variables};
 
@@ -97,7 +97,10 @@ fn without_passwords(toml: &str) -> String {
 
 /// Formats the keys and values of a section, without their descriptions.
 fn values<S: Settings>(section: &str, settings: &S) -> String {
-    let line = |key| Some(format!("    {key}={}\n", settings.get(key)?));
-    let lines: String = S::rows().iter().filter_map(|row| line(row.key)).collect();
+    let lines = S::rows().iter().filter_map(|row| {
+        let key = with_current_names(row).key;
+        Some(format!("    {key}={}\n", settings.get(row.key)?))
+    });
+    let lines: String = lines.collect();
     format!("{section} {{\n{lines}}}\n")
 }

@@ -3,4 +3,5 @@
 mod clients;
 mod programs;
 mod released_paths;
+mod renamed_settings;
 mod services;
