@@ -2,7 +2,7 @@
 //!
 //! A member delays a purge while it is alive and lacks a part of the log. A member that has asked
 //! for a snapshot counts as alive until it has loaded one, because it restarts to do that and sends
-//! nothing meanwhile. No member delays a purge for longer than `cluster.purge_patience`. Otherwise
+//! nothing meanwhile. No member delays a purge for longer than `cluster.purge_wait_timeout`. Otherwise
 //! a full disk on that member would cause the leader's disk to fill too.
 
 use std::collections::BTreeMap;

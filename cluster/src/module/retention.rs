@@ -259,7 +259,7 @@ impl Member {
                 Verdict::Expires => tracing::warn!(
                     member,
                     behind,
-                    "purges although a member is behind, because cluster.purge_patience is over"
+                    "purges although a member is behind, because cluster.purge_wait_timeout has passed"
                 ),
                 Verdict::Free | Verdict::Continues => {}
             }

@@ -44,7 +44,7 @@ impl io::Write for Output {
     }
 }
 
-/// Pins the `log` thread to the core of `process.chores_core`, unless that is -1.
+/// Pins the `log` thread to the core of `process.helper_core`, unless that is -1.
 pub(crate) fn pin_to(core: i32) {
     if let Ok(core) = usize::try_from(core)
         && CORE.set(Core(core)).is_ok()
