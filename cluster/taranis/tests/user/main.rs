@@ -5,3 +5,4 @@ mod programs;
 mod released_paths;
 mod renamed_settings;
 mod services;
+mod settings_page;
