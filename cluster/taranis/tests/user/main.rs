@@ -6,3 +6,4 @@ mod released_paths;
 mod renamed_settings;
 mod services;
 mod settings_page;
+mod tutorial;

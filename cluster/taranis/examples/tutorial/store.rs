@@ -1,0 +1,69 @@
+//! The replicated service: a key-value store.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use taranis::cluster::{
+    ClientSession, Cluster, ClusteredService, NewLeadershipTermEvent, Rejection, ServiceError,
+    Snapshot, SnapshotReader,
+};
+
+/// A `BTreeMap` has the same order on every member, which a `HashMap` does not.
+#[derive(Default)]
+pub struct Store {
+    entries: BTreeMap<String, String>,
+}
+
+impl ClusteredService for Store {
+    /// Applies a request: `KEY=VALUE` stores a value, and `KEY` reads one.
+    fn on_session_message(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: Option<ClientSession>,
+        _timestamp: i64,
+        message: &[u8],
+    ) -> Result<(), ServiceError> {
+        // A `Rejection` refuses only this request. Any other error would stop every member.
+        let request = str::from_utf8(message).map_err(Rejection::new)?;
+        let response = match request.split_once('=') {
+            Some((key, value)) => {
+                self.entries.insert(key.to_owned(), value.to_owned());
+                "stored"
+            }
+            None => self.entries.get(request).map_or("not set", String::as_str),
+        };
+        if let Some(session) = session {
+            session.offer_within(cluster, Duration::from_secs(1), response.as_bytes())?;
+        }
+        Ok(())
+    }
+
+    fn on_take_snapshot(&mut self, _: &mut Cluster<'_>) -> Result<Snapshot, ServiceError> {
+        // Requests that arrive while the snapshot is written change `self`, not this copy.
+        let entries = self.entries.clone().into_iter();
+        let pieces = entries.map(|(key, value)| format!("{key}={value}").into_bytes());
+        Ok(Snapshot::InPieces(Box::new(pieces)))
+    }
+
+    fn on_load_snapshot(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        snapshot: &mut SnapshotReader<'_>,
+    ) -> Result<(), ServiceError> {
+        while let Some(piece) = snapshot.read(cluster)? {
+            let entry = str::from_utf8(piece)?.split_once('=');
+            let (key, value) = entry.ok_or("an entry of the snapshot has no `=`")?;
+            self.entries.insert(key.to_owned(), value.to_owned());
+        }
+        println!("loaded a snapshot: {:?}", self.entries);
+        Ok(())
+    }
+
+    fn on_new_leadership_term_event(
+        &mut self,
+        _: &mut Cluster<'_>,
+        event: &NewLeadershipTermEvent,
+    ) -> Result<(), ServiceError> {
+        println!("member {} is the leader", event.leader_member_id);
+        Ok(())
+    }
+}
