@@ -1,6 +1,6 @@
 //! A client of the store, with a media driver of its own.
 
-use std::{error::Error, process, time::Duration};
+use std::{error::Error, process};
 
 use taranis::client::{Context, Handlers, SharedClient};
 use taranis::cluster::{AeronCluster, ClusterContext};
@@ -31,12 +31,15 @@ fn send(settings: &NodeSettings, requests: &[&str]) -> Result<(), Box<dyn Error>
         ..Context::default()
     };
     let aeron = SharedClient::launch(context, Handlers::default())?;
-    let context = ClusterContext {
-        // Keep trying to connect for longer than an election takes.
-        message_timeout: Duration::from_secs(20).into(),
-        ..ClusterContext::new(INGRESS)
+    let context = ClusterContext::new(INGRESS).with_env()?;
+    // An attempt to connect times out after 5 s, which can happen while the leader changes.
+    let mut attempts = 1;
+    let mut cluster = loop {
+        match AeronCluster::over(&aeron, context.clone()) {
+            Err(_) if attempts < 4 => attempts += 1,
+            result => break result?,
+        }
     };
-    let mut cluster = AeronCluster::over(aeron, context.with_env()?)?;
     for request in requests {
         let response = cluster.request(request.as_bytes())?;
         println!("{request}: {}", String::from_utf8_lossy(response));

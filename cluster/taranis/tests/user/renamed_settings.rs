@@ -54,7 +54,7 @@ const CASES: [Case; 5] = [
 
 fn from_files(dir: &FreshDir, texts: &[&str]) -> Result<NodeSettings, NodeError> {
     let files = texts.iter().enumerate().map(|(index, text)| {
-        let file = dir.join(&format!("{index}.toml"));
+        let file = dir.join(format!("{index}.toml"));
         fs::write(&file, text).unwrap();
         file
     });

@@ -93,15 +93,19 @@ impl Project {
         command
     }
 
+    #[expect(
+        clippy::disallowed_types,
+        reason = "a child process writes its output to the file"
+    )]
     fn start(&self, id: usize) -> Child {
-        let output = fs::File::create(self.disk.join(&format!("{id}.txt"))).unwrap();
+        let output = fs::File::create(self.disk.join(format!("{id}.txt"))).unwrap();
         let mut command = self.command(&id.to_string(), &format!("member {id}"));
         command.stdout(output).spawn().unwrap()
     }
 
     fn await_output(&self, id: usize, text: &str) {
         wait_for(&format!("member {id} prints `{text}`"), || {
-            let output = fs::read_to_string(self.disk.join(&format!("{id}.txt")));
+            let output = fs::read_to_string(self.disk.join(format!("{id}.txt")));
             output.unwrap().contains(text)
         });
     }
@@ -109,7 +113,7 @@ impl Project {
     /// Waits until one of the given members leads, and returns its ID.
     fn leader(&self, among: &[usize]) -> usize {
         let leads = |id: &usize| {
-            let member = Member::find(&self.shm.join(&id.to_string()), None);
+            let member = Member::find(&self.shm.join(id.to_string()), None);
             member.is_ok_and(|member| member.leads())
         };
         until("a member leads", || among.iter().copied().find(leads))
@@ -172,7 +176,7 @@ fn the_steps_print_what_the_page_shows() {
     assert!(loaded.starts_with("loaded a snapshot"), "{loaded}");
     project.await_output(leader, loaded);
     wait_for("the restarted member learns of a new leader", || {
-        let output = fs::read_to_string(project.disk.join(&format!("{leader}.txt"))).unwrap();
+        let output = fs::read_to_string(project.disk.join(format!("{leader}.txt"))).unwrap();
         let announces = |id: &usize| output.contains(&format!("member {id} is the leader\n"));
         all.iter().filter(|id| **id != leader).any(announces)
     });
