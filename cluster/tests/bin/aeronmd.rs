@@ -65,7 +65,7 @@ fn a_properties_file_may_end_its_lines_with_cr_lf_or_both() {
         fs::write(&file, lines.join(end)).unwrap();
         refused(
             &["driver", "--print-config", file.to_str().unwrap()],
-            "my.properties:3: aeron.mtu.length: `1000` is refused",
+            "my.properties:3: aeron.mtu.length: `1000` is invalid",
         );
     }
 }
@@ -106,7 +106,7 @@ fn what_could_not_work_is_refused_at_the_start() {
     for (arguments, expected) in [
         (
             file.to_str().unwrap(),
-            "my.properties:2: aeron.mtu.length: `1000` is refused",
+            "my.properties:2: aeron.mtu.length: `1000` is invalid",
         ),
         ("no.properties", "no.properties: can't be read"),
         ("node.toml", "pass TOML files with --config"),

@@ -77,7 +77,7 @@ fn a_bad_file_is_named_with_its_line() {
     fs::write(&file, "[driver]\nmtu_length = \"big\"\n").unwrap();
     refused(
         &["driver", "--config", path],
-        "node.toml:2: driver.mtu_length: `big` is refused",
+        "node.toml:2: driver.mtu_length: `big` is invalid",
     );
     fs::write(&file, "[driver]\nmtu_length = =\n").unwrap();
     refused(&["driver", "--config", path], "node.toml:2: ");
