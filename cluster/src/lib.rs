@@ -64,11 +64,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! `examples/dictionary` is a complete program with a client. `examples/auction` is the service
-//! that is built into the `taranis` command.
+//! `examples/dictionary` is a complete program with a client. `src/auction` is the service that is
+//! built into the `taranis` command, and `examples/auction` runs it in a process of its own.
 #![forbid(unsafe_code)]
 
 mod adding;
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod auction;
 pub mod backup;
 pub mod client;
 pub mod codecs;

@@ -6,7 +6,8 @@
 //! cargo run --example auction -- bid <aeron directory> <id=host:port,…> <customer id> <number of bids>
 //! ```
 //!
-//! Start with `auction.rs`.
+//! The service and the client are in `cluster/src/auction`, because the `taranis` command uses them
+//! too. Start with `mod.rs` there.
 #![forbid(unsafe_code)]
 #![expect(
     clippy::print_stdout,
@@ -14,12 +15,10 @@
     reason = "a program that shows what it does"
 )]
 
-mod auction;
-mod bidder;
-
 use std::{error::Error, process::ExitCode};
 
 use taranis_cluster::{
+    auction::{Auction, bidder},
     client::{AeronCluster, ClusterContext},
     node::{Flag, NodeBuilder, NodeSettings},
 };
@@ -61,7 +60,7 @@ pub(crate) fn serve(aeron_dir: &str, cluster_dir: &str) -> Result<(), Box<dyn Er
     ];
     let settings = NodeSettings::load(&[], system_environment, &flags)?;
     let mut parts = NodeBuilder::new()?;
-    parts.add_service(&settings, Box::new(auction::Auction::new()))?;
+    parts.add_service(&settings, Box::new(Auction::new()))?;
     let reason = parts.run(&settings.process)?.wait()?;
     println!("ended by {} {}", reason.by, reason.why);
     Ok(())

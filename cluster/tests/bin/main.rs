@@ -3,12 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod aeronmd;
-#[path = "../../src/bin/taranis/application.rs"]
-mod application;
 mod archive;
-#[path = "../../examples/auction/auction.rs"]
-#[expect(dead_code, reason = "nodes have the service; tests only talk to it")]
-mod auction;
 mod cluster;
 mod demo;
 mod documents;
@@ -22,3 +17,5 @@ mod operating;
 mod refusals;
 mod stat;
 mod watching;
+
+use taranis_cluster::auction::application;

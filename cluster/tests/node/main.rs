@@ -9,12 +9,6 @@
     reason = "tests with real processes use the real clock"
 )]
 
-#[path = "../../examples/auction/auction.rs"]
-#[expect(
-    clippy::duplicate_mod,
-    reason = "the included example declares the same module"
-)]
-mod auction;
 mod backup_node;
 mod backups;
 mod backups_with_java;
@@ -61,4 +55,4 @@ mod with_machines_of_their_own;
 mod with_several_services;
 mod with_stopped_services;
 
-use auction::bid;
+use taranis_cluster::auction::{self, bid};

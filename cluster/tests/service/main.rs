@@ -6,8 +6,6 @@
     reason = "tests with real agents use the real clock"
 )]
 
-#[path = "../../examples/auction/auction.rs"]
-mod auction;
 mod harness;
 mod module;
 #[path = "../node/tally.rs"]
@@ -15,3 +13,5 @@ mod tally;
 mod with_a_java_consensus_module;
 mod with_a_scripted_module_of_ours;
 mod with_several_services_on_a_java_module;
+
+use taranis_cluster::auction;

@@ -5,10 +5,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
-#[path = "../../src/bin/taranis/application.rs"]
-mod application;
-#[path = "../../examples/auction/auction.rs"]
-mod auction;
 mod planted;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod sealed;
@@ -17,6 +13,8 @@ use std::{
     collections::BTreeSet,
     process::{Command, Output},
 };
+
+use taranis_cluster::auction::{self, application};
 
 fn taranis_sim(arguments: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_taranis"))

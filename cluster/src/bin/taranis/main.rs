@@ -6,15 +6,10 @@
 //! signal's number, as Aeron's driver does.
 #![forbid(unsafe_code)]
 
-mod application;
 mod archive;
 mod archive_tool;
-#[path = "../../../examples/auction/auction.rs"]
-mod auction;
 mod backup;
 mod bid;
-#[path = "../../../examples/auction/bidder.rs"]
-mod bidder;
 mod cluster;
 mod demo;
 mod driver;
@@ -37,7 +32,12 @@ mod top;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use taranis_cluster::{command_line::CliOutput, demo::DemoError, node::NodeError};
+use taranis_cluster::{
+    auction::{self, application, bidder},
+    command_line::CliOutput,
+    demo::DemoError,
+    node::NodeError,
+};
 use tracing_subscriber::filter::LevelFilter;
 
 /// The command's output, which prefixes error messages with `taranis`.

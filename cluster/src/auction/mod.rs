@@ -3,31 +3,36 @@
 //! All members apply the same bids in the same order, so they agree on the winner. Only the
 //! leader's responses reach clients. A client that misses a response because the leader changed
 //! sends the bid again. The service then responds again, but counts the bid only once.
+//!
+//! This is the service of the demo, the simulator and `taranis node`. It uses only the public API.
+//! `examples/auction` runs it in a process of its own.
 
-#[path = "bid.rs"]
-pub(crate) mod bid;
-#[path = "remembered.rs"]
+pub mod application;
+pub mod bid;
+pub mod bidder;
 mod remembered;
-#[path = "snapshot.rs"]
 mod snapshot;
 
 use std::time::Duration;
 
 use bid::{Answer, Bid, digest};
 use remembered::RecentBids;
-use taranis_cluster::service::{
+use taranis_transport::client::Counter;
+
+use crate::service::{
     ClientSession, Cluster, ClusteredService, ServiceError, Snapshot, SnapshotReader,
 };
-use taranis_transport::client::Counter;
 
 /// How long the service blocks on a client that does not read its responses. The client's session
 /// is then closed.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The type id of the counter of applied bids. This counter and the next two are equal on all
 /// members that have applied the same log.
-pub(crate) const COUNT_TYPE: i32 = 1_201;
-pub(crate) const DIGEST_TYPE: i32 = 1_202;
-pub(crate) const POSITION_TYPE: i32 = 1_203;
+pub const COUNT_TYPE: i32 = 1_201;
+/// The type id of the counter with the digest of all applied bids.
+pub const DIGEST_TYPE: i32 = 1_202;
+/// The type id of the counter with the log position after the last applied bid.
+pub const POSITION_TYPE: i32 = 1_203;
 /// The counters, in the order in which they are updated. The count is last, so a reader that sees a
 /// count also sees a digest and a position that are at least as recent.
 const COUNTERS: [(i32, &str); 3] = [
@@ -38,7 +43,7 @@ const COUNTERS: [(i32, &str); 3] = [
 
 /// The auction's state, which is derived only from the log.
 #[derive(Default)]
-pub(crate) struct Auction {
+pub struct Auction {
     winner: i64,
     best_price: i64,
     count: i64,
@@ -54,7 +59,7 @@ pub(crate) struct Auction {
 
 impl Auction {
     /// Creates an auction without bids.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             winner: -1,
             ..Self::default()

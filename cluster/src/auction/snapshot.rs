@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use taranis_cluster::service::ServiceError;
+use crate::service::ServiceError;
 
 use super::Auction;
 

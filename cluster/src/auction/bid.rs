@@ -14,42 +14,42 @@
 //! Aeron. An answer is as long as its bid, but at least 40 bytes.
 
 /// The minimum length of a bid, in bytes.
-pub(crate) const BID_LENGTH: usize = 24;
+pub const BID_LENGTH: usize = 24;
 /// The minimum length of an answer, in bytes.
-pub(crate) const ANSWER_LENGTH: usize = 40;
+pub const ANSWER_LENGTH: usize = 40;
 
 /// The number of bid ids that are scoped to a session. Ids from this value on are global.
-pub(crate) const SESSIONS_OWN: i64 = 1 << 32;
+pub const SESSIONS_OWN: i64 = 1 << 32;
 
 /// A bid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Bid {
+pub struct Bid {
     /// The bid's id. A bid that is resent with the same id counts only once.
-    pub(crate) id: i64,
+    pub id: i64,
     /// The id of the customer that bids.
-    pub(crate) customer_id: i64,
+    pub customer_id: i64,
     /// The price offered.
-    pub(crate) price: i64,
+    pub price: i64,
 }
 
 /// The service's response to a bid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub struct Answer {
     /// The id of the bid that this answers.
-    pub(crate) bid_id: i64,
+    pub bid_id: i64,
     /// The customer with the best bid so far, or -1 if there is none.
-    pub(crate) winner: i64,
+    pub winner: i64,
     /// The best price so far.
-    pub(crate) best_price: i64,
+    pub best_price: i64,
     /// Whether this bid was the best when it was applied.
-    pub(crate) is_accepted: bool,
+    pub is_accepted: bool,
     /// The bid's sequence number in the auction, from 1. A resent bid gets the same number.
-    pub(crate) number: i64,
+    pub number: i64,
 }
 
 impl Bid {
     /// Decodes a bid. Returns `None` if the message is too short.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             id: word(bytes, 0)?,
             customer_id: word(bytes, 8)?,
@@ -59,7 +59,7 @@ impl Bid {
 
     /// Returns the key by which duplicates of this bid are detected. `session` is the id of the
     /// session that sent it.
-    pub(crate) fn name(&self, session: Option<i64>) -> i64 {
+    pub fn name(&self, session: Option<i64>) -> i64 {
         match session {
             Some(session) if (0..SESSIONS_OWN).contains(&self.id) => {
                 session.wrapping_mul(SESSIONS_OWN).wrapping_add(self.id)
@@ -69,7 +69,7 @@ impl Bid {
     }
 
     /// Encodes the bid, padded with zeros to `size`.
-    pub(crate) fn encode(&self, size: usize) -> Vec<u8> {
+    pub fn encode(&self, size: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(size.max(BID_LENGTH));
         for word in [self.id, self.customer_id, self.price] {
             bytes.extend_from_slice(&word.to_le_bytes());
@@ -81,7 +81,7 @@ impl Bid {
 
 impl Answer {
     /// Decodes an answer. Returns `None` if the message is too short.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             bid_id: word(bytes, 0)?,
             winner: word(bytes, 8)?,
@@ -93,7 +93,7 @@ impl Answer {
 
     /// Encodes the answer into `bytes`, padded with zeros to `size`. It allocates only if the
     /// buffer has to grow.
-    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>, size: usize) {
+    pub fn encode_into(&self, bytes: &mut Vec<u8>, size: usize) {
         bytes.clear();
         for word in [self.bid_id, self.winner, self.best_price] {
             bytes.extend_from_slice(&word.to_le_bytes());
@@ -105,7 +105,7 @@ impl Answer {
 }
 
 /// Adds a bid to a digest, eight bytes at a time. The last word is padded with zeros.
-pub(crate) fn digest(so_far: u64, number: i64, bid_id: i64, bytes: &[u8]) -> u64 {
+pub fn digest(so_far: u64, number: i64, bid_id: i64, bytes: &[u8]) -> u64 {
     let mix = |digest: u64, word: u64| {
         (digest.rotate_left(5) ^ word).wrapping_mul(0x51_7C_C1_B7_27_22_0A_95)
     };

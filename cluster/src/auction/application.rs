@@ -1,9 +1,9 @@
 //! The auction's message formats and counter types, as the demo and the simulator need them to send
 //! bids and verify the results.
 
-use taranis_cluster::demo::{Answered, Application, CounterTypes};
+use crate::demo::{Answered, Application, CounterTypes};
 
-use crate::auction::{
+use super::{
     COUNT_TYPE, DIGEST_TYPE, POSITION_TYPE,
     bid::{Answer, BID_LENGTH, Bid, SESSIONS_OWN, digest},
 };
@@ -16,7 +16,7 @@ const GLOBAL_ID_BASE: i64 = SESSIONS_OWN;
 const CUSTOMERS: i64 = 7;
 
 /// Returns the auction's message codecs and counter types.
-pub(crate) fn auction() -> Application {
+pub fn auction() -> Application {
     Application {
         request_min: BID_LENGTH,
         request: |id, price, size| {

@@ -2,13 +2,16 @@
 
 use std::error::Error;
 
-use taranis_cluster::client::AeronCluster;
+use crate::client::AeronCluster;
 
-use super::auction::bid::{Answer, Bid};
+use super::bid::{Answer, Bid};
 
 /// Bids `price` first and then one more than the best price, and reports each result. The bid ids
 /// are scoped to the session, so a bid that is resent to a new leader counts once.
-pub(crate) fn run(
+///
+/// # Errors
+/// Fails if a request fails, or if its response is not an answer of the auction.
+pub fn run(
     mut cluster: AeronCluster<'_>,
     customer_id: i64,
     mut price: i64,
