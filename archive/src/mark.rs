@@ -37,9 +37,6 @@ const BEAT_NS: i64 = 1_000_000_000;
 /// The age at which an activity timestamp is considered stale.
 pub(crate) const LIVENESS_MS: i64 = 10_000;
 
-/// The prefix of an error log entry that is only a warning, as in Aeron.
-pub(crate) const WARNING_PREFIX: &str = "WARN - ";
-
 const PAGE_LENGTH: usize = 4096;
 
 /// The mark file of a running archive, open for writing.

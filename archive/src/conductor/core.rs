@@ -7,7 +7,7 @@ use taranis_runtime::{
     cycle::{Cycle, Rng},
     idmap::IdMap,
     log_limiter::LogLimiter,
-    mem::RegionMapper,
+    mem::{RegionMapper, error_log::WARNING_PREFIX},
 };
 use taranis_transport::{
     client::{Aeron, Subscription},
@@ -36,7 +36,7 @@ use crate::{
     context::Context,
     control::ControlSession,
     io_failure::may_be_lost_write,
-    mark::{ArchiveMark, WARNING_PREFIX},
+    mark::ArchiveMark,
     recorder::{Progress, ProgressSlot, RecordingSession},
     replayer::ReplaySession,
     replication::ReplicationSession,

@@ -1,12 +1,12 @@
 //! Runs the three-node Taranis and Java clusters of a comparison. They run one at a time, because
 //! they would otherwise compete for the same cores.
 
+use taranis_cluster::demo::ports::{PORTS_NAME, free_ports};
 use taranis_runtime::testing::peer::Peer;
 
 use super::{
     contender::{Contender, Programs, START, java},
     outcome::Column,
-    ports::free_ports,
 };
 use crate::{error::BenchError, rig::ScratchDir};
 
@@ -39,7 +39,7 @@ impl Cluster {
         programs: &Programs,
     ) -> Result<Option<Self>, BenchError> {
         let (place, disk) = (ScratchDir::make()?, ScratchDir::on_disk()?);
-        let ports = free_ports(NODES * PORTS)?;
+        let ports = free_ports(NODES * PORTS).map_err(BenchError::system(PORTS_NAME))?;
         let (mut members, mut endpoints) = (Vec::new(), Vec::new());
         for (member, ports) in ports.chunks(PORTS).enumerate() {
             let all: Vec<_> = ports.iter().map(|port| format!("{HOST}:{port}")).collect();

@@ -16,7 +16,6 @@ mod contender;
 mod memory;
 mod outcome;
 mod pairs;
-mod ports;
 mod profile;
 mod rows;
 mod sample;

@@ -1,12 +1,12 @@
 //! Starts the drivers and archives of all available implementations, each with its clients. They
 //! run side by side, and sleep while another one is being measured.
 
+use taranis_cluster::demo::ports::{PORTS_NAME, free_ports};
 use taranis_runtime::testing::peer::Peer;
 
 use super::{
     contender::{Contender, Programs, START, java},
     outcome::Column,
-    ports::free_ports,
 };
 use crate::{error::BenchError, rig::ScratchDir};
 
@@ -62,7 +62,7 @@ impl Contenders {
     /// Starts each available archive with a Taranis client.
     pub(super) fn archives(programs: &Programs) -> Result<Self, BenchError> {
         let (place, disk) = (ScratchDir::make()?, ScratchDir::on_disk()?);
-        let ports = free_ports(2)?;
+        let ports = free_ports(2).map_err(BenchError::system(PORTS_NAME))?;
         let mut servers: Vec<Peer> = Vec::new();
         let floor = disk.join("floor").display().to_string();
         let floor = programs.own("client", &[&floor])?;

@@ -4,7 +4,10 @@ use std::path::Path;
 
 use taranis_runtime::config::{Bytes, Nanos};
 
-use super::{directories::Directories, ports::free_ports};
+use super::{
+    directories::Directories,
+    ports::{PORTS_NAME, free_ports},
+};
 use crate::{
     demo::error::DemoError,
     node::{Member, Members, NodeSettings, ThreadingMode},
@@ -34,7 +37,7 @@ pub(super) const SNAPSHOTS_KEPT: usize = 2;
 
 /// Returns three members that use free ports on the loopback interface.
 pub(super) fn members() -> Result<Members, DemoError> {
-    let ports = free_ports(NODES * PORTS)?;
+    let ports = free_ports(NODES * PORTS).map_err(DemoError::system(PORTS_NAME))?;
     let mut id = 0;
     let members = ports
         .chunks(PORTS)

@@ -24,7 +24,8 @@ mod floor;
 mod narrator;
 mod nodes;
 mod options;
-mod ports;
+#[doc(hidden)]
+pub mod ports;
 mod report;
 mod run;
 pub(crate) mod schedule;

@@ -4,19 +4,22 @@ use std::io;
 
 use taranis_runtime::cycle::Rng;
 
-use super::error::DemoError;
-
 /// The ports to choose from. They lie below the ephemeral range, so a port stays free while its
 /// node is down.
 const RANGE: std::ops::Range<u16> = 20_000..32_000;
+/// The name of the resource, for error messages.
+pub const PORTS_NAME: &str = "UDP ports from 20000 to 31999";
 const TRIES: usize = 2_000;
 
 /// Returns `count` distinct UDP ports that are currently free on the loopback interface.
+///
+/// # Errors
+/// Fails if too few ports are free.
 #[expect(
     clippy::disallowed_types,
     reason = "a supervisor looks for ports before there is any agent"
 )]
-pub(super) fn free_ports(count: usize) -> Result<Vec<u16>, DemoError> {
+pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let mut rng = Rng::new();
     // Keep the sockets bound until all ports are found, so that no port is chosen twice.
     let mut held = Vec::new();
@@ -30,8 +33,10 @@ pub(super) fn free_ports(count: usize) -> Result<Vec<u16>, DemoError> {
         }
     }
     if held.len() < count {
-        let cause = io::Error::other(format!("only {} of {count} are free", held.len()));
-        return Err(DemoError::system("UDP ports from 20000 to 31999")(cause));
+        return Err(io::Error::other(format!(
+            "only {} of {count} are free",
+            held.len()
+        )));
     }
     Ok(held.into_iter().map(|(port, _)| port).collect())
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use taranis_runtime::mem::{
     RegionMapper,
     error_log::ErrorLogReader,
+    error_log::WARNING_PREFIX,
     mark_file::{MarkFileReader, layout},
 };
 use taranis_transport::{
@@ -113,7 +114,7 @@ pub fn is_warning(entry: &str) -> bool {
         Some((class, message)) if class.starts_with("io.aeron.") => message,
         _ => entry,
     };
-    message.starts_with("WARN - ")
+    message.starts_with(WARNING_PREFIX)
 }
 
 /// Returns the path in the mark file's variable-length field with index `number`, if it is set.

@@ -9,7 +9,8 @@
 pub mod date;
 pub mod errors;
 pub mod log_file;
-pub(crate) mod printable;
+#[doc(hidden)]
+pub mod printable;
 pub mod prometheus;
 pub mod sample;
 pub mod stat;

@@ -9,6 +9,6 @@ pub(crate) fn line(text: &str) -> String {
 }
 
 /// Replaces each control character with a space, except line feeds and tabs.
-pub(crate) fn lines(text: &str) -> String {
+pub fn lines(text: &str) -> String {
     text.replace(|it: char| it.is_control() && it != '\n' && it != '\t', " ")
 }

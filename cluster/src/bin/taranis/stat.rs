@@ -189,12 +189,6 @@ pub(crate) fn has(text: &str, part: Option<&str>) -> bool {
     part.is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
 }
 
-/// Replaces control characters other than newlines and tabs with spaces. Any client can put text
-/// into labels and errors, and must not be able to control the terminal.
-pub(crate) fn printable(lines: &str) -> String {
-    lines.replace(|it: char| it.is_control() && !"\n\t".contains(it), " ")
-}
-
 /// Returns the given driver directory, or else the one from the environment or the default.
 pub(crate) fn driver_dir(given: Option<PathBuf>) -> Result<PathBuf, NodeError> {
     match given {

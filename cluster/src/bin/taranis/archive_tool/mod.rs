@@ -21,9 +21,9 @@ use taranis_runtime::{
         dir_lock::{DirectoryLock, Owner},
     },
 };
+use taranis_transport::tools::printable;
 
 use self::report::Report;
-use crate::stat::printable;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Tool {
@@ -263,7 +263,7 @@ impl ArchiveDirFlags {
         crate::CLI.say(&if self.json {
             format!("{}\n", report::json_text(&report.json))
         } else {
-            printable(&report.text)
+            printable::lines(&report.text)
         })?;
         Ok(ExitCode::from(u8::from(report.is_bad)))
     }

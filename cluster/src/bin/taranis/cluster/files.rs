@@ -8,9 +8,9 @@ use taranis_cluster::{
     node::NodeError,
     operator::{ErrorLogs, OperatorError, Stopped, Table, recording_log, recovery_plan},
 };
+use taranis_transport::tools::printable;
 
 use super::look::show;
-use crate::stat::printable;
 
 /// The flags of subcommands that work on a node's cluster directory.
 #[derive(Debug, Args)]
@@ -86,7 +86,7 @@ impl Errors {
         crate::CLI.say(&if self.files.json {
             crate::json::table(&logs.to_table())
         } else {
-            printable(&logs.to_text())
+            printable::lines(&logs.to_text())
         })?;
         Ok(ExitCode::from(u8::from(self.check && logs.has_failures())))
     }
