@@ -8,6 +8,7 @@ use taranis_transport::{
 
 use super::{error::BackupError, start::Contexts};
 use crate::{
+    client::PROTOCOL_VERSION,
     codecs::{
         ConsensusMessage, EgressMessage, EventCode,
         backup::BackupQuery,
@@ -19,8 +20,6 @@ use crate::{
     module::Told,
 };
 
-/// Of clients, which backup nodes say too: 0.3.0.
-const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Fragments taken in one poll.
 const FRAGMENT_LIMIT: usize = 10;
 

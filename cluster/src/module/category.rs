@@ -4,9 +4,9 @@
 
 use std::fmt::Display;
 
-use super::{ModuleError, sessions::SessionFault};
+pub(super) use taranis_runtime::mem::error_log::WARNING_PREFIX;
 
-pub(super) const WARNING_PREFIX: &str = "WARN - ";
+use super::{ModuleError, sessions::SessionFault};
 
 impl ModuleError {
     /// Returns the text of this fault for the error log.

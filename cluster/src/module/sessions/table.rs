@@ -20,6 +20,7 @@ use super::{
     transfer::{Ahead, Farewell},
     uncommitted::Uncommitted,
 };
+pub(super) use crate::client::PROTOCOL_VERSION;
 use crate::{
     codecs::{
         CloseReason, ClusterTimeUnit, EventCode, SessionMessageHeader,
@@ -30,8 +31,6 @@ use crate::{
     quorum::Committed,
 };
 
-/// Version of the client protocol, 0.3.0 (08 §1.3).
-pub(super) const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Faults kept until they are taken; more of them are dropped.
 const FAULTS_MAX: usize = 64;
 

@@ -29,13 +29,12 @@ pub(crate) use offer::{Offer, Told};
 
 use super::{copying::Copy, error::ModuleError, member::Member, replication::Origin};
 use crate::{
+    client::PROTOCOL_VERSION,
     codecs::backup::BackupQuery,
     election::{Input, Outcome, State, Ticket, To},
     recording_log::{Part, SnapshotSet, Stamp},
 };
 
-/// Of clients, which backup nodes say too: 0.3.0.
-const PROTOCOL_VERSION: i32 = 3 << 8;
 /// Between two questions for the leader's snapshots.
 const AGAIN_NS: i64 = 500_000_000;
 /// How long it is waited until the archive has deleted what was before.
