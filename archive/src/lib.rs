@@ -17,6 +17,7 @@ pub mod catalog;
 pub mod checksum;
 pub mod client;
 pub mod codecs;
+mod compat;
 pub mod conductor;
 pub mod context;
 pub mod control;

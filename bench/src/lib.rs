@@ -15,6 +15,7 @@
 
 mod aeron_wire;
 mod compare;
+mod compat;
 mod error;
 mod floor;
 mod hgrm;

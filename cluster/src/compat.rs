@@ -4,13 +4,20 @@
 //! traits and tuple structs are re-exported rather than aliased, because a type alias cannot stand
 //! for them everywhere. The compiler does not warn about the use of a re-export.
 
-use taranis_runtime::wakers::Wakers;
+use std::process::ExitCode;
+
+use taranis_runtime::{halt::Halt, wakers::Wakers};
+use taranis_transport::{client::Client, security::AccessControl};
 
 use crate::{
+    client::{AeronCluster, ClusterContext, ClusterError},
+    command_line::{CliOutput, OutputError},
+    demo::DemoError,
     election::Common,
-    node::{Credentials, NodeBuilder, Running},
+    module::ConsensusModule,
+    node::{Credentials, NodeBuilder, NodeError, NodeSettings, Running},
     recording_log::RecordingLog,
-    service::NotSent,
+    service::{ClusteredService, NotSent, ServiceContainer},
     term_history::TermHistory,
 };
 
@@ -36,6 +43,14 @@ pub(crate) mod root {
 }
 
 pub(crate) mod command_line {
+    #[doc(hidden)]
+    #[deprecated(note = "use `write_and_flush`")]
+    pub fn tell(
+        output: &mut dyn std::io::Write,
+        text: &str,
+    ) -> Result<(), crate::command_line::OutputError> {
+        crate::command_line::write_and_flush(output, text)
+    }
     #[doc(hidden)]
     pub use crate::command_line::CliOutput as Voice;
 }
@@ -84,6 +99,14 @@ pub(crate) mod sim {
     pub type ErrandsShown = crate::sim::TimerWorkloadState;
 }
 
+pub(crate) mod operator {
+    #[doc(hidden)]
+    pub use crate::operator::AdminCommand as Order;
+    #[doc(hidden)]
+    #[deprecated(note = "use `StoppedNode`")]
+    pub type Stopped = crate::operator::StoppedNode;
+}
+
 impl Common {
     #[doc(hidden)]
     #[deprecated(note = "use `term_history`")]
@@ -93,6 +116,27 @@ impl Common {
 }
 
 impl NodeBuilder {
+    #[doc(hidden)]
+    #[deprecated(note = "use `for_member`")]
+    pub fn of_node(
+        settings: &NodeSettings,
+        service: impl ClusteredService + 'static,
+    ) -> Result<Self, NodeError> {
+        Self::for_member(settings, service)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `set_cluster_access_control`")]
+    pub fn guard_cluster(&mut self, guards: AccessControl) {
+        self.set_cluster_access_control(guards);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `set_archive_access_control`")]
+    pub fn guard_archive(&mut self, guards: AccessControl) {
+        self.set_archive_access_control(guards);
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "use `set_archive_credentials`")]
     pub fn show_to_archives(&mut self, credentials: Credentials) {
@@ -127,5 +171,91 @@ impl Running {
     #[deprecated(note = "use `wakers`")]
     pub fn bells(&self) -> &Wakers {
         self.wakers()
+    }
+}
+
+impl AeronCluster<'_> {
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_client`")]
+    pub fn over(client: impl Into<Client>, context: ClusterContext) -> Result<Self, ClusterError> {
+        Self::with_client(client, context)
+    }
+}
+
+impl CliOutput {
+    #[doc(hidden)]
+    #[deprecated(note = "use `report_result`")]
+    pub fn conclude<E: ToString>(
+        self,
+        done: Result<ExitCode, E>,
+        is_config_error: impl Fn(&E) -> bool,
+    ) -> ExitCode {
+        self.report_result(done, is_config_error)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `report_usage_error`")]
+    #[cfg(feature = "cli")]
+    pub fn refuse(self, error: &clap::Error) -> ExitCode {
+        self.report_usage_error(error)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `print_error`")]
+    pub fn complain(self, text: &str) {
+        self.print_error(text);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `print_info`")]
+    pub fn mention(self, text: &str) {
+        self.print_info(text);
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `print`")]
+    pub fn say(self, text: &str) -> Result<(), OutputError> {
+        self.print(text)
+    }
+}
+
+impl ConsensusModule {
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_halt`")]
+    #[must_use]
+    pub fn halting(self, halt: Halt) -> Self {
+        self.with_halt(halt)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_access_control`")]
+    #[must_use]
+    pub fn guarded_by(self, guards: AccessControl) -> Self {
+        self.with_access_control(guards)
+    }
+}
+
+impl DemoError {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_config_error`")]
+    pub fn is_of_settings(&self) -> bool {
+        self.is_config_error()
+    }
+}
+
+impl NodeError {
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_config_error`")]
+    pub fn is_of_settings(&self) -> bool {
+        self.is_config_error()
+    }
+}
+
+impl ServiceContainer {
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_halt`")]
+    #[must_use]
+    pub fn halting(self, halt: Halt) -> Self {
+        self.with_halt(halt)
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct TestDriver {
 impl TestDriver {
     pub(crate) fn turn(&mut self) {
         self.driver.cycle().unwrap();
-        self.conductor.turn(Now::read(), &self.names);
+        self.conductor.do_cycle(Now::read(), &self.names);
     }
 
     /// Runs duty cycles until the driver has responded to the request.

@@ -154,6 +154,18 @@ pub(crate) mod waiting {
     pub const PATIENCE: std::time::Duration = crate::testing::TIMEOUT;
 }
 
+pub(crate) mod runner {
+    #[doc(hidden)]
+    #[deprecated(note = "use `BlockedThread`")]
+    pub type Left = crate::runner::BlockedThread;
+}
+
+pub(crate) mod config {
+    #[doc(hidden)]
+    #[deprecated(note = "use `MatchedKey`")]
+    pub type Taken = crate::config::MatchedKey;
+}
+
 impl Halt {
     #[doc(hidden)]
     #[deprecated(note = "use `with_wakers`")]

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+pub use crate::compat::runner::*;
 use crate::{
     clock::Now,
     halt::{Halt, HaltReason},

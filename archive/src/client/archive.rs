@@ -290,7 +290,7 @@ impl<'c> Archive<'c> {
         let mut route = ResponseRoute::to(subscription.registration_id());
         let deadline_ns = self.deadline();
         let correlation_id = loop {
-            if let Some(sent) = route.ask(&mut self.session, replay, None)? {
+            if let Some(sent) = route.poll(&mut self.session, replay, None)? {
                 break sent;
             }
             let polled = self.poll(|incoming| route.hear(&incoming))?;

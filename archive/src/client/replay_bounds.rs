@@ -29,7 +29,7 @@ impl<'a> Replay<'a> {
     /// use taranis_archive::client::{Replay, ReplayFrom, ReplayLength};
     ///
     /// let all = Replay::new(7, "aeron:ipc", 1002);
-    /// let tail = all.starting(ReplayFrom::Position(4096)).lasting(ReplayLength::Live);
+    /// let tail = all.with_start(ReplayFrom::Position(4096)).with_length(ReplayLength::Live);
     /// assert_eq!((tail.position, tail.length), (4096, -1));
     /// ```
     #[must_use]

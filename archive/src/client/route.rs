@@ -20,7 +20,7 @@ use crate::publication::PendingPublication;
 /// The request is sent on a dedicated publication, to which the replay is the response. A replay
 /// token identifies the control session that the request belongs to.
 ///
-/// Pass every message of the session to `hear`, call [`Self::ask`] until the request is sent, and
+/// Pass every message of the session to `hear`, call [`Self::poll`] until the request is sent, and
 /// keep this value until the replay's image is available.
 /// [`Archive::replay`](super::Archive::replay) does all of this.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl ResponseRoute {
     ///
     /// # Errors
     /// Fails if the driver rejects the publication or the archive rejects the token request.
-    pub fn ask(
+    pub fn poll(
         &mut self,
         session: &mut Session,
         replay: &Replay<'_>,

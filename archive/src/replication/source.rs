@@ -66,7 +66,7 @@ impl Source {
             .route
             .get_or_insert_with(|| ResponseRoute::to(subscription_id));
         route
-            .ask(&mut self.session, replay, file_io_max_length)
+            .poll(&mut self.session, replay, file_io_max_length)
             .map_err(Failure::error)
     }
 

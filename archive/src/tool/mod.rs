@@ -14,6 +14,7 @@ mod migrate;
 mod tidy;
 mod verify;
 
+pub use crate::compat::tool::*;
 pub use dump::RecordedFrame;
 pub use marks::{LoggedError, MarkFacts};
 pub use tidy::Tidied;

@@ -226,7 +226,7 @@ impl World {
         assert!(faults.is_empty(), "{faults:?}");
         let names = self.simulation.names(self.host);
         self.conductor
-            .turn(self.simulation.now_of(self.host), &names);
+            .do_cycle(self.simulation.now_of(self.host), &names);
         if self.simulation.now_ns() < self.last_poll_ns + self.pause_ns {
             return;
         }
@@ -592,7 +592,7 @@ fn connect_archive(
     let mut session = None;
     let reached = simulation.run_until(TIMEOUT_NS, |simulation| {
         let (now, names) = (simulation.now_of(host), simulation.names(host));
-        conductor.turn(now, &names);
+        conductor.do_cycle(now, &names);
         session = connect.poll(aeron, now).unwrap();
         session.is_some()
     });

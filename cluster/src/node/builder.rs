@@ -245,7 +245,7 @@ impl NodeBuilder {
     /// }
     ///
     /// # fn guard(parts: &mut NodeBuilder) {
-    /// parts.guard_cluster(AccessControl {
+    /// parts.set_cluster_access_control(AccessControl {
     ///     authenticator: Some(Box::new(Word::default())),
     ///     ..AccessControl::default()
     /// });

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use taranis_runtime::mem::{
     RegionMapper,
-    error_log::ErrorLogReader,
-    error_log::WARNING_PREFIX,
+    error_log::{ErrorLogReader, WARNING_PREFIX},
     mark_file::{MarkFileReader, layout},
 };
 use taranis_transport::{

@@ -25,6 +25,7 @@ use std::{path::Path, thread, time::Duration};
 
 use taranis_runtime::clock::Now;
 
+pub use crate::compat::operator::*;
 use crate::election::Code;
 pub use backup::Backup;
 pub use condition::Condition;

@@ -238,7 +238,7 @@ impl From<&SharedClient> for Client {
 
 impl InvokedConductor {
     fn turn(&mut self) -> WorkStatus {
-        self.conductor.turn(Now::read(), &self.names)
+        self.conductor.do_cycle(Now::read(), &self.names)
     }
 }
 

@@ -42,6 +42,7 @@ mod status;
 mod subscription;
 mod waiting;
 
+pub use crate::compat::client::*;
 pub use aeron::{Aeron, Connect};
 pub use application::Client;
 pub use conductor::{

@@ -11,7 +11,7 @@ pub mod create;
 pub mod layout;
 mod version;
 
-pub use crate::compat::cnc::*;
+pub use crate::compat::{attach::*, create::*};
 use taranis_runtime::mem::{OutOfRegion, Region, Word64};
 
 pub use attach::{Attach, AttachError, CncProbe, probe_cnc};

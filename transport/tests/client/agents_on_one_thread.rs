@@ -169,7 +169,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
     });
     let mut back = aeron.async_add_publication(CHANNEL, 2).unwrap();
     let back = until("the way back is there", || {
-        conductor.turn(Now::read(), &names);
+        conductor.do_cycle(Now::read(), &names);
         back.poll().unwrap()
     });
     let (event_tx, events) = channel();

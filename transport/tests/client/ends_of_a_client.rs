@@ -446,7 +446,7 @@ fn a_handler_can_ask_but_not_wait() {
         let (now, names) = (driver.now(), driver.names.clone());
         Box::new(move |_: &ImageInfo| {
             // Running another client's duty cycle here must not reset the reentrancy check.
-            others_conductor.turn(now, &names);
+            others_conductor.do_cycle(now, &names);
             let asked = inner
                 .get()
                 .unwrap()

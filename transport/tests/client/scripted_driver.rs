@@ -176,7 +176,7 @@ impl ScriptedDriver {
 
     /// Runs one duty cycle of the client conductor, without serving any command.
     pub(crate) fn turn(&self, conductor: &mut ClientConductor) -> WorkStatus {
-        conductor.turn(self.now(), &self.names)
+        conductor.do_cycle(self.now(), &self.names)
     }
 
     /// Runs the client conductor and serves its commands until `pending` completes.

@@ -115,7 +115,7 @@ impl Client {
             mono_ns: now.mono_ns + self.skipped_ns,
             epoch_ns: now.epoch_ns + self.skipped_ns,
         };
-        self.conductor.turn(now, &self.names)
+        self.conductor.do_cycle(now, &self.names)
     }
 
     fn answer<T>(&mut self, mut pending: Pending<T>) -> T {

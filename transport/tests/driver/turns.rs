@@ -115,7 +115,7 @@ impl SteppedDriver {
         });
         self.allocated += counted.here;
         if let Some((_, conductor)) = &mut self.client {
-            conductor.turn((self.clock)(), &RegionMapper::of_files());
+            conductor.do_cycle((self.clock)(), &RegionMapper::of_files());
         }
         match self.conductor.cycle().unwrap() {
             CycleStatus::Worked(work) => work,

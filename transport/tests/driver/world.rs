@@ -217,7 +217,8 @@ impl Node {
         self.now_ns = simulation.now_ns();
         if !self.is_suspended {
             let names = simulation.names(self.host);
-            self.conductor.turn(simulation.now_of(self.host), &names);
+            self.conductor
+                .do_cycle(simulation.now_of(self.host), &names);
         }
     }
 

@@ -173,7 +173,7 @@ impl ReplayFeed {
             Some(to) => self
                 .route
                 .get_or_insert_with(|| ResponseRoute::to(to.registration_id()))
-                .ask(session, &replay, None),
+                .poll(session, &replay, None),
             None => sent(session.replay(&replay)),
         }
     }

@@ -194,7 +194,7 @@ impl ClientConductor {
     /// Runs one duty cycle, for callers that have no `Cycle`. Log buffers are mapped and unmapped
     /// inline, which blocks briefly. When the conductor runs as an agent, it submits blocking
     /// operations instead.
-    pub fn turn(&mut self, now: Now, names: &RegionMapper) -> WorkStatus {
+    pub fn do_cycle(&mut self, now: Now, names: &RegionMapper) -> WorkStatus {
         self.turn_with(now, Mapper::Now(names))
     }
 
