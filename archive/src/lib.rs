@@ -8,11 +8,14 @@
 //!   client ──► codecs ──► conductor ──► catalog::Catalog ──► archive.catalog
 //! ```
 //!
-//! The catalog and the segment files use Aeron's formats (06 §3). Read [`catalog::layout`] and
-//! [`segment`] first. [`recorder::Writer`] then shows how data reaches the disk, and
-//! [`catalog::recover`] how a recording is recovered after a crash.
+//! The catalog and the segment files use Aeron's formats (06 §3). Read `catalog::layout` and
+//! `segment` first. `recorder::Writer` then shows how data reaches the disk, and
+//! `catalog::recover` how a recording is recovered after a crash.
 #![forbid(unsafe_code)]
 
+// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
+// `missing_docs` skips hidden items.
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod catalog;
 pub mod checksum;
 pub mod client;
@@ -20,6 +23,7 @@ pub mod codecs;
 mod compat;
 pub mod conductor;
 pub mod context;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod control;
 pub mod error;
 mod frame;
@@ -28,9 +32,12 @@ mod gauge;
 mod io_failure;
 mod mark;
 mod publication;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recorder;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod replayer;
 mod replication;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod segment;
 pub mod tool;
 mod worker;

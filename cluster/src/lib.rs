@@ -23,8 +23,8 @@
 //!
 //! An application implements [`ClusteredService`](service::ClusteredService), so start there. The
 //! builder [`node::NodeBuilder`] runs the service as a cluster member, and [`client`] connects to
-//! the cluster. To study the consensus protocol, read [`rules`], then [`election`],
-//! [`term_history`] and [`module`].
+//! the cluster. To study the consensus protocol, read [`rules`], then `election`,
+//! `term_history` and [`module`].
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -68,6 +68,8 @@
 //! built into the `taranis` command, and `examples/auction` runs it in a process of its own.
 #![forbid(unsafe_code)]
 
+// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
+// `missing_docs` skips hidden items.
 mod adding;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod auction;
@@ -77,29 +79,40 @@ pub mod codecs;
 pub mod command_line;
 mod compat;
 mod cycle_time;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod demo;
 pub mod diverged;
 mod dropped;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod election;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod evidence;
 mod file_writer;
 mod identity;
 mod login;
 pub mod mark;
 pub mod members;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod model_test;
 pub mod module;
 pub mod node;
 mod node_state;
 pub mod operator;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod proposed;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod quorum;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recorded;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod recording_log;
 pub mod rules;
 pub mod service;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sim;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod term_history;
 #[cfg(test)]
 mod test_driver;

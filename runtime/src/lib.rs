@@ -16,13 +16,16 @@
 //! - [`scheduler`]: the choice of the agents that run in a cycle.
 //! - [`wakers`]: wakers for parked threads.
 //! - [`heartbeat`]: heartbeats on behalf of stalled threads.
-//! - [`retry_backoff`]: retry backoff.
-//! - [`log_limiter`]: rate limiting for log messages.
+//! - `retry_backoff`: retry backoff.
+//! - `log_limiter`: rate limiting for log messages.
 //! - [`mem`]: data structures in memory that is shared with other processes.
 //! - [`config`]: settings tables.
-//! - [`sim`]: a deterministic simulator that runs agents from a seed.
+//! - `sim`: a deterministic simulator that runs agents from a seed.
 
+// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
+// `missing_docs` skips hidden items.
 pub mod agent;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod bus_error;
 pub mod clock;
 mod compat;
@@ -36,18 +39,27 @@ pub mod idmap;
 pub mod invoker;
 pub mod io;
 pub mod layout;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log_limiter;
 pub mod mem;
 pub mod pin;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod retry_backoff;
 pub mod runner;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sbe;
 pub mod scheduler;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod signals;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sim;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod testing;
 mod thread_bound;
+#[cfg_attr(not(clippy), doc(hidden))]
+#[cfg_attr(not(test), deprecated(note = "Taranis does not use this module"))]
 pub mod timer_wheel;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod user;
 pub mod wakers;
 

@@ -1,5 +1,5 @@
 //! Agrona's deadline timer wheel (spec 01 §11), which is the default timer service of Aeron
-//! Cluster. Nothing in Taranis uses it yet.
+//! Cluster. Taranis does not use it, and keeps it only because it was released.
 //!
 //! All members of a cluster must agree on the order in which the timers of one tick fire, so this
 //! implementation assigns and visits slots exactly as Agrona does.

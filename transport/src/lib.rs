@@ -7,19 +7,26 @@
 //!          ◄────────────── log buffers ──┘   counters: readable by any process
 //! ```
 //!
-//! The modules that define formats ([`uri`], [`frame`], [`cnc`], [`command`], [`counters`] and
-//! [`log`]) depend on neither the client nor the driver. Read [`log`] first, because every message
+//! The modules that define formats ([`uri`], `frame`, `cnc`, `command`, [`counters`] and
+//! `log`) depend on neither the client nor the driver. Read `log` first, because every message
 //! passes through a log buffer, and then [`client`] or [`driver`].
 #![deny(unsafe_code)]
 
+// Internal modules are hidden from the documentation. They stay visible to Clippy, because the lint
+// `missing_docs` skips hidden items.
 pub mod client;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod cnc;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod command;
 mod compat;
 pub mod counters;
 pub mod driver;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod frame;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod loss_report;
 pub mod security;
 pub mod tools;

@@ -3,12 +3,12 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`control`], [`records`] | Requests from a client to the archive ([`ControlRequest`]) |
-//! | [`response`] | Replies to a client ([`ControlReply`]), and events for any subscriber ([`RecordingEvent`]) |
-//! | [`catalog`] | The catalog file |
-//! | [`mark`] | The mark file |
+//! | `control`, `records` | Requests from a client to the archive (`ControlRequest`) |
+//! | `response` | Replies to a client (`ControlReply`), and events for any subscriber (`RecordingEvent`) |
+//! | `catalog` | The catalog file |
+//! | `mark` | The mark file |
 //!
-//! Each message is a plain struct, and [`taranis_runtime::sbe`] describes how it is encoded and
+//! Each message is a plain struct, and `taranis_runtime::sbe` describes how it is encoded and
 //! decoded. Block lengths are exactly those of schema version 13, because C clients rely on them
 //! (06 §1).
 #![deny(
@@ -20,13 +20,21 @@
 
 use taranis_runtime::sbe::{self, Schema};
 
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod catalog;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod control;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod records;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod response;
 
+pub use catalog::RecordingDescriptor;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use control::ControlRequest;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use response::{ControlReply, RecordingEvent};
 
 /// The SBE schema of the control messages, the recording events and the catalog.

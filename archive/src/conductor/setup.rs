@@ -240,7 +240,7 @@ impl ArchiveSetup {
     }
 
     /// Makes the archive's thread write its heartbeat only to memory, so that it never blocks on
-    /// the disk. Pass the result to a [`MarkAgent`](taranis_runtime::mem::mark_file::MarkAgent),
+    /// the disk. Pass the result to a `MarkAgent`,
     /// which copies the heartbeat to the mark file.
     pub fn relay_mark(&mut self) -> MarkRelay {
         self.mark.relay()

@@ -3,19 +3,19 @@
 //!
 //! | Module | Stream or file | Enum of its messages |
 //! |---|---|---|
-//! | [`session`] | The header before every application message | |
-//! | [`ingress`] | Client to cluster | [`IngressMessage`] |
-//! | [`egress`] | Cluster to client | [`EgressMessage`] |
-//! | [`log`] | The replicated log | [`LogEvent`] |
-//! | [`service`] | Services to the consensus module, and back | [`ModuleControl`], [`ServiceControl`] |
-//! | [`consensus`], [`backup`] | Between members, and with backup and standby nodes | [`ConsensusMessage`] |
-//! | [`digest`] | Services to the consensus module, and between members (Taranis only) | |
-//! | [`transfer`] | Leadership transfer, between members and to clients (Taranis only) | |
+//! | `session` | The header before every application message | |
+//! | `ingress` | Client to cluster | `IngressMessage` |
+//! | `egress` | Cluster to client | `EgressMessage` |
+//! | `log` | The replicated log | `LogEvent` |
+//! | `service` | Services to the consensus module, and back | `ModuleControl`, `ServiceControl` |
+//! | `consensus`, `backup` | Between members, and with backup and standby nodes | `ConsensusMessage` |
+//! | `digest` | Services to the consensus module, and between members (Taranis only) | |
+//! | `transfer` | Leadership transfer, between members and to clients (Taranis only) | |
 //! | `identity` | Cluster identity, between members (Taranis only) | |
-//! | [`snapshot`] | Snapshots | [`SnapshotRecord`] |
-//! | [`mark`], [`node_state`] | Mark files, `node-state.dat` | |
+//! | `snapshot` | Snapshots | `SnapshotRecord` |
+//! | `mark`, `node_state` | Mark files, `node-state.dat` | |
 //!
-//! Each message is a plain struct, and [`taranis_runtime::sbe`] describes how it is encoded and
+//! Each message is a plain struct, and `taranis_runtime::sbe` describes how it is encoded and
 //! decoded. In ids, positions and times, -1 means "none". Times are in the cluster's time unit
 //! unless the field's name says otherwise.
 #![deny(
@@ -27,32 +27,52 @@
 
 use taranis_runtime::sbe::{self, Schema};
 
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod backup;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod consensus;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod digest;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod egress;
 pub(crate) mod identity;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod ingress;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod log;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod node_state;
 pub(crate) mod pending_answers;
 pub(crate) mod resumption;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod service;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod session;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod snapshot;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod transfer;
 
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use consensus::ConsensusMessage;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use egress::EgressMessage;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use ingress::IngressMessage;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use log::LogEvent;
+pub use log::NewLeadershipTermEvent;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use service::{ModuleControl, ServiceControl};
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use session::{SessionMessage, SessionMessageHeader};
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use snapshot::SnapshotRecord;
 
 /// The SBE schema of the cluster's streams and snapshots. One message,
-/// [`ServiceTerminationPosition`](service::ServiceTerminationPosition), is written with version 17
+/// `ServiceTerminationPosition`, is written with version 17
 /// instead.
 pub const CLUSTER: Schema = Schema {
     id: 111,

@@ -13,7 +13,7 @@
 //!
 //! The numbers are the default stream ids. Start with [`ConsensusModule`], the agent. Then read
 //! `member`, which contains the duty cycle and drives the election. The state machine in
-//! [`crate::election`] makes every decision on which safety depends. This module manages the
+//! `crate::election` makes every decision on which safety depends. This module manages the
 //! streams, recordings and files.
 //!
 //! | File | Contents |
@@ -84,8 +84,10 @@ pub(crate) mod replication;
 pub(crate) mod retention;
 mod retry;
 mod running_clock;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod service_messages;
 mod services;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod sessions;
 mod snapshot;
 mod snapshot_install;
@@ -97,6 +99,7 @@ mod term_history_check;
 mod termination;
 #[cfg(test)]
 mod tests;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod timers;
 mod toggles;
 mod tools;

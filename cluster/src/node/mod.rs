@@ -13,7 +13,7 @@
 //! Start with [`NodeSettings`], and then read the builder, [`NodeBuilder`]. [`NodeBuilder::run`]
 //! runs all agents on threads that it starts, while [`NodeBuilder::invoke`] leaves some of them to
 //! be driven by the caller's loop. The components reach the outside world only through an
-//! environment, which is either the operating system or a simulated host ([`sim`](crate::sim)).
+//! environment, which is either the operating system or a simulated host (`sim`).
 
 mod aeron_forms;
 mod agents;

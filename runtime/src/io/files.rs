@@ -164,7 +164,7 @@ impl FileOps {
     /// Transfers an open file to this thread's backend, and returns its handle.
     ///
     /// # Errors
-    /// [`Full`] if the agent already holds [`FILES_PER_AGENT`] files. The file is then closed.
+    /// [`Full`] if the agent already holds `FILES_PER_AGENT` files. The file is then closed.
     pub fn adopt(&mut self, token: FileToken) -> Result<File, Full> {
         let (slot, generation) = self.files.take()?;
         let file = File { slot, generation };
@@ -182,7 +182,7 @@ impl FileOps {
     /// read.
     ///
     /// # Errors
-    /// [`Full`] if [`FILE_OPS_PER_TURN`] operations are already queued in this duty cycle.
+    /// [`Full`] if `FILE_OPS_PER_TURN` operations are already queued in this duty cycle.
     ///
     /// # Panics
     /// Panics if `file` has been released. Only this agent's own handles are valid.

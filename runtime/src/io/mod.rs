@@ -10,28 +10,41 @@
 //!
 //! Each agent has its own queues ([`IoQueues`]), and each thread has one [`Backend`] that executes
 //! the queued operations. There are three backends: `io_uring`, plain system calls and the simulator.
-//! Read [`queues`] first.
+//! Read `queues` first.
 
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod backend;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod blocking;
 mod burst;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod choose;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod completions;
 mod extents;
 mod file_call;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod files;
 mod flushes;
 pub(crate) mod interfaces;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod net;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod open_files;
 mod page_cache;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod plain;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod queues;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod setup;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod socket;
 mod staged;
 mod table;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod ticket;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod uring;
 
 pub use crate::compat::io::*;
@@ -47,3 +60,4 @@ pub use queues::{IoQueues, Wake};
 pub use setup::{Disk, MemoryDisk, OsDisk};
 pub use socket::{Interest, IoFailure, Multicast, Socket, SocketOptions, SocketToken};
 pub use ticket::{AgentId, Full, Ticket};
+pub use uring::RingRefused;

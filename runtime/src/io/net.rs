@@ -83,7 +83,7 @@ impl NetOut {
     /// Transfers a bound socket to this thread's backend, and returns its handle.
     ///
     /// # Errors
-    /// [`Full`] if the agent already holds [`SOCKETS_PER_AGENT`] sockets. The socket is then
+    /// [`Full`] if the agent already holds `SOCKETS_PER_AGENT` sockets. The socket is then
     /// closed.
     pub fn adopt(&mut self, token: SocketToken, interest: Interest) -> Result<Socket, Full> {
         let socket = self.reserve()?;
@@ -105,7 +105,7 @@ impl NetOut {
     /// completion.
     ///
     /// # Errors
-    /// [`Full`] if [`SENDS_PER_TURN`] sends are already queued in this duty cycle.
+    /// [`Full`] if `SENDS_PER_TURN` sends are already queued in this duty cycle.
     ///
     /// # Panics
     /// Panics if `socket` has been released. Only this agent's own handles are valid.
@@ -148,7 +148,7 @@ impl NetOut {
     /// As [`Self::send`].
     ///
     /// # Panics
-    /// As [`Self::send`], and if the frame is longer than [`SMALL_SEND_BYTES`].
+    /// As [`Self::send`], and if the frame is longer than `SMALL_SEND_BYTES`.
     pub fn send_copy(
         &mut self,
         socket: Socket,

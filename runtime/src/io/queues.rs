@@ -105,7 +105,7 @@ impl Wake {
         self.at_ns = Some(self.at_ns.map_or(mono_ns, |before| before.min(mono_ns)));
     }
 
-    /// Requests a duty cycle within [`TICK_NS`], for work that may be slightly late. The ticks are
+    /// Requests a duty cycle within `TICK_NS`, for work that may be slightly late. The ticks are
     /// aligned, so that one wake-up serves all agents that use them.
     #[inline]
     pub fn tick(&mut self, now: Now) {

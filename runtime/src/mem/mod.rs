@@ -1,17 +1,17 @@
 //! Memory shared between threads and processes: regions, bounds-checked atomic words, and Agrona's
 //! data structures built on them.
 //!
-//! Read [`region`] first, then [`word`]; all atomic access goes through them. The data structures
+//! Read `region` first, then `word`; all atomic access goes through them. The data structures
 //! are algorithms over a [`Region`], and each documents its format in its `layout` module (spec
 //! 01 §3–§7):
 //!
 //! | module | purpose | writer → reader |
 //! |---|---|---|
-//! | [`ring`] | message queue | clients' commands → driver |
-//! | [`broadcast`] | lossy one-to-many messages | driver's events → clients |
+//! | `ring` | message queue | clients' commands → driver |
+//! | `broadcast` | lossy one-to-many messages | driver's events → clients |
 //! | [`counters`] | 64-bit values with an id, a key and a label | owner → any process |
-//! | [`error_log`] | distinct errors, with counts and times | owner → any process |
-//! | [`mark_file`] | a directory's owner and its heartbeat | owner → any process |
+//! | `error_log` | distinct errors, with counts and times | owner → any process |
+//! | `mark_file` | a directory's owner and its heartbeat | owner → any process |
 //! | [`dir_lock`] | a kernel lock on a directory | between Taranis processes |
 //!
 //! Data that another process wrote is never trusted. A shared word is read once into a local
@@ -20,22 +20,33 @@
 
 mod access;
 mod atomic;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod broadcast;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod bulk;
 pub mod counters;
 pub mod dir_lock;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod error_log;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod mark_file;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod names;
 #[cfg(not(loom))]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod region;
 #[cfg(loom)]
 #[path = "model.rs"]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod region;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod ring;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod seqlock;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod space;
 mod span;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod word;
 
 pub use crate::compat::names::*;

@@ -54,6 +54,7 @@ pub use driver_check::{DriverState, driver_state, request_driver_termination};
 pub use error::{ClientError, ConfigError};
 pub use exclusive::ExclusivePublication;
 pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use loader::Loader;
 pub use pending::Pending;
 pub use publication::Publication;
@@ -61,6 +62,14 @@ pub use publication_facts::PublicationFacts;
 pub use shared::SharedClient;
 pub use status::ChannelStatus;
 pub use subscription::{ImageChange, Subscription};
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use waiting::HeldClient;
 
-pub use crate::log::{Action, Assembler, Claim, Fragment, Header, ImageAssembler, Refused};
+pub use crate::{
+    cnc::{AttachError, SemanticVersion},
+    command::ErrorCode,
+    log::{
+        Action, Assembler, Block, Claim, Fragment, Frames, Header, ImageAssembler, PendingFrame,
+        Refused, ReservedValueSupplier, Shape,
+    },
+};

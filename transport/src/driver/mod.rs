@@ -20,6 +20,7 @@ mod agenda;
 mod conductor;
 mod context;
 pub(crate) mod delegates;
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod directory;
 mod error_file;
 mod event_log;
@@ -41,6 +42,7 @@ mod timestamps;
 
 pub use conductor::{DriverConductor, TerminationValidator, ports::PortRange};
 pub use context::{DriverSettings, TerminationRule};
+#[cfg_attr(not(clippy), doc(hidden))]
 pub use error_file::save as save_errors;
 pub use event_log::EventLogReader;
 pub use flow::GroupFlowControl;

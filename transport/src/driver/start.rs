@@ -74,7 +74,7 @@ pub enum StartError {
 /// Clients may attach as soon as this value exists, but get no response until the conductor runs.
 /// The agents may share a thread or have one each. After they have stopped, the caller must remove
 /// the files that remain in the directory
-/// ([`remove_log_buffers`](super::directory::remove_log_buffers)).
+/// (`remove_log_buffers`).
 pub struct MediaDriver {
     /// The absolute path of the directory through which clients connect.
     pub directory: PathBuf,

@@ -106,7 +106,7 @@ impl<'a> Claim<'a> {
         frame::type_of(self.term.kind(self.offset))
     }
 
-    /// Sets the frame's type. Readers skip frames of type [`TYPE_PAD`].
+    /// Sets the frame's type. Readers skip frames of type `TYPE_PAD`.
     #[inline]
     pub fn set_frame_type(&mut self, frame_type: u16) {
         let flags = self.flags();

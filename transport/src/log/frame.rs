@@ -55,11 +55,11 @@ pub struct Header {
     /// The frame length including the header, in bytes. For a reassembled message it is 32 plus the
     /// whole payload.
     pub frame_length: i32,
-    /// The flags, such as [`FLAG_BEGIN`] and [`FLAG_END`]. A reassembled message has the union of
+    /// The flags, such as `FLAG_BEGIN` and `FLAG_END`. A reassembled message has the union of
     /// the flags of its first and last fragments.
     pub flags: u8,
-    /// The frame type, which is [`TYPE_DATA`] unless the writer set another on its claim. A handler
-    /// never sees [`TYPE_PAD`].
+    /// The frame type, which is `TYPE_DATA` unless the writer set another on its claim. A handler
+    /// never sees `TYPE_PAD`.
     pub frame_type: u16,
     /// The offset of the (first) frame in its term.
     pub term_offset: i32,

@@ -28,8 +28,8 @@ impl Shape {
     /// Creates the geometry of a log with terms of `term_length` bytes.
     ///
     /// # Errors
-    /// [`BadTermLength`] unless the length is a power of two from [`TERM_MIN_LENGTH`] to
-    /// [`TERM_MAX_LENGTH`].
+    /// `BadTermLength` unless the length is a power of two from `TERM_MIN_LENGTH` to
+    /// `TERM_MAX_LENGTH`.
     pub fn new(term_length: i32, initial_term_id: i32) -> Result<Self, BadTermLength> {
         if !is_term_length(term_length) {
             return Err(BadTermLength(term_length));

@@ -178,7 +178,7 @@ impl BlockingOps {
     /// returned ticket.
     ///
     /// # Errors
-    /// [`Full`] if [`BLOCKING_OPS_PER_AGENT`] operations are already outstanding.
+    /// [`Full`] if `BLOCKING_OPS_PER_AGENT` operations are already outstanding.
     pub fn ask(&mut self, blocking_op: BlockingOp) -> Result<Ticket, Full> {
         if self.under_way == BLOCKING_OPS_PER_AGENT {
             return Err(Full {
