@@ -85,7 +85,7 @@ impl RecPosKey {
     }
 }
 
-/// A reader of a recording's `rec-pos` counter. It is the only way to obtain a [`Recorded`]
+/// A reader of a recording's `rec-pos` counter. It is the only way to obtain a `Recorded`
 /// position from a counter.
 ///
 /// ```compile_fail,E0451

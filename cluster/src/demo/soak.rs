@@ -57,7 +57,7 @@ pub struct SoakReport {
 /// until the test is over.
 ///
 /// # Errors
-/// Fails in the same cases as [`run`](super::run).
+/// Fails in the same cases as [`run`](super::run()).
 pub fn soak(
     options: &Options,
     minutes: u32,

@@ -70,9 +70,11 @@ pub use taranis_transport::{self as transport, client, security, uri};
 /// Recording and replay of streams. Start with [`Archive`](archive::Archive).
 #[cfg(feature = "archive")]
 pub mod archive {
+    #[doc(hidden)]
+    pub use taranis_archive::codecs;
     pub use taranis_archive::{
         client::*,
-        codecs::{self, RecordingSignal, SourceLocation},
+        codecs::{ControlResponseCode, RecordingDescriptor, RecordingSignal, SourceLocation},
         context as storage,
         recorder::RecPos,
     };
@@ -82,10 +84,14 @@ pub mod archive {
 /// [`ClusteredService`](cluster::ClusteredService) and [`AeronCluster`](cluster::AeronCluster).
 #[cfg(feature = "cluster")]
 pub mod cluster {
+    #[doc(hidden)]
+    pub use taranis_cluster::codecs;
     pub use taranis_cluster::{
         backup,
         client::*,
-        codecs::{self, CloseReason, EventCode, log::NewLeadershipTermEvent},
+        codecs::{
+            AdminResponseCode, CloseReason, ClusterTimeUnit, EventCode, log::NewLeadershipTermEvent,
+        },
         diverged,
         members::Members,
         module, operator, rules,

@@ -168,7 +168,7 @@ pub trait Message: Encode {
     }
 
     /// Writes the header and body to the start of `buffer`, and returns
-    /// [`encoded_len`](Self::encoded_len).
+    /// `encoded_len`.
     #[inline]
     fn encode(&self, buffer: &mut [u8]) -> Result<usize, TooSmall> {
         let length = self.encoded_len();

@@ -54,7 +54,6 @@ pub use driver_check::{DriverState, driver_state, request_driver_termination};
 pub use error::{ClientError, ConfigError};
 pub use exclusive::ExclusivePublication;
 pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use loader::Loader;
 pub use pending::Pending;
 pub use publication::Publication;
@@ -62,7 +61,6 @@ pub use publication_facts::PublicationFacts;
 pub use shared::SharedClient;
 pub use status::ChannelStatus;
 pub use subscription::{ImageChange, Subscription};
-#[cfg_attr(not(clippy), doc(hidden))]
 pub use waiting::HeldClient;
 
 pub use crate::{
