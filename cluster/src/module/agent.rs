@@ -70,7 +70,7 @@ enum Stage {
 
 impl ConsensusModule {
     /// A module, not started. Its archive is reached by IPC: an empty control channel is Aeron's default one, and the response stream is always that of
-    /// this cluster's consensus module (08 §3.1). The mark file is made before, with [`ClusterMark::create`]; without one, tools see less.
+    /// this cluster's consensus module (08 §3.1). The mark file is made before, with `ClusterMark::create`; without one, tools see less.
     ///
     /// # Errors
     /// [`ModuleError::Setting`], [`ModuleError::Contradiction`].

@@ -20,7 +20,7 @@ pub type ServiceError = Box<dyn Error + Send + Sync>;
 ///
 /// # Threading
 /// All callbacks come from the container's thread. They may idle ([`Cluster::idle`]), nothing else may wait. One that takes long
-/// holds up whoever shares that thread; the log names it, its node's signs of life go on ([`taranis_runtime::heartbeats`]), and an end
+/// holds up whoever shares that thread; the log names it, its node's signs of life go on ([`taranis_runtime::heartbeat`]), and an end
 /// waits for it for five seconds, and for `on_terminate` for sixty.
 ///
 /// # Errors

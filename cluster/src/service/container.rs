@@ -113,7 +113,7 @@ struct FailedStart {
 }
 
 impl ServiceContainer {
-    /// A container, not started. The mark file is made before, with [`ClusterMark::create`](crate::mark::ClusterMark::create); without one, tools see less.
+    /// A container, not started. The mark file is made before, with `ClusterMark::create`; without one, tools see less.
     ///
     /// # Errors
     /// [`ContainerError::Setting`].
