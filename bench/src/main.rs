@@ -198,7 +198,7 @@ impl Flags {
 fn main() -> ExitCode {
     let command = match Command::try_parse() {
         Ok(command) => command,
-        Err(error) => return CLI.refuse(&error),
+        Err(error) => return CLI.report_usage_error(&error),
     };
     let done = match command.program {
         Sub::Rtt {
@@ -211,12 +211,12 @@ fn main() -> ExitCode {
         Sub::Compare(flags) => compare(flags),
         Sub::Part { part, arguments } => part::take(&part, &arguments).map(|()| ExitCode::SUCCESS),
     };
-    CLI.conclude(done, BenchError::is_of_settings)
+    CLI.report_result(done, BenchError::is_config_error)
 }
 
 fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
     if flags.list {
-        CLI.say(&(row_names().join("\n") + "\n"))?;
+        CLI.print(&(row_names().join("\n") + "\n"))?;
         return Ok(ExitCode::SUCCESS);
     }
     // Install the signal handlers before creating anything that needs cleaning up.
@@ -238,7 +238,7 @@ fn compare(flags: Compare) -> Result<ExitCode, BenchError> {
     let comparison = run(&options, &mut |what| {
         CLI.note(&format!("comparing: {what}"))
     })?;
-    CLI.say(&comparison.to_text())?;
+    CLI.print(&comparison.to_text())?;
     if let Some(folder) = &flags.svg {
         comparison.draw(folder)?;
     }
@@ -266,7 +266,7 @@ fn measure(
     let report = taranis_bench::run_beside_idle_streams(&settings, idle_streams, &mut |what| {
         CLI.note(&format!("measuring: {what}"));
     })?;
-    CLI.say(&report.to_text())?;
+    CLI.print(&report.to_text())?;
     if let Some(file) = &settings.hgrm {
         report.write_hgrm(file)?;
     }
@@ -282,7 +282,7 @@ fn measure(
     if report.holds() {
         return Ok(ExitCode::SUCCESS);
     }
-    CLI.complain("the sending or receiving thread allocated memory after the warm-up");
+    CLI.print_error("the sending or receiving thread allocated memory after the warm-up");
     Ok(ExitCode::FAILURE)
 }
 

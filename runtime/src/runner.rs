@@ -51,7 +51,7 @@ struct RunnerThread {
 /// A thread that shutdown stopped waiting for, because its duty cycle was blocked. The thread ends
 /// when the blocking call returns, or with the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Left {
+pub struct BlockedThread {
     /// The thread's name.
     pub thread: String,
     /// How long the duty cycle had been blocked, in nanoseconds.
@@ -114,7 +114,7 @@ impl Runners {
     }
 
     /// Like `stop`, but returns the blocked threads that it stopped waiting for.
-    pub fn end(mut self, by: &str, why: &str) -> Vec<Left> {
+    pub fn end(mut self, by: &str, why: &str) -> Vec<BlockedThread> {
         self.halt.request(by, why);
         self.join_all()
     }
@@ -125,7 +125,7 @@ impl Runners {
         threads.all(|started| started.thread.is_finished())
     }
 
-    fn join_all(&mut self) -> Vec<Left> {
+    fn join_all(&mut self) -> Vec<BlockedThread> {
         let caller = thread::current().id();
         // The caller may be one of the threads, if a callback drops the node that called it. That
         // thread cannot be joined, and ends by itself.
@@ -144,7 +144,7 @@ impl Runners {
     }
 
     /// Joins a thread. After a stop request, it abandons a thread that stays blocked for too long.
-    fn join_or_abandon(&self, started: RunnerThread) -> Option<Left> {
+    fn join_or_abandon(&self, started: RunnerThread) -> Option<BlockedThread> {
         let mut since_ns = None;
         while !started.thread.is_finished() {
             if self.halt.is_requested() {
@@ -163,7 +163,7 @@ impl Runners {
 }
 
 impl RunnerThread {
-    fn should_abandon(&self, waited_ns: i64, now_ns: i64) -> Option<Left> {
+    fn should_abandon(&self, waited_ns: i64, now_ns: i64) -> Option<BlockedThread> {
         let held_ns = self.clock.current_cycle(now_ns).map_or(0, |(_, ns)| ns);
         let is_helper = self.may_be_left && waited_ns >= ABANDON_AFTER_NS;
         if !is_given_up(held_ns, waited_ns) && !is_helper {
@@ -171,7 +171,7 @@ impl RunnerThread {
         }
         let thread = self.thread.thread().name().unwrap_or_default().to_owned();
         tracing::info!("thread {thread} is blocked in a call; shutdown continues without it");
-        Some(Left { thread, held_ns })
+        Some(BlockedThread { thread, held_ns })
     }
 }
 

@@ -81,7 +81,10 @@ impl<'c> Archive<'c> {
     ///
     /// # Errors
     /// Fails like [`Connect::poll`].
-    pub fn over(client: impl Into<Client>, context: ArchiveContext) -> Result<Self, ArchiveError> {
+    pub fn with_client(
+        client: impl Into<Client>,
+        context: ArchiveContext,
+    ) -> Result<Self, ArchiveError> {
         let client = HeldClient::owned(client.into(), IdleStrategy::BACKOFF);
         let timeout_ns = context.message_timeout.0;
         let connect = Connect::new(context, client.aeron(), Now::read())?;
@@ -293,7 +296,7 @@ impl<'c> Archive<'c> {
             if let Some(sent) = route.poll(&mut self.session, replay, None)? {
                 break sent;
             }
-            let polled = self.poll(|incoming| route.hear(&incoming))?;
+            let polled = self.poll(|incoming| route.on_incoming(&incoming))?;
             self.idle(polled, "replay token", deadline_ns)?;
         };
         self.wait("replay", correlation_id)?;

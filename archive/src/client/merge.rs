@@ -232,7 +232,7 @@ impl ReplayMerge {
             Incoming::Response(response) if response.code == ControlResponseCode::Error => {
                 refused = Some(response)
             }
-            other => self.tracker.hear(&other),
+            other => self.tracker.on_incoming(&other),
         })?;
         if polled == 0 && !session.is_response_connected() {
             return Err(ArchiveError::Disconnected);

@@ -46,7 +46,7 @@ impl<'a> Replay<'a> {
 
     /// Sets the start of the replay.
     #[must_use]
-    pub fn starting(self, from: ReplayFrom) -> Self {
+    pub fn with_start(self, from: ReplayFrom) -> Self {
         Self {
             position: from.into(),
             ..self
@@ -55,7 +55,7 @@ impl<'a> Replay<'a> {
 
     /// Sets the length of the replay.
     #[must_use]
-    pub fn lasting(self, length: ReplayLength) -> Self {
+    pub fn with_length(self, length: ReplayLength) -> Self {
         Self {
             length: length.into(),
             ..self

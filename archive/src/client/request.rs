@@ -142,7 +142,7 @@ impl Session {
     }
 
     /// Stops the recordings of a channel and stream id, regardless of which client started them.
-    pub fn stop_recording_of(
+    pub fn stop_recording_by_channel(
         &mut self,
         channel: &str,
         stream_id: i32,
@@ -166,12 +166,12 @@ impl Session {
     /// Starts a replay. The response carries the replay session id, whose low 32 bits are the
     /// session id of the replay stream.
     pub fn replay(&mut self, replay: &Replay<'_>) -> Result<i64, ArchiveError> {
-        self.replay_reading(replay, None)
+        self.replay_with_io_limit(replay, None)
     }
 
     /// Like [`Self::replay`], but limits each of the archive's file reads to `file_io_max_length`
     /// bytes.
-    pub fn replay_reading(
+    pub fn replay_with_io_limit(
         &mut self,
         replay: &Replay<'_>,
         file_io_max_length: Option<i32>,

@@ -19,7 +19,7 @@ impl RequestTracker {
     }
 
     /// Stores `incoming` if it is the response to this request.
-    pub(super) fn hear(&mut self, incoming: &Incoming<'_>) {
+    pub(super) fn on_incoming(&mut self, incoming: &Incoming<'_>) {
         if let Incoming::Response(response) = incoming
             && Some(response.correlation_id) == self.correlation_id
         {

@@ -20,7 +20,7 @@ use crate::publication::PendingPublication;
 /// The request is sent on a dedicated publication, to which the replay is the response. A replay
 /// token identifies the control session that the request belongs to.
 ///
-/// Pass every message of the session to `hear`, call [`Self::poll`] until the request is sent, and
+/// Pass every message of the session to `on_incoming`, call [`Self::poll`] until the request is sent, and
 /// keep this value until the replay's image is available.
 /// [`Archive::replay`](super::Archive::replay) does all of this.
 #[derive(Debug)]
@@ -45,8 +45,8 @@ impl ResponseRoute {
     }
 
     /// Processes a message from the archive, and stores the replay token if it carries one.
-    pub fn hear(&mut self, incoming: &Incoming<'_>) {
-        self.tracker.hear(incoming);
+    pub fn on_incoming(&mut self, incoming: &Incoming<'_>) {
+        self.tracker.on_incoming(incoming);
     }
 
     /// Advances by one step. Once the replay request has been sent, returns its correlation id. The

@@ -226,7 +226,7 @@ impl ArchiveSetup {
     /// Enables authentication and authorisation of clients. This also applies to clients in the
     /// same node and to other archives.
     #[must_use]
-    pub fn guarded_by(mut self, guards: AccessControl) -> Self {
+    pub fn with_access_control(mut self, guards: AccessControl) -> Self {
         self.guards = guards;
         self
     }

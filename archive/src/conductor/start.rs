@@ -103,7 +103,7 @@ impl Starting {
                     Step::Await { client, aeron }
                 }
                 None => {
-                    cycle.wake.at(connect.next_look_ns());
+                    cycle.wake.at(connect.next_poll_ns());
                     Step::Connect(connect)
                 }
             },

@@ -160,7 +160,7 @@ impl Source {
     fn poll(&mut self, mut handler: impl FnMut(Incoming<'_>)) -> Result<usize, Failure> {
         let polled = self.session.poll(|incoming| {
             if let Some(route) = &mut self.route {
-                route.hear(&incoming);
+                route.on_incoming(&incoming);
             }
             handler(incoming);
         });

@@ -260,7 +260,7 @@ impl Connected {
             self.source.ask_for_response(to, &replay, most)?
         } else {
             self.source
-                .ask(|session| session.replay_reading(&replay, most))?
+                .ask(|session| session.replay_with_io_limit(&replay, most))?
         };
         self.step = Step::Replaying {
             copying,

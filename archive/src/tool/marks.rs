@@ -20,7 +20,7 @@ use crate::{
 /// The contents of a mark file, which describe the archive that uses or last used a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct MarkFacts {
+pub struct MarkInfo {
     /// The archive id.
     pub archive_id: i64,
     /// The id of the archive's process.
@@ -52,7 +52,7 @@ pub struct LoggedError {
     pub text: String,
 }
 
-impl MarkFacts {
+impl MarkInfo {
     /// Returns whether the last heartbeat is recent enough for the archive to count as running.
     pub fn is_active(&self, now_ms: i64) -> bool {
         now_ms.saturating_sub(self.activity_ms) < LIVENESS_MS
@@ -93,9 +93,9 @@ impl ArchiveTool<'_> {
     ///
     /// # Errors
     /// [`ToolError::File`].
-    pub fn mark(&self) -> Result<MarkFacts, ToolError> {
+    pub fn mark(&self) -> Result<MarkInfo, ToolError> {
         let path = mark::path_of(self.disk, &self.directory).map_err(at(&self.directory))?;
-        let facts = self.disk.read(&path).and_then(|file| MarkFacts::of(&file));
+        let facts = self.disk.read(&path).and_then(|file| MarkInfo::of(&file));
         Ok(facts.map_err(at(&path))?)
     }
 }

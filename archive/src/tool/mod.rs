@@ -16,8 +16,8 @@ mod verify;
 
 pub use crate::compat::tool::*;
 pub use dump::RecordedFrame;
-pub use marks::{LoggedError, MarkFacts};
-pub use tidy::Tidied;
+pub use marks::{LoggedError, MarkInfo};
+pub use tidy::CleanupSummary;
 pub use verify::{Finding, Verification};
 
 use std::{

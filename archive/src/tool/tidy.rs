@@ -13,7 +13,7 @@ const COMPACT_NAME: &str = "archive.catalog.compact";
 /// A summary of the entries and files that were deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Tidied {
+pub struct CleanupSummary {
     /// The recording ids of the deleted catalog entries.
     pub entries: Vec<i64>,
     /// The names of the deleted segment files.
@@ -29,7 +29,7 @@ impl ArchiveTool<'_> {
     /// # Errors
     /// [`ToolError::Damaged`] if an entry has an invalid descriptor but is still marked valid, or
     /// [`ToolError::File`].
-    pub fn compact(&mut self) -> Result<Tidied, ToolError> {
+    pub fn compact(&mut self) -> Result<CleanupSummary, ToolError> {
         if let Some(&id) = self.damaged.first() {
             let problem = "has an invalid descriptor: verify it, or mark it invalid".to_owned();
             return Err(ToolError::Damaged { id, problem });
@@ -59,7 +59,7 @@ impl ArchiveTool<'_> {
                 &self.catalog.image(),
             )?;
         }
-        Ok(Tidied {
+        Ok(CleanupSummary {
             entries,
             bytes: deleted.bytes + end - self.catalog.end(),
             files: deleted.files,
@@ -71,7 +71,10 @@ impl ArchiveTool<'_> {
     ///
     /// # Errors
     /// [`ToolError::Edit`] for an unknown id, or [`ToolError::File`].
-    pub fn delete_orphaned_segments(&mut self, only: Option<i64>) -> Result<Tidied, ToolError> {
+    pub fn delete_orphaned_segments(
+        &mut self,
+        only: Option<i64>,
+    ) -> Result<CleanupSummary, ToolError> {
         let ids = self.ids(only)?;
         self.delete(|tool, name| {
             let segment = SegmentName::parse(name).ok().flatten();
@@ -91,8 +94,11 @@ impl ArchiveTool<'_> {
                 .is_some_and(|stop| segment.base > stop.position)
     }
 
-    fn delete(&mut self, should_delete: impl Fn(&Self, &str) -> bool) -> Result<Tidied, ToolError> {
-        let mut tidied = Tidied::default();
+    fn delete(
+        &mut self,
+        should_delete: impl Fn(&Self, &str) -> bool,
+    ) -> Result<CleanupSummary, ToolError> {
+        let mut tidied = CleanupSummary::default();
         for entry in self
             .disk
             .list(&self.directory)

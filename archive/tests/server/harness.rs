@@ -96,7 +96,7 @@ impl OurNode {
     pub(crate) fn guard(&mut self, guards: AccessControl) {
         self.stop_archive();
         let setup = set_up(&self.driver_dir, self.settings.clone()).unwrap();
-        self.archive = Some(run_setup(setup.guarded_by(guards), plain()));
+        self.archive = Some(run_setup(setup.with_access_control(guards), plain()));
     }
 
     /// Restarts the archive so that it records and replays with this checksum.

@@ -47,7 +47,10 @@ fn a_start_that_is_stopped_at_once_is_answered() {
         .session
         .start_recording(CHANNEL, STREAM, source, false)
         .unwrap();
-    let stopped = world.session.stop_recording_of(CHANNEL, STREAM).unwrap();
+    let stopped = world
+        .session
+        .stop_recording_by_channel(CHANNEL, STREAM)
+        .unwrap();
     world.answer(stopped).unwrap();
     let subscription_id = world.answer(started).unwrap();
     let again = world.ask(|session| session.stop_recording(subscription_id));

@@ -23,7 +23,7 @@ mod timed;
 
 use std::{io, path::Path};
 
-use taranis_cluster::{command_line::tell, node::NodeSettings};
+use taranis_cluster::{command_line::write_and_flush, node::NodeSettings};
 use taranis_runtime::config::system_environment;
 
 use crate::error::BenchError;
@@ -74,5 +74,5 @@ fn unknown(part: &str, arguments: &[&str]) -> BenchError {
 
 /// Writes a line to standard output for the parent process.
 fn print_line(line: &str) -> Result<(), BenchError> {
-    Ok(tell(&mut io::stdout(), &format!("{line}\n"))?)
+    Ok(write_and_flush(&mut io::stdout(), &format!("{line}\n"))?)
 }

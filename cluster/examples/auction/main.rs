@@ -41,7 +41,8 @@ fn run() -> Result<(), Box<dyn Error>> {
         ["bid", aeron_dir, endpoints, customer_id, bids] => {
             let (customer_id, bids) = (customer_id.parse()?, bids.parse()?);
             let client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
-            let cluster = AeronCluster::over(client, ClusterContext::new(endpoints).with_env()?)?;
+            let cluster =
+                AeronCluster::with_client(client, ClusterContext::new(endpoints).with_env()?)?;
             bidder::run(cluster, customer_id, 1, bids, |line| print!("{line}"))
         }
         _ => Err("serve <aeron directory> <cluster directory>, or \

@@ -14,7 +14,7 @@ pub(crate) fn ask(
 ) -> Result<Vec<String>, Box<dyn Error>> {
     let client = Client::launch(Context::new(aeron_dir), Handlers::default())?;
     let mut cluster =
-        AeronCluster::over(client, ClusterContext::new(ingress_endpoints).with_env()?)?;
+        AeronCluster::with_client(client, ClusterContext::new(ingress_endpoints).with_env()?)?;
     let mut answers = Vec::new();
     for said in words {
         let answer = cluster.request(said.as_bytes())?;

@@ -12,5 +12,5 @@ mod result_file;
 pub use crate::compat::command_line::*;
 pub use figures::{bytes, grouped, time};
 pub use flags::number;
-pub use output::{CliOutput, OutputError, tell};
+pub use output::{CliOutput, OutputError, write_and_flush};
 pub use result_file::ResultFile;

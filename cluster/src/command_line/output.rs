@@ -23,17 +23,17 @@ pub struct OutputError(#[from] io::Error);
 
 impl CliOutput {
     /// Converts a command's result into its exit status, and prints any error to standard error.
-    /// The status is 2 if `is_of_settings` returns true for the error, and 1 for other errors.
-    pub fn conclude<E: ToString>(
+    /// The status is 2 if `is_config_error` returns true for the error, and 1 for other errors.
+    pub fn report_result<E: ToString>(
         self,
         done: Result<ExitCode, E>,
-        is_of_settings: impl Fn(&E) -> bool,
+        is_config_error: impl Fn(&E) -> bool,
     ) -> ExitCode {
         match done {
             Ok(status) => status,
             Err(error) => {
-                self.complain(&error.to_string());
-                if is_of_settings(&error) {
+                self.print_error(&error.to_string());
+                if is_config_error(&error) {
                     ExitCode::from(REFUSED)
                 } else {
                     ExitCode::FAILURE
@@ -45,15 +45,15 @@ impl CliOutput {
     /// Reports a `clap` error, and returns the exit status. Help and version texts are printed
     /// unchanged. A usage error takes one line, followed by a suggestion if there is one.
     #[cfg(feature = "cli")]
-    pub fn refuse(self, error: &Error) -> ExitCode {
+    pub fn report_usage_error(self, error: &Error) -> ExitCode {
         if matches!(
             error.kind(),
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
         ) {
-            let said = self.say(&format!("{}\n", error.to_string().trim_end()));
-            return self.conclude(said.map(|()| ExitCode::SUCCESS), |_| false);
+            let said = self.print(&format!("{}\n", error.to_string().trim_end()));
+            return self.report_result(said.map(|()| ExitCode::SUCCESS), |_| false);
         }
-        self.complain(&fault(error));
+        self.print_error(&fault(error));
         if let Some(suggestion) = suggestion(error) {
             self.note(&format!("try: {suggestion}"));
         }
@@ -61,7 +61,7 @@ impl CliOutput {
     }
 
     /// Prints an error to standard error, with the command's name before each line.
-    pub fn complain(self, text: &str) {
+    pub fn print_error(self, text: &str) {
         for line in text.lines() {
             self.note(&format!("{}: {line}", self.0));
         }
@@ -74,16 +74,16 @@ impl CliOutput {
     }
 
     /// Prints an informational message to standard output, ignoring write errors.
-    pub fn mention(self, text: &str) {
-        let _ = self.say(text);
+    pub fn print_info(self, text: &str) {
+        let _ = self.print(text);
     }
 
     /// Prints a result to standard output.
     ///
     /// # Errors
-    /// As [`tell`].
-    pub fn say(self, text: &str) -> Result<(), OutputError> {
-        tell(&mut io::stdout().lock(), text)
+    /// As [`write_and_flush`].
+    pub fn print(self, text: &str) -> Result<(), OutputError> {
+        write_and_flush(&mut io::stdout().lock(), text)
     }
 }
 
@@ -91,7 +91,7 @@ impl CliOutput {
 ///
 /// # Errors
 /// [`OutputError`] for any other I/O error.
-pub fn tell(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
+pub fn write_and_flush(output: &mut dyn Write, text: &str) -> Result<(), OutputError> {
     let written = output
         .write_all(text.as_bytes())
         .and_then(|()| output.flush());
@@ -201,8 +201,8 @@ mod tests {
 
     #[test]
     fn a_reader_that_is_gone_is_no_reason_to_stop_and_a_full_disk_is() {
-        tell(&mut Refusing(io::ErrorKind::BrokenPipe), "x").unwrap();
-        let full = tell(&mut Refusing(io::ErrorKind::StorageFull), "x").unwrap_err();
+        write_and_flush(&mut Refusing(io::ErrorKind::BrokenPipe), "x").unwrap();
+        let full = write_and_flush(&mut Refusing(io::ErrorKind::StorageFull), "x").unwrap_err();
         assert!(full.to_string().starts_with("output: "));
     }
 }

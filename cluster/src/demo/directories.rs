@@ -149,6 +149,6 @@ mod tests {
         );
         assert!(one.root != other.root && one.aeron_root != other.aeron_root);
         let refused = Directories::make(Some(&dir)).unwrap_err();
-        assert!(refused.is_of_settings() && refused.to_string().contains("it is not empty"));
+        assert!(refused.is_config_error() && refused.to_string().contains("it is not empty"));
     }
 }

@@ -88,10 +88,10 @@ impl DemoError {
     }
 
     /// Returns whether the error was caused by invalid flags or settings.
-    pub fn is_of_settings(&self) -> bool {
+    pub fn is_config_error(&self) -> bool {
         match self {
             Self::NotEmpty(_) => true,
-            Self::Driver(error) => error.is_of_settings(),
+            Self::Driver(error) => error.is_config_error(),
             _ => false,
         }
     }

@@ -5,7 +5,7 @@ use std::io::Write;
 use taranis_runtime::clock::Now;
 
 use super::error::DemoError;
-use crate::command_line::tell;
+use crate::command_line::write_and_flush;
 
 /// A printer of progress messages with the elapsed time.
 pub(super) struct Narrator<'a> {
@@ -24,7 +24,7 @@ impl<'a> Narrator<'a> {
 
     /// Prints `text` as a line without a timestamp.
     pub(super) fn print_line(&mut self, text: &str) -> Result<(), DemoError> {
-        Ok(tell(self.output, &format!("{text}\n"))?)
+        Ok(write_and_flush(self.output, &format!("{text}\n"))?)
     }
 
     /// Prints `text` as a line that starts with the elapsed time.

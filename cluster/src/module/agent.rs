@@ -98,7 +98,7 @@ impl ConsensusModule {
 
     /// Has the node halted when an operator has ended the cluster: for a module that is a process's purpose.
     #[must_use]
-    pub fn halting(mut self, halt: Halt) -> Self {
+    pub fn with_halt(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
         self
     }
@@ -120,7 +120,7 @@ impl ConsensusModule {
 
     /// Has clients prove who they are, and looks at what they may do.
     #[must_use]
-    pub fn guarded_by(mut self, guards: AccessControl) -> Self {
+    pub fn with_access_control(mut self, guards: AccessControl) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
             starting.guards = guards;
         }

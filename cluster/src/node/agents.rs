@@ -121,7 +121,7 @@ pub(crate) fn archive(
         setup = setup.owned_by(identity.as_archive_owner());
     }
     let relay = setup.relay_mark();
-    Ok((setup.guarded_by(guards).into_agents(), relay))
+    Ok((setup.with_access_control(guards).into_agents(), relay))
 }
 
 /// Builds a consensus module's agent, preceded by its client conductor. `before` identifies the
@@ -145,9 +145,9 @@ pub(crate) fn module(
     let module = module
         .with_archive_in(settings.archive.storage.dir.clone())
         .with_archive_credentials(credential_overrides.to_archives.clone())
-        .halting(halt)
+        .with_halt(halt)
         .departing(departure)
-        .guarded_by(guards);
+        .with_access_control(guards);
     let agents: Agents = vec![
         ("consensus-client", Box::new(conductor)),
         (MODULE_ROLE, Box::new(module)),
@@ -211,7 +211,7 @@ pub(crate) fn service(
     let mut mark = ClusterMark::create(&spec, page_size, &*environment.names, owners)?;
     let relay = mark.relay();
     let container = ServiceContainer::new(aeron, context, Some(mark), service)?
-        .halting(halt)
+        .with_halt(halt)
         .with_archive_credentials(credential_overrides.to_archives.clone())
         .with_archive(archive_client(settings))?;
     let agents: Agents = vec![

@@ -19,7 +19,7 @@ use taranis_transport::{
     client::{Connect, Handlers},
     cnc::DriverHeartbeat,
     driver::{TerminationRule, TerminationValidator, directory::Takeover},
-    security::{AccessControl, PasswordCounter, PasswordWorker, UserAuthenticator, Users},
+    security::{AccessControl, PasswordQueue, PasswordWorker, UserAuthenticator, Users},
 };
 
 use super::{
@@ -76,7 +76,7 @@ pub struct NodeBuilder {
     credential_overrides: CredentialOverrides,
     /// The queue of the password verification worker. It is created when the first users file is
     /// loaded.
-    passwords: Option<PasswordCounter>,
+    passwords: Option<PasswordQueue>,
 }
 
 impl NodeBuilder {
@@ -110,7 +110,7 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// The errors of [`NodeSettings::check`], of [`Self::new`], and of adding each component.
-    pub fn of_node(
+    pub fn for_member(
         settings: &NodeSettings,
         service: impl ClusteredService + 'static,
     ) -> Result<Self, NodeError> {
@@ -251,7 +251,7 @@ impl NodeBuilder {
     /// });
     /// # }
     /// ```
-    pub fn guard_cluster(&mut self, guards: AccessControl) {
+    pub fn set_cluster_access_control(&mut self, guards: AccessControl) {
         self.cluster_guards = guards;
     }
 
@@ -260,7 +260,7 @@ impl NodeBuilder {
     /// The archive's clients include the node's own components and the archives of other members,
     /// which present `archive.credentials`. An authenticator that is set here takes precedence over
     /// the file in `archive.users`.
-    pub fn guard_archive(&mut self, guards: AccessControl) {
+    pub fn set_archive_access_control(&mut self, guards: AccessControl) {
         self.archive_guards = guards;
     }
 

@@ -14,7 +14,7 @@ use super::session_capacity;
 use crate::{module::ModuleContext, service::ServiceContext};
 
 static ROWS: LazyLock<Vec<Row>> =
-    LazyLock::new(|| [ModuleContext::rows(), MemberParts::rows()].concat());
+    LazyLock::new(|| [ModuleContext::rows(), MemberComponents::rows()].concat());
 
 /// The `[cluster]` settings, made up of two tables. No key is in both.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,12 +22,12 @@ pub struct ClusterSettings {
     /// The consensus module's settings, from which the other components derive theirs.
     pub context: ModuleContext,
     /// The components that run in this process, and the settings of its services.
-    pub parts: MemberParts,
+    pub parts: MemberComponents,
 }
 
 settings! {
     /// The components of a member that run in this process, in addition to its driver and archive.
-    pub struct MemberParts {
+    pub struct MemberComponents {
         /// The service that runs in this process. With `none`, the service container runs in a
         /// separate process.
         pub service: ServiceChoice = "auction", env "TARANIS_CLUSTER_SERVICE", allowed "auction or none";
@@ -67,7 +67,7 @@ impl Settings for ClusterSettings {
     }
 
     fn set(&mut self, key: &str, text: &str) -> Result<(), &'static str> {
-        if MemberParts::rows().iter().any(|row| row.key == key) {
+        if MemberComponents::rows().iter().any(|row| row.key == key) {
             self.parts.set(key, text)
         } else {
             self.context.set(key, text)

@@ -96,7 +96,7 @@ pub enum NodeError {
 impl NodeError {
     /// Returns whether the cause is invalid configuration (flags, files or environment variables),
     /// rather than the machine or a peer.
-    pub fn is_of_settings(&self) -> bool {
+    pub fn is_config_error(&self) -> bool {
         matches!(
             self,
             Self::Settings(_) | Self::Layout(_) | Self::Driver(StartError::Settings(_))

@@ -19,7 +19,7 @@ use taranis_runtime::{
     log_limiter::LogLimiter,
     mem::{RegionMapper, dir_lock::DirectoryLock},
     pin,
-    runner::{Left, Runners, ThreadPlan},
+    runner::{BlockedThread, Runners, ThreadPlan},
     signals::{SignalAgent, Signals},
     wakers::Wakers,
 };
@@ -389,7 +389,7 @@ impl Running {
     /// run.
     fn stop_in_order(&mut self, reason: &HaltReason) {
         for Layer { runners, .. } in self.layers.drain(..) {
-            for Left { thread, held_ns } in runners.end(&reason.by, &reason.why) {
+            for BlockedThread { thread, held_ns } in runners.end(&reason.by, &reason.why) {
                 let seconds = held_ns / 1_000_000_000;
                 self.unclean.get_or_init(|| HaltReason {
                     by: format!("thread {thread}"),

@@ -531,7 +531,7 @@ mod tests {
         let flags = ["driver.mtu_lenght=1", "proces.io=auto", "process.io=fast"]
             .map(|text| Flag::parse(text).unwrap());
         let error = NodeSettings::load(&[file.clone(), absent], lookup, &flags).unwrap_err();
-        assert!(error.is_of_settings());
+        assert!(error.is_config_error());
         let text = error.to_string();
         let lines: Vec<_> = text.lines().collect();
         let file = file.display();

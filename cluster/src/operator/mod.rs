@@ -4,7 +4,7 @@
 //! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
 //! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
 //! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
-//! [`Stopped`] modifies the files of a stopped node. The `taranis cluster` command is built on this
+//! [`StoppedNode`] modifies the files of a stopped node. The `taranis cluster` command is built on this
 //! module.
 
 mod backup;
@@ -35,7 +35,7 @@ pub use error_logs::{ErrorLogs, is_warning};
 pub use files::recording_log;
 pub use members::{Control, Members};
 pub use plan::recovery_plan;
-pub use stopped::Stopped;
+pub use stopped::StoppedNode;
 pub use table::{Cell, Table};
 
 /// The interval between polls while waiting for a result.
@@ -50,7 +50,7 @@ const SUSPEND_TOGGLE: i64 = 2;
 /// An admin command for the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Order {
+pub enum AdminCommand {
     /// Take a snapshot.
     Snapshot,
     /// Stop accepting messages from clients.
@@ -65,7 +65,7 @@ pub enum Order {
     StandbySnapshot,
 }
 
-impl Order {
+impl AdminCommand {
     const fn toggle(self) -> i64 {
         match self {
             Self::Suspend => SUSPEND_TOGGLE,
@@ -176,7 +176,7 @@ impl Member {
     ///
     /// # Errors
     /// [`OperatorError`] if the command is rejected, fails or times out.
-    pub fn order(&self, order: Order, timeout: Duration) -> Result<String, OperatorError> {
+    pub fn order(&self, order: AdminCommand, timeout: Duration) -> Result<String, OperatorError> {
         if !self.leads() {
             return Err(OperatorError::NotLeader {
                 aeron_dir: self.view.aeron_dir.clone(),
@@ -185,7 +185,7 @@ impl Member {
         self.check_state(order.name(), order.needs())?;
         let before = self.view.read_counters();
         let toggle = match order {
-            Order::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
+            AdminCommand::Resume if self.view.toggle() == SUSPEND_TOGGLE => SUSPEND_TOGGLE,
             _ => NEUTRAL,
         };
         if !self.view.set_toggle(toggle, order.toggle()) {

@@ -1,6 +1,6 @@
 //! Decides from a leader's counters whether an admin command has taken effect.
 
-use super::{ACTIVE, NEUTRAL, Order, SUSPENDED, error::OperatorError};
+use super::{ACTIVE, AdminCommand, NEUTRAL, SUSPENDED, error::OperatorError};
 use crate::module::OrderOutcome;
 
 /// One reading of a member's counters.
@@ -23,30 +23,38 @@ type Verdict = Result<&'static str, OperatorError>;
 impl CounterReading {
     /// Returns the result of an admin command, or `None` while it is in progress. `before` is the
     /// reading from before the command was sent.
-    pub(super) fn outcome_of(&self, order: Order, before: &Self) -> Option<Verdict> {
+    pub(super) fn outcome_of(&self, order: AdminCommand, before: &Self) -> Option<Verdict> {
         // Without an outcome, the best evidence is that anything has been committed since.
         let has_advanced = self.commit_position > before.commit_position;
         let is_done = self
             .outcome
             .map_or(has_advanced, |it| it == OrderOutcome::Done);
         match order {
-            Order::Shutdown | Order::Abort => self.has_ended.then(|| self.ending(order.name())),
+            AdminCommand::Shutdown | AdminCommand::Abort => {
+                self.has_ended.then(|| self.ending(order.name()))
+            }
             _ if self.has_ended || self.led_term.is_none() || self.led_term != before.led_term => {
                 let order = order.name();
                 Some(Err(OperatorError::LeaderGone { order }))
             }
-            Order::Suspend | Order::Resume | Order::StandbySnapshot if !is_done => None,
-            Order::StandbySnapshot => {
+            AdminCommand::Suspend | AdminCommand::Resume | AdminCommand::StandbySnapshot
+                if !is_done =>
+            {
+                None
+            }
+            AdminCommand::StandbySnapshot => {
                 (self.toggle == NEUTRAL).then_some(Ok("the log asks standby nodes for a snapshot"))
             }
-            Order::Suspend => (self.state == SUSPENDED).then_some(Ok("the cluster is suspended")),
-            Order::Resume => (self.state == ACTIVE).then_some(Ok("the cluster has resumed")),
-            Order::Snapshot if self.toggle != NEUTRAL => None,
-            Order::Snapshot if self.outcome == Some(OrderOutcome::Pending) => None,
-            Order::Snapshot if is_done && self.snapshots > before.snapshots => {
+            AdminCommand::Suspend => {
+                (self.state == SUSPENDED).then_some(Ok("the cluster is suspended"))
+            }
+            AdminCommand::Resume => (self.state == ACTIVE).then_some(Ok("the cluster has resumed")),
+            AdminCommand::Snapshot if self.toggle != NEUTRAL => None,
+            AdminCommand::Snapshot if self.outcome == Some(OrderOutcome::Pending) => None,
+            AdminCommand::Snapshot if is_done && self.snapshots > before.snapshots => {
                 Some(Ok("the cluster has taken a snapshot"))
             }
-            Order::Snapshot => Some(Err(OperatorError::SnapshotFailed)),
+            AdminCommand::Snapshot => Some(Err(OperatorError::SnapshotFailed)),
         }
     }
 
@@ -87,7 +95,7 @@ mod tests {
     /// Returns whether the command counts as a success in a cluster that keeps committing and
     /// snapshotting.
     fn succeeds(
-        order: Order,
+        order: AdminCommand,
         outcome: OrderOutcome,
         change: impl Fn(&mut CounterReading),
     ) -> Option<bool> {
@@ -104,10 +112,10 @@ mod tests {
     #[test]
     fn the_commit_of_other_messages_does_not_complete_an_order() {
         for (order, state) in [
-            (Order::Suspend, SUSPENDED),
-            (Order::Resume, ACTIVE),
-            (Order::StandbySnapshot, ACTIVE),
-            (Order::Snapshot, ACTIVE),
+            (AdminCommand::Suspend, SUSPENDED),
+            (AdminCommand::Resume, ACTIVE),
+            (AdminCommand::StandbySnapshot, ACTIVE),
+            (AdminCommand::Snapshot, ACTIVE),
         ] {
             let enter = |seen: &mut CounterReading| seen.state = state;
             assert_eq!(succeeds(order, OrderOutcome::Pending, enter), None);
@@ -117,14 +125,14 @@ mod tests {
 
     #[test]
     fn another_snapshot_does_not_stand_in_for_one_that_failed() {
-        let verdict = succeeds(Order::Snapshot, OrderOutcome::Failed, |_| {});
+        let verdict = succeeds(AdminCommand::Snapshot, OrderOutcome::Failed, |_| {});
         assert_eq!(verdict, Some(false));
     }
 
     #[test]
     fn an_election_between_two_readings_is_noticed() {
         let elect = |seen: &mut CounterReading| seen.led_term = Some(4);
-        let verdict = succeeds(Order::StandbySnapshot, OrderOutcome::Done, elect);
+        let verdict = succeeds(AdminCommand::StandbySnapshot, OrderOutcome::Done, elect);
         assert_eq!(verdict, Some(false));
     }
 
@@ -132,7 +140,7 @@ mod tests {
     fn a_shutdown_needs_a_majority_and_its_snapshot() {
         for code in 0..=7 {
             let end = |seen: &mut CounterReading| seen.has_ended = true;
-            let verdict = succeeds(Order::Shutdown, OrderOutcome::of(code), end);
+            let verdict = succeeds(AdminCommand::Shutdown, OrderOutcome::of(code), end);
             assert_eq!(verdict, Some(matches!(code, 3 | 4)), "{code}");
         }
     }

@@ -35,14 +35,14 @@ use crate::{
 /// Each change replaces `recording.log` atomically, so a power failure leaves either the old or the
 /// new file. The old file is kept as `recording.log.bak`.
 #[derive(Debug)]
-pub struct Stopped {
+pub struct StoppedNode {
     dir: PathBuf,
     entries: Vec<Entry>,
     /// The directory lock, or `None` if the file system does not support locks.
     _lock: Option<DirectoryLock>,
 }
 
-impl Stopped {
+impl StoppedNode {
     /// Locks the directory and reads its recording log.
     ///
     /// # Errors

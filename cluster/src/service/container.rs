@@ -199,7 +199,7 @@ impl ServiceContainer {
     /// Has the node halted when the consensus module ends the service, as it should: for a container that is a process's
     /// purpose. (A failure halts it in any case.)
     #[must_use]
-    pub fn halting(mut self, halt: Halt) -> Self {
+    pub fn with_halt(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
         self
     }

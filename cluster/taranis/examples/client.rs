@@ -6,7 +6,7 @@ use taranis::cluster::{AeronCluster, ClusterContext};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let context = ClusterContext::new("0=localhost:9002").with_env()?;
-    let mut cluster = AeronCluster::over(SharedClient::from_env()?, context)?;
+    let mut cluster = AeronCluster::with_client(SharedClient::from_env()?, context)?;
     for word in ["thunder", "lightning"] {
         println!("{}", cluster.request(word.as_bytes())?.escape_ascii());
     }

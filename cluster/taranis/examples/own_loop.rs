@@ -27,7 +27,7 @@ impl ClusteredService for Echo {
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&[MEMBERS])?;
     let mut node =
-        NodeBuilder::of_node(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
+        NodeBuilder::for_member(&settings, Echo)?.invoke(&settings.process, &["consensus*"])?;
     let mut idle = taranis::IdleStrategy::BACKOFF;
     while let taranis::CycleStatus::Worked(work) = node.cycle()? {
         // Do the application's own work here.

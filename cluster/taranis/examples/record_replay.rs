@@ -13,7 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let server = parts.run(&settings.process)?;
 
     let client = SharedClient::from_env()?;
-    let mut archive = Archive::over(&client, ArchiveContext::default())?;
+    let mut archive = Archive::with_client(&client, ArchiveContext::default())?;
     archive.start_recording("aeron:ipc", 1001, SourceLocation::Local)?;
     let publication = client.add_publication("aeron:ipc?term-length=1m", 1001)?;
     let end = publication.offer_within(Duration::from_secs(10), b"for the record")?;

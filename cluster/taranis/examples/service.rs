@@ -28,7 +28,7 @@ impl ClusteredService for Count {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let settings = NodeSettings::from_env(&[MEMBERS])?;
-    let node = NodeBuilder::of_node(&settings, Count(0))?.run(&settings.process)?;
+    let node = NodeBuilder::for_member(&settings, Count(0))?.run(&settings.process)?;
     println!("ended by {}", node.wait()?.why);
     Ok(())
 }

@@ -35,7 +35,7 @@ const BIDS: i64 = 301;
 fn invoked(nodes: &Nodes, id: usize) -> Invoked {
     let files = [nodes.config(id).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &[]).unwrap();
-    let parts = NodeBuilder::of_node(&settings, Auction::new()).unwrap();
+    let parts = NodeBuilder::for_member(&settings, Auction::new()).unwrap();
     parts.invoke(&settings.process, &ROLES).unwrap()
 }
 

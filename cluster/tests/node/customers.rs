@@ -68,7 +68,7 @@ fn a_request_outlives_its_leader_and_its_bid_counts_once() {
         request_timeout: TIMEOUT.into(),
         ..context(&nodes.ingress_endpoints)
     };
-    let mut cluster = AeronCluster::over(driver.client(), context).unwrap();
+    let mut cluster = AeronCluster::with_client(driver.client(), context).unwrap();
     let mut number_of = |id| {
         let bid = Bid {
             id,

@@ -5,7 +5,7 @@ use std::{env, path::Path, thread};
 
 use taranis_cluster::{
     node::{Flag, NodeBuilder, NodeSettings},
-    operator::{Member, OperatorError, Order},
+    operator::{AdminCommand, Member, OperatorError},
 };
 use taranis_runtime::{invoker::CycleStatus, signals, testing::FreshDir};
 
@@ -78,7 +78,7 @@ fn a_dictionary_answers_ends_when_asked_and_knows_its_words_when_it_is_back() {
         // The service does not support snapshots. It replays the log from the start, so nothing is
         // lost.
         let member = Member::find(Path::new(&place.driver_dir()), None).unwrap();
-        let refused = member.order(Order::Snapshot, TIMEOUT);
+        let refused = member.order(AdminCommand::Snapshot, TIMEOUT);
         assert!(matches!(refused, Err(OperatorError::SnapshotFailed)));
         signals::terminate(&mut node).unwrap();
         let output = node.wait_with_output().unwrap();

@@ -15,7 +15,7 @@ use hdrhistogram::Histogram;
 use taranis_cluster::{
     client::{AeronCluster, ClusterContext, ClusterSession, Egress},
     node::{NodeBuilder, NodeSettings},
-    operator::{Control, Member, Order},
+    operator::{AdminCommand, Control, Member},
     service::{ClientSession, Cluster, ClusteredService, ServiceError, Snapshot},
 };
 use taranis_runtime::{clock::Now, testing::FreshDir};
@@ -197,7 +197,9 @@ fn of_a_snapshot() {
             let leader = member(nodes, nodes.await_leader());
             println!(
                 "{}",
-                leader.order(Order::Snapshot, SNAPSHOT_TIMEOUT).unwrap()
+                leader
+                    .order(AdminCommand::Snapshot, SNAPSHOT_TIMEOUT)
+                    .unwrap()
             );
             nodes.until("all nodes have taken the snapshot", || {
                 (0..3).all(|id| taken(nodes, id) == 1).then_some(())

@@ -153,7 +153,7 @@ fn a_java_client_answers_the_challenge_of_a_program_s_own_authenticator() {
     let files = [nodes.config(0).to_owned()];
     let settings = NodeSettings::load(&files, |_| None, &flags).unwrap();
     let mut parts = NodeBuilder::without_signals();
-    parts.guard_cluster(AccessControl {
+    parts.set_cluster_access_control(AccessControl {
         authenticator: Some(Box::<TestAuthenticator>::default()),
         authorisation: Some(Box::new(TestAuthorisation)),
     });

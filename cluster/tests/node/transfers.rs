@@ -137,7 +137,7 @@ fn a_leader_answers_all_that_it_has_applied_before_sigterm_stops_it() {
         let (is_busy, has_become_busy) = mpsc::channel();
         let numbers = thread::scope(|scope| {
             let bidding = scope.spawn(|| {
-                let mut cluster = AeronCluster::over(driver.client(), context).unwrap();
+                let mut cluster = AeronCluster::with_client(driver.client(), context).unwrap();
                 bid_across_a_new_leader(&mut cluster, move || is_busy.send(()).unwrap())
             });
             has_become_busy.recv().unwrap();

@@ -62,7 +62,7 @@ impl OurContainer {
         let mark = ClusterMark::create(&spec, page_size, &FileRegions, owners).unwrap();
         let halt = Halt::new();
         let container = ServiceContainer::new(aeron, context, Some(mark), service).unwrap();
-        let container = container.halting(halt.clone());
+        let container = container.with_halt(halt.clone());
         let (tell, faults) = channel();
         let invoker = Invoker::new(
             vec![Box::new(conductor), Box::new(container)],

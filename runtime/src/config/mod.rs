@@ -17,7 +17,7 @@ pub use env::{apply_env, system_environment, system_variables};
 pub use nearest::nearest;
 pub use quantity::{BadQuantity, Bytes, Nanos, parse_bytes, parse_duration};
 pub use table::{Row, Setting, Settings};
-pub use toml_file::{Taken, TomlFile};
+pub use toml_file::{MatchedKey, TomlFile};
 
 /// An error in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -15,12 +15,12 @@ pub struct TomlFile<'t> {
     root: DeTable<'t>,
     errors: Vec<ConfigError>,
     sections: Vec<&'static str>,
-    taken: Vec<Taken>,
+    taken: Vec<MatchedKey>,
 }
 
 /// A key from a file that matched a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct MatchedKey {
     /// The key's section.
     pub section: &'static str,
     /// The key.
@@ -83,7 +83,7 @@ impl<'t> TomlFile<'t> {
     }
 
     /// Returns all keys that have matched a setting so far.
-    pub fn taken(&self) -> &[Taken] {
+    pub fn taken(&self) -> &[MatchedKey] {
         &self.taken
     }
 
@@ -119,7 +119,7 @@ impl<'t> TomlFile<'t> {
             self.errors.push(ConfigError::UnknownKey { place, nearest });
             return;
         };
-        self.taken.push(Taken {
+        self.taken.push(MatchedKey {
             section,
             key: row.key,
             line,

@@ -81,8 +81,8 @@ impl Connect {
     }
 
     /// Returns the time of the next check for a driver, in monotonic nanoseconds.
-    pub fn next_look_ns(&self) -> i64 {
-        self.attach.next_look_ns()
+    pub fn next_poll_ns(&self) -> i64 {
+        self.attach.next_poll_ns()
     }
 }
 
@@ -272,8 +272,8 @@ impl Aeron {
 
     /// Returns whether the conductor has carried out the close, as opposed to the close only having
     /// been requested.
-    pub fn is_at_end(&self) -> bool {
-        self.link().signals.is_at_end()
+    pub fn is_terminated(&self) -> bool {
+        self.link().signals.is_terminated()
     }
 
     /// Asks the conductor to close the client and all its resources. This takes a few of the

@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use taranis_runtime::mem::Span;
 
-use super::publication_facts::PublicationFacts;
+use super::publication_facts::PublicationInfo;
 use crate::log::{
     Appender, Claim, Fragment, Refused, ReservedValueSupplier,
     load::{FirstHeader, Loaded, NoFrame},
@@ -15,11 +15,11 @@ use crate::log::{
 #[derive(Debug)]
 pub struct ExclusivePublication {
     appender: Appender,
-    facts: PublicationFacts,
+    facts: PublicationInfo,
 }
 
 impl ExclusivePublication {
-    pub(super) fn new((appender, facts): (Appender, PublicationFacts)) -> Self {
+    pub(super) fn new((appender, facts): (Appender, PublicationInfo)) -> Self {
         Self { appender, facts }
     }
 
@@ -178,9 +178,9 @@ impl ExclusivePublication {
 }
 
 impl Deref for ExclusivePublication {
-    type Target = PublicationFacts;
+    type Target = PublicationInfo;
 
-    fn deref(&self) -> &PublicationFacts {
+    fn deref(&self) -> &PublicationInfo {
         &self.facts
     }
 }

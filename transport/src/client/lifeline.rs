@@ -139,7 +139,7 @@ impl Signals {
     }
 
     /// Returns whether the conductor has closed the client.
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(super) fn is_terminated(&self) -> bool {
         self.phase.load_acquire() == CLOSED
     }
 

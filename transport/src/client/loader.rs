@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use taranis_runtime::mem::Span;
 
-use super::{exclusive::ExclusivePublication, publication_facts::PublicationFacts};
+use super::{exclusive::ExclusivePublication, publication_facts::PublicationInfo};
 use crate::log::{
     Refused,
     load::{FirstHeader, Loaded, NoFrame},
@@ -72,9 +72,9 @@ impl Loader {
 }
 
 impl Deref for Loader {
-    type Target = PublicationFacts;
+    type Target = PublicationInfo;
 
-    fn deref(&self) -> &PublicationFacts {
+    fn deref(&self) -> &PublicationInfo {
         &self.publication
     }
 }

@@ -57,7 +57,7 @@ pub use image::{Image, ImageHandler, ImageHandlers, ImageInfo};
 pub use loader::Loader;
 pub use pending::Pending;
 pub use publication::Publication;
-pub use publication_facts::PublicationFacts;
+pub use publication_facts::PublicationInfo;
 pub use shared::SharedClient;
 pub use status::ChannelStatus;
 pub use subscription::{ImageChange, Subscription};

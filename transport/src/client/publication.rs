@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use super::publication_facts::PublicationFacts;
+use super::publication_facts::PublicationInfo;
 use crate::log::{Claim, ConcurrentAppender, Refused, ReservedValueSupplier};
 
 /// A concurrent publication. Any number of threads may append to its stream through clones of it.
@@ -14,11 +14,11 @@ use crate::log::{Claim, ConcurrentAppender, Refused, ReservedValueSupplier};
 #[derive(Clone, Debug)]
 pub struct Publication {
     appender: ConcurrentAppender,
-    facts: Arc<PublicationFacts>,
+    facts: Arc<PublicationInfo>,
 }
 
 impl Publication {
-    pub(super) fn new((appender, facts): (ConcurrentAppender, PublicationFacts)) -> Self {
+    pub(super) fn new((appender, facts): (ConcurrentAppender, PublicationInfo)) -> Self {
         Self {
             appender,
             facts: Arc::new(facts),
@@ -112,9 +112,9 @@ impl Publication {
 }
 
 impl Deref for Publication {
-    type Target = PublicationFacts;
+    type Target = PublicationInfo;
 
-    fn deref(&self) -> &PublicationFacts {
+    fn deref(&self) -> &PublicationInfo {
         &self.facts
     }
 }

@@ -1,5 +1,5 @@
 //! The ids, position limit and status that concurrent and exclusive publications have in common
-//! (`PublicationFacts`).
+//! (`PublicationInfo`).
 
 use std::sync::{
     Arc,
@@ -22,7 +22,7 @@ pub(super) const IPC: &str = "aeron:ipc";
 /// The ids, position limit and status of a publication. Both `Publication` and
 /// `ExclusivePublication` dereference to this type.
 #[derive(Debug)]
-pub struct PublicationFacts {
+pub struct PublicationInfo {
     ids: PublicationIds,
     shape: Shape,
     status: Status,
@@ -48,7 +48,7 @@ pub(super) struct PublicationIds {
     pub(super) channel_status_id: i32,
 }
 
-impl PublicationFacts {
+impl PublicationInfo {
     pub(super) fn new(
         log: &LogBuffer,
         limit: Word64,
@@ -223,7 +223,7 @@ impl PublicationFacts {
     }
 }
 
-impl Drop for PublicationFacts {
+impl Drop for PublicationInfo {
     fn drop(&mut self) {
         self.release(false);
     }

@@ -106,7 +106,7 @@ pub struct Attach {
     path: PathBuf,
     driver_timeout_ns: i64,
     deadline_ns: i64,
-    next_look_ns: i64,
+    next_poll_ns: i64,
 }
 
 impl Attach {
@@ -117,7 +117,7 @@ impl Attach {
             path,
             driver_timeout_ns,
             deadline_ns: mono_ns.saturating_add(driver_timeout_ns),
-            next_look_ns: mono_ns,
+            next_poll_ns: mono_ns,
         }
     }
 
@@ -131,7 +131,7 @@ impl Attach {
         mono_ns: i64,
         epoch_ms: i64,
     ) -> Result<Option<Cnc>, AttachError> {
-        if mono_ns < self.next_look_ns {
+        if mono_ns < self.next_poll_ns {
             return Ok(None);
         }
         let (waited_for, retry_ns) = match probe_cnc(names, &self.path)? {
@@ -152,13 +152,13 @@ impl Attach {
                 waited_for,
             });
         }
-        self.next_look_ns = mono_ns.saturating_add(retry_ns).min(self.deadline_ns);
+        self.next_poll_ns = mono_ns.saturating_add(retry_ns).min(self.deadline_ns);
         Ok(None)
     }
 
     /// Returns the time of the next check, in monotonic nanoseconds.
-    pub fn next_look_ns(&self) -> i64 {
-        self.next_look_ns
+    pub fn next_poll_ns(&self) -> i64 {
+        self.next_poll_ns
     }
 }
 
@@ -413,7 +413,7 @@ mod tests {
         let directory = Directory::fresh("steps");
         let mut attach = Attach::new(directory.cnc(), TIMEOUT_NS, 0);
         assert!(attach.poll(&names(), 0, EPOCH_MS).unwrap().is_none());
-        assert_eq!(attach.next_look_ns(), 16 * MS);
+        assert_eq!(attach.next_poll_ns(), 16 * MS);
 
         let new = directory.create();
         assert!(
@@ -421,7 +421,7 @@ mod tests {
             "it is not time"
         );
         assert!(attach.poll(&names(), 16 * MS, EPOCH_MS).unwrap().is_none());
-        assert_eq!(attach.next_look_ns(), 17 * MS);
+        assert_eq!(attach.next_poll_ns(), 17 * MS);
 
         new.ready(EPOCH_MS);
         let cnc = attach
@@ -443,7 +443,7 @@ mod tests {
         dead.ready(EPOCH_MS - 10_001);
         let mut attach = Attach::new(directory.cnc(), TIMEOUT_NS, 0);
         assert!(attach.poll(&names(), 0, EPOCH_MS).unwrap().is_none());
-        assert_eq!(attach.next_look_ns(), 100 * MS);
+        assert_eq!(attach.next_poll_ns(), 100 * MS);
         dead.close();
         assert!(attach.poll(&names(), 100 * MS, EPOCH_MS).unwrap().is_none());
 

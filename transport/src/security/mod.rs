@@ -25,6 +25,6 @@ pub use access_control::AccessControl;
 pub use authenticator::{Authenticator, PRINCIPAL_MAX, Verdict};
 pub use authorisation::AuthorisationService;
 pub use credentials::CredentialsSupplier;
-pub use passwords::{PasswordCounter, PasswordWorker, UserAuthenticator};
+pub use passwords::{PasswordQueue, PasswordWorker, UserAuthenticator};
 pub use secret::Secret;
 pub use users::{Users, UsersError};

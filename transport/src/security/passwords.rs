@@ -30,7 +30,7 @@ pub struct PasswordWorker {
 
 /// A handle through which authenticators submit passwords to a `PasswordWorker`.
 #[derive(Clone, Debug)]
-pub struct PasswordCounter {
+pub struct PasswordQueue {
     requests: Sender<Request>,
 }
 
@@ -51,12 +51,12 @@ impl std::fmt::Debug for Request {
 
 impl PasswordWorker {
     /// Creates a worker and the handle for submitting requests to it.
-    pub fn new() -> (Self, PasswordCounter) {
+    pub fn new() -> (Self, PasswordQueue) {
         let (sender, requests) = bounded(QUEUE);
         let waiting = Vec::new();
         (
             Self { requests, waiting },
-            PasswordCounter { requests: sender },
+            PasswordQueue { requests: sender },
         )
     }
 
@@ -97,7 +97,7 @@ impl Agent for PasswordWorker {
 #[derive(Debug)]
 pub struct UserAuthenticator {
     users: Arc<Users>,
-    worker: PasswordCounter,
+    worker: PasswordQueue,
     asked: IdMap<CheckState>,
     reply: Sender<(i64, Verdict)>,
     replies: Receiver<(i64, Verdict)>,
@@ -124,7 +124,7 @@ impl std::fmt::Debug for CheckState {
 impl UserAuthenticator {
     /// Creates an authenticator for `users`, whose passwords are verified by the worker behind the
     /// given handle.
-    pub fn new(users: Users, worker: PasswordCounter) -> Self {
+    pub fn new(users: Users, worker: PasswordQueue) -> Self {
         let (reply, replies) = unbounded();
         Self {
             users: Arc::new(users),

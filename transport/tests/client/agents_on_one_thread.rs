@@ -202,7 +202,7 @@ fn two_agents_and_their_clients_conductor_share_a_thread() {
     aeron.close();
     wait_for("the conductor closes", || {
         invoker.cycle().unwrap();
-        aeron.is_at_end()
+        aeron.is_terminated()
     });
     halt.request("test", "done");
     invoker.cycle().unwrap();

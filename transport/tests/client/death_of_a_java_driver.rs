@@ -73,7 +73,7 @@ impl Running {
         assert_eq!(self.subscription.poll(1, |_| {}), 0);
         assert!(self.counter.is_closed() && self.client.aeron().is_closed());
         wait_for("the conductor is at its end", || {
-            self.client.aeron().is_at_end()
+            self.client.aeron().is_terminated()
         });
         let errors: Vec<String> = self.events.try_iter().collect();
         assert_eq!(errors.len(), 1, "{errors:?}");

@@ -335,7 +335,7 @@ fn a_conductor_that_is_dropped_leaves_nothing_open() {
     drop(conductor);
     assert_eq!(publication.offer(b"closed"), Err(Refused::Closed));
     assert_eq!(subscription.poll(10, |_| panic!("nothing can come")), 0);
-    assert!(counter.is_closed() && aeron.is_at_end());
+    assert!(counter.is_closed() && aeron.is_terminated());
     assert!(matches!(pending.poll(), Err(ClientError::Closed)));
 }
 
@@ -405,7 +405,7 @@ fn a_panic_in_a_handler_while_the_client_closes_leaves_nothing_open() {
         let ended = catch_unwind(AssertUnwindSafe(|| end(&driver, &aeron, &mut conductor)));
         assert!(ended.is_err());
         assert_eq!(publication.offer(b"closed"), Err(Refused::Closed));
-        assert!(counter.is_closed() && aeron.is_at_end());
+        assert!(counter.is_closed() && aeron.is_terminated());
         assert!(images.iter().all(ImageInfo::is_closed));
         assert!(subscriptions.iter().all(Subscription::is_closed));
         assert!(matches!(pending.poll(), Err(ClientError::Closed)));

@@ -184,7 +184,7 @@ fn a_conductor_ends_while_its_handles_wait() {
     let mut conductor = handles.conductor.unwrap();
     conductor.close();
     while driver.turn(&mut conductor) != WorkStatus::Finished {}
-    assert!(conductor.is_at_end());
+    assert!(conductor.is_terminated());
     let mut pending = handles.pending.unwrap();
     assert!(pending.poll().is_err());
 }

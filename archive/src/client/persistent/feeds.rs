@@ -103,10 +103,10 @@ impl ReplayFeed {
         }
     }
 
-    pub(super) fn hear(&mut self, incoming: Incoming<'_>) {
-        self.position_query.hear(&incoming);
+    pub(super) fn on_incoming(&mut self, incoming: Incoming<'_>) {
+        self.position_query.on_incoming(&incoming);
         if let Some(route) = &mut self.route {
-            route.hear(&incoming);
+            route.on_incoming(&incoming);
         }
         if let Incoming::Response(response) = incoming
             && Some(response.correlation_id) == self.correlation_id

@@ -199,7 +199,8 @@ impl PersistentSubscription {
         else {
             return Err(ArchiveError::Disconnected);
         };
-        if session.poll(|incoming| replay.hear(incoming))? == 0 && !session.is_response_connected()
+        if session.poll(|incoming| replay.on_incoming(incoming))? == 0
+            && !session.is_response_connected()
         {
             return Err(ArchiveError::Disconnected);
         }

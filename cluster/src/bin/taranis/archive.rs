@@ -32,7 +32,7 @@ pub(crate) struct Archive {
 impl Archive {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if let Some(tool) = self.tool {
-            return Ok(crate::CLI.conclude(tool.run(), |_| false));
+            return Ok(crate::CLI.report_result(tool.run(), |_| false));
         }
         let Some(settings) = self.settings.load(ProcessRole::Archive)? else {
             return Ok(ExitCode::SUCCESS);
@@ -43,7 +43,7 @@ impl Archive {
         }
         parts.add_archive(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::CLI.mention(&format!(
+        crate::CLI.print_info(&format!(
             "archive in {} on {}: {}, {}\n",
             settings.archive.storage.dir.display(),
             settings.aeron_dir().display(),
@@ -51,7 +51,7 @@ impl Archive {
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::CLI.mention(&format!("archive ended: {} {}\n", reason.by, reason.why));
+        crate::CLI.print_info(&format!("archive ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -32,7 +32,7 @@ impl Backup {
         parts.add_archive(&settings)?;
         parts.add_backup(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::CLI.mention(&format!(
+        crate::CLI.print_info(&format!(
             "backup in {} and {} on {}: {}, {}\n",
             settings.cluster.context.dir.display(),
             settings.archive.storage.dir.display(),
@@ -41,7 +41,7 @@ impl Backup {
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::CLI.mention(&format!("backup ended: {} {}\n", reason.by, reason.why));
+        crate::CLI.print_info(&format!("backup ended: {} {}\n", reason.by, reason.why));
         Ok(ExitCode::SUCCESS)
     }
 }

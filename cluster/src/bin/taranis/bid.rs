@@ -86,8 +86,9 @@ impl Bid {
     }
 
     fn send(&self, (client, cluster): (Context, ClusterContext)) -> Result<(), Box<dyn Error>> {
-        let cluster = AeronCluster::over(Client::launch(client, Handlers::default())?, cluster)?;
-        let tell = |line: &str| crate::CLI.mention(line);
+        let cluster =
+            AeronCluster::with_client(Client::launch(client, Handlers::default())?, cluster)?;
+        let tell = |line: &str| crate::CLI.print_info(line);
         bidder::run(cluster, self.customer, self.price, self.bids, tell)
     }
 }

@@ -44,7 +44,7 @@ impl Driver {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         if self.aeron_version {
             let own = env!("CARGO_PKG_VERSION");
-            crate::CLI.say(&format!(
+            crate::CLI.print(&format!(
                 "aeronmd 1.52.2 major 1 minor 52 patch 2 git taranis-{own}\n"
             ))?;
             return Ok(ExitCode::SUCCESS);
@@ -55,14 +55,14 @@ impl Driver {
         let mut parts = NodeBuilder::new()?;
         parts.add_driver(&settings)?;
         let running = parts.run(&settings.process)?;
-        crate::CLI.mention(&format!(
+        crate::CLI.print_info(&format!(
             "media driver in {}: {}, {}\n",
             settings.aeron_dir().display(),
             settings.process.threading_mode.show(),
             running.backend()
         ));
         let reason = running.wait()?;
-        crate::CLI.mention(&format!(
+        crate::CLI.print_info(&format!(
             "media driver ended: {} {}\n",
             reason.by, reason.why
         ));

@@ -65,7 +65,7 @@ impl Errors {
         } else {
             text(&errors)
         };
-        crate::CLI.say(&report)?;
+        crate::CLI.print(&report)?;
         Ok(ExitCode::from(status))
     }
 }

@@ -57,7 +57,7 @@ impl Health {
                 add(expected, false, "there is none on this driver");
             }
         }
-        crate::CLI.say(&if self.json {
+        crate::CLI.print(&if self.json {
             crate::json::table(&table)
         } else {
             table.to_text()

@@ -61,7 +61,7 @@ impl Log {
             rows.add(self.row(frame));
         }
         let table = describe(&log, rows);
-        crate::CLI.say(&if self.json {
+        crate::CLI.print(&if self.json {
             crate::json::table(&table)
         } else {
             table.to_text()

@@ -51,7 +51,7 @@ impl Loss {
                 entries.len()
             )
         };
-        crate::CLI.say(&text)?;
+        crate::CLI.print(&text)?;
         Ok(ExitCode::from(u8::from(self.check && !entries.is_empty())))
     }
 

@@ -87,7 +87,7 @@ enum Sub {
 fn main() -> ExitCode {
     let command = match Command::try_parse_from(driver::arguments()) {
         Ok(command) => command,
-        Err(error) => return CLI.refuse(&error),
+        Err(error) => return CLI.report_usage_error(&error),
     };
     // Omit the notices about elections in a simulation, because they are meant for operators.
     let quiet = matches!(command.subcommand, Sub::Sim(_)).then_some(LevelFilter::WARN);
@@ -102,7 +102,7 @@ fn main() -> ExitCode {
         Sub::Demo(demo) => {
             let done = demo.run();
             drop(log);
-            return CLI.conclude(done, DemoError::is_of_settings);
+            return CLI.report_result(done, DemoError::is_config_error);
         }
         Sub::Driver(driver) => driver.run(),
         Sub::Errors(errors) => errors.run(),
@@ -118,5 +118,5 @@ fn main() -> ExitCode {
     };
     // Flush the log before printing the final message.
     drop(log);
-    CLI.conclude(done, NodeError::is_of_settings)
+    CLI.report_result(done, NodeError::is_config_error)
 }

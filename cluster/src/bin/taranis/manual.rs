@@ -31,7 +31,7 @@ impl Completions {
         // Generate into memory, because the generator panics on a broken pipe.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Command::command(), CLI.0, &mut script);
-        CLI.say(&String::from_utf8_lossy(&script))?;
+        CLI.print(&String::from_utf8_lossy(&script))?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -49,7 +49,7 @@ impl Man {
             clap_mangen::Man::new(command)
                 .render(&mut page)
                 .map_err(OutputError::from)?;
-            CLI.say(&String::from_utf8_lossy(&page))?;
+            CLI.print(&String::from_utf8_lossy(&page))?;
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -37,7 +37,7 @@ impl Node {
             let reason = run_once(&settings)?;
             if !needs_restart(&reason) {
                 let HaltReason { by, why } = reason;
-                crate::CLI.mention(&format!("node ended: {by} {why}\n"));
+                crate::CLI.print_info(&format!("node ended: {by} {why}\n"));
                 return Ok(ExitCode::SUCCESS);
             }
             tracing::info!(target: taranis_cluster::NOTICE, "node is restarting: {} {}", reason.by, reason.why);
@@ -56,7 +56,7 @@ fn run_once(settings: &NodeSettings) -> Result<HaltReason, NodeError> {
     parts.add_archive(settings)?;
     parts.add_member(settings, service)?;
     let running = parts.run(&settings.process)?;
-    crate::CLI.mention(&format!(
+    crate::CLI.print_info(&format!(
         "node {} on {}: {}, {}\n",
         settings.cluster.context.member_id,
         settings.aeron_dir().display(),

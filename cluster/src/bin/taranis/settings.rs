@@ -43,7 +43,7 @@ impl SettingsFlags {
         let placed = |error| properties.place(error);
         if self.print_config {
             let settings = NodeSettings::read(&self.config, lookup, &flags).map_err(placed)?;
-            crate::CLI.say(&without_passwords(&settings.to_toml()))?;
+            crate::CLI.print(&without_passwords(&settings.to_toml()))?;
             return Ok(None);
         }
         let mut settings = NodeSettings::load(&self.config, lookup, &flags).map_err(placed)?;
@@ -55,7 +55,7 @@ impl SettingsFlags {
         settings.check(purpose)?;
         crate::log::pin_to(settings.process.chores_core);
         if settings.process.print_configuration {
-            crate::CLI.mention(
+            crate::CLI.print_info(
                 &(values("process", &settings.process) + &values("driver", &settings.driver)),
             );
         }

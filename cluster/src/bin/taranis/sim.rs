@@ -79,10 +79,10 @@ impl Sim {
         let mut bad = Vec::new();
         for seed in first..=last {
             match run(&self.options(seed), is_traced.then(sink)) {
-                Ok(outcome) => CLI.say(&text(&outcome))?,
+                Ok(outcome) => CLI.print(&text(&outcome))?,
                 Err(error) => {
                     let again = self.again(seed);
-                    CLI.complain(&format!("seed {seed}: {error}\ntry: taranis {again}"));
+                    CLI.print_error(&format!("seed {seed}: {error}\ntry: taranis {again}"));
                     bad.push(seed);
                 }
             }
@@ -91,7 +91,7 @@ impl Sim {
             return Ok(ExitCode::SUCCESS);
         }
         if first < last {
-            CLI.complain(&format!("failed seeds: {bad:?}"));
+            CLI.print_error(&format!("failed seeds: {bad:?}"));
         }
         Ok(ExitCode::FAILURE)
     }

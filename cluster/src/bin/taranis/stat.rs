@@ -155,7 +155,7 @@ impl ReportFlags {
         let stat = self.place.open()?;
         let sample = confirmed_sample(&stat);
         let life = sample.life;
-        crate::CLI.say(&report(&stat, sample))?;
+        crate::CLI.print(&report(&stat, sample))?;
         Ok(status_of(life))
     }
 }
@@ -175,7 +175,7 @@ pub(crate) fn status_of(life: Life) -> ExitCode {
     let Some(text) = dead_driver_message(life) else {
         return ExitCode::SUCCESS;
     };
-    crate::CLI.complain(&text);
+    crate::CLI.print_error(&text);
     ExitCode::FAILURE
 }
 

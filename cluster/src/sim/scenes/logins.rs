@@ -74,12 +74,12 @@ fn door(judge: fn(i64, &[u8]) -> Verdict) -> AccessControl {
 fn a_member_heals_and_a_challenged_backup_copies_where_archives_demand_a_token() {
     let mut stage = Stage::new(1);
     stage.prepare = |parts| {
-        parts.guard_archive(door(|_, shown| match shown {
+        parts.set_archive_access_control(door(|_, shown| match shown {
             TOKEN => Verdict::Authenticated(Vec::new()),
             _ => Verdict::Rejected,
         }));
         // Ids of backups are below those of clients.
-        parts.guard_cluster(door(|id, shown| match (id, shown) {
+        parts.set_cluster_access_control(door(|id, shown| match (id, shown) {
             (0.., _) => Verdict::Authenticated(Vec::new()),
             (_, TOKEN) => Verdict::Challenge(b"ab".to_vec()),
             _ => Verdict::Rejected,
@@ -138,7 +138,8 @@ impl Agent for Guesser {
 #[test]
 fn a_stranger_gets_into_no_session_before_or_after_a_change_of_leader() {
     let mut stage = Stage::new(2);
-    stage.prepare = |parts| parts.guard_cluster(door(|_, _| Verdict::Authenticated(Vec::new())));
+    stage.prepare =
+        |parts| parts.set_cluster_access_control(door(|_, _| Verdict::Authenticated(Vec::new())));
     assert_stranger_is_kept_out(stage);
 }
 

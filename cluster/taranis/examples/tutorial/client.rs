@@ -35,7 +35,7 @@ fn send(settings: &NodeSettings, requests: &[&str]) -> Result<(), Box<dyn Error>
     // An attempt to connect times out after 5 s, which can happen while the leader changes.
     let mut attempts = 1;
     let mut cluster = loop {
-        match AeronCluster::over(&aeron, context.clone()) {
+        match AeronCluster::with_client(&aeron, context.clone()) {
             Err(_) if attempts < 4 => attempts += 1,
             result => break result?,
         }

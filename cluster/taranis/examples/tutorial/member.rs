@@ -35,7 +35,7 @@ pub fn run(id: &str) -> Result<(), Box<dyn Error>> {
     let settings = settings(id)?;
     loop {
         println!("member {id} is starting as process {}", process::id());
-        let node = NodeBuilder::of_node(&settings, Store::default())?.run(&settings.process)?;
+        let node = NodeBuilder::for_member(&settings, Store::default())?.run(&settings.process)?;
         let reason = node.wait()?;
         // After a snapshot install, the member must start again with an empty service.
         if !needs_restart(&reason) {

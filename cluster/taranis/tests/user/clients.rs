@@ -49,7 +49,7 @@ pub fn start_with(
     settings.cluster.context.dir = place.disk.join("cluster");
     settings.cluster.context.members = Some(place.members.parse().unwrap());
     settings.cluster.context.log_channel = "aeron:udp?term-length=1m".to_owned();
-    let parts = NodeBuilder::of_node(&settings, service).unwrap();
+    let parts = NodeBuilder::for_member(&settings, service).unwrap();
     let node = parts.run(&settings.process).unwrap();
     let client = SharedClient::launch(Context::new(settings.aeron_dir()), Handlers::default());
     (node, client.unwrap())
@@ -61,7 +61,7 @@ pub fn connect(client: &SharedClient, place: &Fixture, timeout: Duration) -> Aer
         request_timeout: timeout.into(),
         ..ClusterContext::new(&place.ingress)
     };
-    AeronCluster::over(client, context).unwrap()
+    AeronCluster::with_client(client, context).unwrap()
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_request_that_is_too_long_for_the_log_is_an_error_and_the_session_goes_on() 
         request_timeout: TIMEOUT.into(),
         ..ClusterContext::new(&place.ingress)
     };
-    let mut cluster = AeronCluster::over(&client, context).unwrap();
+    let mut cluster = AeronCluster::with_client(&client, context).unwrap();
     let expected = "131041 bytes from clusterSessionId=1 is too long for the log";
     let error = cluster
         .request(&vec![b'0'; 131_041])
@@ -133,14 +133,14 @@ fn a_shared_client_serves_other_threads_and_closes_with_its_last_user() {
     cluster.idle_for(Duration::from_millis(1), |_| {}).unwrap();
     assert_eq!(cluster.request(b"3").unwrap(), [0; 3]);
     cluster.close();
-    assert!(aeron.is_at_end());
+    assert!(aeron.is_terminated());
 }
 
 #[test]
 fn replays_keep_to_their_bounds() {
     let place = Fixture::new("user-bounds");
     let (_node, client) = start(&place);
-    let mut archive = Archive::over(&client, ArchiveContext::default()).unwrap();
+    let mut archive = Archive::with_client(&client, ArchiveContext::default()).unwrap();
     archive
         .start_recording("aeron:ipc", 1, SourceLocation::Local)
         .unwrap();
@@ -152,9 +152,9 @@ fn replays_keep_to_their_bounds() {
     let all = Replay::new(id, "aeron:ipc", 2);
     let replays = [
         (all, "ab"),
-        (all.starting(ReplayFrom::Position(first)), "b"),
-        (all.lasting(ReplayLength::Bytes(64)), "a"),
-        (all.lasting(ReplayLength::Live), "abc"),
+        (all.with_start(ReplayFrom::Position(first)), "b"),
+        (all.with_length(ReplayLength::Bytes(64)), "a"),
+        (all.with_length(ReplayLength::Live), "abc"),
     ];
     let replays = replays.map(|(replay, expected)| (archive.replay(&replay).unwrap(), expected));
     publication.offer_within(TIMEOUT, b"c").unwrap();
@@ -187,7 +187,10 @@ fn an_archive_client_names_the_channel_that_it_lacks() {
             control_response_channel: response.to_owned(),
             ..ArchiveContext::default()
         };
-        let error = Archive::over(&client, context).err().unwrap().to_string();
+        let error = Archive::with_client(&client, context)
+            .err()
+            .unwrap()
+            .to_string();
         assert!(error.starts_with(&format!("{key} is not set")), "{error}");
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         link::{Operation, Stream},
         pending::Reply,
         publication::Publication,
-        publication_facts::{IPC, PublicationFacts, PublicationIds},
+        publication_facts::{IPC, PublicationIds, PublicationInfo},
         subscription::Subscription,
     },
     command::{AvailableImage, ErrorCode, Event, PublicationReady},
@@ -252,7 +252,7 @@ impl ConductorState {
         ready: &PublicationReady<'_>,
         stream: Stream,
         take_appender: impl FnOnce(&mut LogBuffer) -> Result<A, LogError>,
-    ) -> Result<(A, PublicationFacts), ClientError> {
+    ) -> Result<(A, PublicationInfo), ClientError> {
         let limit = self.counter_value(ready.limit_counter_id)?;
         let mut log = self.logs.acquire(ready.registration_id, ready.log_path())?;
         let appender = take_appender(&mut log).map_err(|source| {
@@ -272,7 +272,7 @@ impl ConductorState {
             .publications
             .insert(ready.correlation_id, entry);
         let (ids, link) = (ids(ready, stream), Arc::clone(&self.link));
-        let facts = PublicationFacts::new(&log, limit, ids, lifeline, link);
+        let facts = PublicationInfo::new(&log, limit, ids, lifeline, link);
         Ok((appender, facts))
     }
 

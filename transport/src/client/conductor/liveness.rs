@@ -105,7 +105,7 @@ impl Liveness {
     }
 
     /// Returns the time at which the next liveness check is due.
-    pub(super) fn next_look_ns(&self) -> i64 {
+    pub(super) fn next_poll_ns(&self) -> i64 {
         self.last_service_ns
             .saturating_add(self.limits.idle_sleep_ns)
             .saturating_add(1)
@@ -150,7 +150,7 @@ mod tests {
             liveness.turn((16, NEVER), || panic!("not looked at")),
             Ok(Due::Nothing)
         );
-        assert_eq!(liveness.next_look_ns(), 17);
+        assert_eq!(liveness.next_poll_ns(), 17);
         assert_eq!(liveness.turn((17, NEVER), || 1), Ok(Due::TimeOuts));
         assert_eq!(liveness.turn((501, NEVER), || 1), Ok(Due::KeepAlive));
         assert_eq!(

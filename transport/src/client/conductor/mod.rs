@@ -250,7 +250,7 @@ impl ClientConductor {
     }
 
     /// Returns whether all handles are closed and the conductor has finished notifying the driver.
-    pub fn is_at_end(&self) -> bool {
+    pub fn is_terminated(&self) -> bool {
         self.core.phase == Phase::Ended
     }
 
@@ -292,7 +292,7 @@ impl Agent for ClientConductor {
 
     fn do_work(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.turn_in(cycle);
-        let next_ns = self.core.liveness.next_look_ns();
+        let next_ns = self.core.liveness.next_poll_ns();
         match self.core.link.alarm.get() {
             // A dedicated thread has no other reason to wake, so it sleeps until the next check.
             Some(_) => cycle.wake.at(next_ns),

@@ -260,7 +260,7 @@ impl ArchiveDirFlags {
     }
 
     fn print_report(&self, report: Report) -> CommandResult {
-        crate::CLI.say(&if self.json {
+        crate::CLI.print(&if self.json {
             format!("{}\n", report::json_text(&report.json))
         } else {
             printable::lines(&report.text)

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use taranis_archive::{
     codecs::{RecordingState, catalog::RecordingDescriptor},
-    tool::{ArchiveTool, Finding, LoggedError, Tidied},
+    tool::{ArchiveTool, CleanupSummary, Finding, LoggedError},
 };
 use taranis_cluster::operator::is_warning;
 
@@ -152,8 +152,8 @@ pub(super) fn marked(id: i64, state: RecordingState, is_changed: bool) -> Report
     )
 }
 
-pub(super) fn tidied(tidied: &Tidied, is_dry_run: bool) -> Report {
-    let Tidied {
+pub(super) fn tidied(tidied: &CleanupSummary, is_dry_run: bool) -> Report {
+    let CleanupSummary {
         entries,
         files,
         bytes,

@@ -6,7 +6,7 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::{Args, value_parser};
 use taranis_cluster::{
     node::NodeError,
-    operator::{ErrorLogs, OperatorError, Stopped, Table, recording_log, recovery_plan},
+    operator::{ErrorLogs, OperatorError, StoppedNode, Table, recording_log, recovery_plan},
 };
 use taranis_transport::tools::printable;
 
@@ -60,9 +60,9 @@ impl Files {
 
     pub(super) fn change(
         &self,
-        change: impl FnOnce(Stopped) -> Result<Table, OperatorError>,
+        change: impl FnOnce(StoppedNode) -> Result<Table, OperatorError>,
     ) -> Result<ExitCode, NodeError> {
-        show(&change(Stopped::hold(&self.dir)?)?, self.json)
+        show(&change(StoppedNode::hold(&self.dir)?)?, self.json)
     }
 }
 
@@ -83,7 +83,7 @@ impl RecoveryPlan {
 impl Errors {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let logs = ErrorLogs::find(&self.files.dir)?;
-        crate::CLI.say(&if self.files.json {
+        crate::CLI.print(&if self.files.json {
             crate::json::table(&logs.to_table())
         } else {
             printable::lines(&logs.to_text())

@@ -50,7 +50,7 @@ pub(super) fn show(table: &Table, json: bool) -> Result<ExitCode, NodeError> {
     } else {
         table.to_text()
     };
-    crate::CLI.say(&text)?;
+    crate::CLI.print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -95,7 +95,7 @@ impl Leader {
     pub(super) fn run(self) -> Result<ExitCode, NodeError> {
         let answer = self.members.ask()?;
         let Some(leader) = answer.leader else {
-            crate::CLI.complain("this node knows of no leader");
+            crate::CLI.print_error("this node knows of no leader");
             return Ok(ExitCode::FAILURE);
         };
         if self.members.json {
@@ -103,9 +103,9 @@ impl Leader {
                 ("leader", Cell::Number(leader.into())),
                 ("member", Cell::Number(answer.member_id.into())),
             ];
-            crate::CLI.say(&crate::json::line(&Cell::Fields(fields)))?;
+            crate::CLI.print(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
-            crate::CLI.say(&format!("{leader}\n"))?;
+            crate::CLI.print(&format!("{leader}\n"))?;
         }
         let is_another = leader != answer.member_id;
         Ok(ExitCode::from(u8::from(self.check && is_another)))

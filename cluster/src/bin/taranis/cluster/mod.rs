@@ -10,7 +10,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, Subcommand};
 use taranis_cluster::{
     node::{Flag, NodeError, NodeSettings},
-    operator::{Member, Order, Stopped},
+    operator::{AdminCommand, Member, StoppedNode},
 };
 use taranis_runtime::config::system_environment;
 
@@ -101,13 +101,13 @@ impl Node {
 impl Cluster {
     pub(crate) fn run(self) -> Result<ExitCode, NodeError> {
         match self.sub {
-            Sub::Snapshot(leader) => leader.order(Order::Snapshot),
-            Sub::Suspend(leader) => leader.order(Order::Suspend),
-            Sub::Resume(leader) => leader.order(Order::Resume),
+            Sub::Snapshot(leader) => leader.order(AdminCommand::Snapshot),
+            Sub::Suspend(leader) => leader.order(AdminCommand::Suspend),
+            Sub::Resume(leader) => leader.order(AdminCommand::Resume),
             Sub::Transfer(transfer) => transfer.run(),
-            Sub::Shutdown(leader) => leader.order(Order::Shutdown),
-            Sub::Abort(leader) => leader.order(Order::Abort),
-            Sub::StandbySnapshot(leader) => leader.order(Order::StandbySnapshot),
+            Sub::Shutdown(leader) => leader.order(AdminCommand::Shutdown),
+            Sub::Abort(leader) => leader.order(AdminCommand::Abort),
+            Sub::StandbySnapshot(leader) => leader.order(AdminCommand::StandbySnapshot),
             Sub::ReplicateStandbySnapshot(node) => node.give(Member::replicate_standby_snapshot),
             Sub::Validate(node) => node.give(Member::validate_recording_log),
             Sub::Describe(describe) => describe.run(),
@@ -116,9 +116,9 @@ impl Cluster {
             Sub::RecordingLog(files) => files.list(),
             Sub::Errors(errors) => errors.run(),
             Sub::RecoveryPlan(plan) => plan.run(),
-            Sub::Invalidate(files) => files.change(Stopped::invalidate_latest_snapshot),
-            Sub::Seed(files) => files.change(Stopped::seed_from_snapshot),
-            Sub::Sort(files) => files.change(Stopped::sort),
+            Sub::Invalidate(files) => files.change(StoppedNode::invalidate_latest_snapshot),
+            Sub::Seed(files) => files.change(StoppedNode::seed_from_snapshot),
+            Sub::Sort(files) => files.change(StoppedNode::sort),
             Sub::Repair(files) => files.repair(),
         }
     }

@@ -6,7 +6,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::Args;
 use taranis_cluster::{
     node::NodeError,
-    operator::{Cell, Member, OperatorError, Order},
+    operator::{AdminCommand, Cell, Member, OperatorError},
 };
 
 use super::Node;
@@ -23,7 +23,7 @@ pub(super) struct CommandTarget {
 
 impl CommandTarget {
     /// Sends a cluster-wide admin command to the leader.
-    pub(super) fn order(self, order: Order) -> Result<ExitCode, NodeError> {
+    pub(super) fn order(self, order: AdminCommand) -> Result<ExitCode, NodeError> {
         self.give(|leader, timeout| leader.order(order, timeout))
     }
 
@@ -35,7 +35,7 @@ impl CommandTarget {
         let member = Member::find(&self.node.dir()?, self.node.cluster_id)?;
         let done = order(&member, self.node.timeout())?;
         let done = done.as_ref();
-        crate::CLI.say(&if self.json {
+        crate::CLI.print(&if self.json {
             crate::json::line(&Cell::Fields(vec![("done", Cell::Text(done.to_owned()))]))
         } else {
             format!("{done}\n")

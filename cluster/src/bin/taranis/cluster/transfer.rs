@@ -28,9 +28,9 @@ impl Transfer {
         let leader = member.transfer(self.to, &self.leader.control(), node.timeout())?;
         if self.leader.json {
             let fields = vec![("leader", Cell::Number(leader.into()))];
-            crate::CLI.say(&crate::json::line(&Cell::Fields(fields)))?;
+            crate::CLI.print(&crate::json::line(&Cell::Fields(fields)))?;
         } else {
-            crate::CLI.say(&format!("member {leader} leads\n"))?;
+            crate::CLI.print(&format!("member {leader} leads\n"))?;
         }
         Ok(ExitCode::SUCCESS)
     }

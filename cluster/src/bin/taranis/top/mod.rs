@@ -75,7 +75,7 @@ impl Top {
             thread::park_timeout(Duration::from_nanos(self.interval.0.unsigned_abs()));
         }
         let second = confirmed_sample(&stat);
-        crate::CLI.say(&view.page(&self.picture(&stat, &first, &second)?))?;
+        crate::CLI.print(&view.page(&self.picture(&stat, &first, &second)?))?;
         Ok(status_of(second.life))
     }
 
