@@ -20,8 +20,8 @@ use crate::publication::PendingPublication;
 /// The request is sent on a dedicated publication, to which the replay is the response. A replay
 /// token identifies the control session that the request belongs to.
 ///
-/// Pass every message of the session to `on_incoming`, call [`Self::poll`] until the request is sent, and
-/// keep this value until the replay's image is available.
+/// Pass every message of the session to `on_incoming`, call [`Self::poll`] until the request is
+/// sent, and keep this value until the replay's image is available.
 /// [`Archive::replay`](super::Archive::replay) does all of this.
 #[derive(Debug)]
 pub struct ResponseRoute {

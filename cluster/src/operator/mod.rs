@@ -4,8 +4,8 @@
 //! [`Member::find`] inspects a node through its driver's counters, so it needs neither an Aeron
 //! client nor the node's files. [`Member::order`] gives the leader an admin command and waits for
 //! the result. [`recording_log`], [`recovery_plan`] and [`ErrorLogs`] read a node's files, and
-//! [`StoppedNode`] modifies the files of a stopped node. The `taranis cluster` command is built on this
-//! module.
+//! [`StoppedNode`] modifies the files of a stopped node. The `taranis cluster` command is built on
+//! this module.
 
 mod backup;
 mod condition;
