@@ -69,6 +69,7 @@ pub struct NodeBuilder {
     pub(super) signals: Option<Signals>,
     /// The locks on the directories in use. They are held until the node has stopped.
     pub(super) locks: Vec<DirectoryLock>,
+    pub(super) make_scheduler: Option<super::run::SchedulerFactory>,
     environment: Environment,
     /// The access control for the next archive and the next consensus module to be added.
     archive_guards: AccessControl,
@@ -140,6 +141,7 @@ impl NodeBuilder {
             marks: Vec::new(),
             signals: None,
             locks: Vec::new(),
+            make_scheduler: None,
             environment,
             archive_guards: AccessControl::default(),
             cluster_guards: AccessControl::default(),

@@ -20,6 +20,7 @@ use taranis_runtime::{
     mem::{RegionMapper, dir_lock::DirectoryLock},
     pin,
     runner::{BlockedThread, Runners, ThreadPlan},
+    scheduler::Scheduler,
     signals::{SignalAgent, Signals},
     wakers::Wakers,
 };
@@ -63,6 +64,7 @@ pub struct Running {
     /// The first failure that occurred during the shutdown.
     unclean: Arc<OnceLock<HaltReason>>,
     backends: Backends,
+    make_scheduler: Option<SchedulerFactory>,
     wakers: Wakers,
     chores: BlockingOpCounter,
     driver_directory: Option<(PathBuf, bool)>,
@@ -89,7 +91,20 @@ struct Layer {
     runners: Runners,
 }
 
+/// Creates the scheduler of one thread.
+pub(super) type SchedulerFactory = Box<dyn Fn() -> Box<dyn Scheduler> + Send + Sync>;
+
 impl NodeBuilder {
+    /// Replaces the default [scheduler](taranis_runtime::scheduler). `make` is called once for each
+    /// thread that runs the node's agents, including the caller's own after `invoke`. A scheduler
+    /// can tell by the agents' names which thread it serves.
+    pub fn set_scheduler<S: Scheduler + 'static>(
+        &mut self,
+        make: impl Fn() -> S + Send + Sync + 'static,
+    ) {
+        self.make_scheduler = Some(Box::new(move || Box::new(make())));
+    }
+
     /// Starts the node's threads.
     ///
     /// # Errors
@@ -147,6 +162,7 @@ impl NodeBuilder {
             } else {
                 Asking::Never
             }),
+            make_scheduler: self.make_scheduler,
             wakers,
             chores: self.chores,
             driver_directory: self.driver_directory,
@@ -292,6 +308,9 @@ impl Running {
         let locks = Arc::clone(&self.locks);
         let on_fault = fault_handler(halt.clone(), self.unclean.clone(), locks);
         let mut invoker = Invoker::new(agents, backend, Rng::new(), halt, on_fault);
+        if let Some(make) = &self.make_scheduler {
+            invoker = invoker.with_scheduler(make());
+        }
         if let Some(driver_heartbeat) = self.driver_heartbeat.clone().filter(|_| has_driver) {
             invoker.keep(Box::new(driver_heartbeat));
         }
@@ -516,5 +535,30 @@ mod tests {
         let running = parts.run(&Process::default()).unwrap();
         let ended = running.wait().unwrap_err().to_string();
         assert!(ended.contains("the disk is gone"), "{ended}");
+    }
+
+    #[test]
+    fn the_threads_of_a_node_use_its_scheduler() {
+        use taranis_runtime::{
+            mem::Word64,
+            scheduler::{self, RoundRobin},
+            testing::wait_for,
+        };
+
+        struct Counting(Word64);
+
+        impl Scheduler for Counting {
+            fn run_cycle(&mut self, agents: &mut scheduler::Agents<'_>) {
+                self.0.fetch_add(1);
+                RoundRobin::default().run_cycle(agents);
+            }
+        }
+
+        let cycles = Word64::alone(0);
+        let (mut builder, shared) = (NodeBuilder::without_signals(), cycles.clone());
+        builder.set_scheduler(move || Counting(shared.clone()));
+        let running = builder.run(&Process::default()).unwrap();
+        wait_for("the scheduler runs", || cycles.load_acquire() > 0);
+        running.stop().unwrap();
     }
 }
