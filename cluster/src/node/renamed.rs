@@ -5,7 +5,7 @@
 
 use std::{mem, path::Path, sync::LazyLock};
 
-use taranis_runtime::config::{ConfigError, Row, Settings, Taken};
+use taranis_runtime::config::{ConfigError, MatchedKey, Row, Settings};
 
 use super::{cluster_settings::ClusterSettings, process::Process};
 
@@ -83,7 +83,7 @@ pub(super) fn preferring_current_variables(
 }
 
 /// Returns an error for each setting that a file gives under both of its keys.
-pub(super) fn duplicate_keys(path: &Path, taken: &[Taken]) -> Vec<ConfigError> {
+pub(super) fn duplicate_keys(path: &Path, taken: &[MatchedKey]) -> Vec<ConfigError> {
     let find = |key| taken.iter().find(|taken| taken.key == key);
     let duplicates = KEYS.iter().filter_map(|pair| {
         let (former, current) = (find(pair.former)?, find(pair.current)?);

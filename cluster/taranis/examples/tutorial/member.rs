@@ -2,7 +2,7 @@
 
 use std::{error::Error, process, time::Duration};
 
-use taranis::cluster::operator::{Member, Order};
+use taranis::cluster::operator::{AdminCommand, Member};
 use taranis::node::{NodeBuilder, NodeError, NodeSettings, needs_restart};
 
 use super::store::Store;
@@ -48,7 +48,7 @@ pub fn run(id: &str) -> Result<(), Box<dyn Error>> {
 /// Asks the leader to have every member take a snapshot.
 pub fn snapshot(leader_id: &str) -> Result<(), Box<dyn Error>> {
     let leader = Member::find(&settings(leader_id)?.aeron_dir(), None)?;
-    leader.order(Order::Snapshot, Duration::from_secs(30))?;
+    leader.order(AdminCommand::Snapshot, Duration::from_secs(30))?;
     println!("the snapshot is complete");
     Ok(())
 }
