@@ -11,12 +11,12 @@ use crate::{
     service::joined_log,
 };
 
-/// Acks of a service that may wait.
+/// The maximum number of acks that may be queued for one service.
 const ACKS_MAX: usize = 64;
-/// What Aeron's services say of a log they have joined.
+/// The `relevant_id` of an ack that names nothing. Aeron's services ack a joined log with it.
 const UNSAID: i64 = -1;
 
-/// The acks of all services, which ack the same things in the same order.
+/// The queued acks of all services. Every service acks the same events in the same order.
 #[derive(Debug)]
 pub(super) struct Acks {
     services: Vec<Service>,
@@ -25,32 +25,32 @@ pub(super) struct Acks {
 #[derive(Debug, Default)]
 struct Service {
     acks: VecDeque<ServiceAck>,
-    /// What it was told of and has not acked: where the logs begin that it was to join, and which they are; places of snapshots that were given up.
+    /// The acks that are still expected: the start position and id of each log that the service was
+    /// asked to join, and the position (with `None`) of each abandoned snapshot.
     joins: VecDeque<(i64, Option<i64>)>,
     next_ack_id: i64,
-    /// Of its Aeron client, told with the first ack: it has started.
+    /// The id of the service's Aeron client. It arrives with the first ack, once the service has
+    /// started.
     client_id: Option<i64>,
-    /// The client's heartbeat counter.
     heartbeat: Option<i32>,
-    /// It has joined a log, and did not say which.
+    /// Whether the service has joined a log without naming it, as Aeron's container does.
     is_aerons: bool,
-    /// It has, and did.
+    /// Whether the service has joined a log and named it, as a Taranis container does.
     is_ours: bool,
-    /// Where the last snapshot is whose state it keeps while it is written.
+    /// The position of the last snapshot for which the service has captured its state.
     begun: Option<i64>,
-    /// The snapshot recordings that it has acked, if it is one of Aeron's.
+    /// The snapshot recordings that the service has acked, if it runs in Aeron's container.
     recordings: Vec<i64>,
 }
 
 impl Acks {
-    /// Of so many services.
     pub(super) fn of(services: usize) -> Self {
         Self {
             services: (0..services).map(|_| Service::default()).collect(),
         }
     }
 
-    /// Takes an ack, to be looked at when it is waited for.
+    /// Queues an ack. Its sequence and position are checked when the module waits for it.
     pub(super) fn queue(&mut self, ack: ServiceAck) -> Result<(), ModuleError> {
         let last = self.services.len().saturating_sub(1);
         let service = usize::try_from(ack.service_id)
@@ -82,12 +82,12 @@ impl Acks {
         services.flat_map(|it| it.recordings.drain(..)).collect()
     }
 
-    /// All services are told to join a log that begins there.
+    /// Notes that all services were asked to join a log that starts at `log_position`.
     pub(super) fn on_join(&mut self, log_position: i64, channel: &str) {
         self.expect((log_position, Some(joined_log(channel))));
     }
 
-    /// Nobody waits any more for their acks of a snapshot.
+    /// Notes that the snapshot at `log_position` was abandoned, so that its acks will be skipped.
     pub(super) fn give_up_snapshot(&mut self, log_position: i64) {
         self.expect((log_position, None));
     }
@@ -101,11 +101,13 @@ impl Acks {
         }
     }
 
-    /// Whether all services have acked a position; takes the acks if so. An ack of a log that was given up meanwhile is passed over: a service of ours says
-    /// which one it has joined, of Aeron's it is known where it began.
+    /// Returns whether all services have acked `log_position`, and consumes the acks if so.
+    ///
+    /// Acks of a log that was abandoned in the meantime are skipped. A Taranis service names the
+    /// log that it joined. For Aeron's services, the log's start position identifies it.
     ///
     /// # Errors
-    /// [`ModuleError::AckOutOfSequence`]: the node must stop, what the services have is not known any more.
+    /// [`ModuleError::AckOutOfSequence`]: the services' state is unknown, so the node must stop.
     pub(super) fn take(
         &mut self,
         log_position: i64,
@@ -124,8 +126,11 @@ impl Acks {
         Ok(true)
     }
 
-    /// Goes on without those that have not joined the log that is waited for: takes the acks of the others. Only a service of ours comes to it later by itself,
-    /// so nothing is done where one of Aeron's is missing, or one that has never said which it is. Gives those that are missing.
+    /// Stops waiting for the services that have not joined the awaited log: consumes the acks of
+    /// the others, and returns the ids of the late ones.
+    ///
+    /// Only a Taranis service can catch up by itself. This does nothing and returns `None` if a
+    /// late service is one of Aeron's, or if its kind is not known yet.
     pub(super) fn take_but_late(&mut self) -> Option<Vec<i32>> {
         let mut missing = self.services.iter().filter(|it| it.acks.is_empty());
         if !missing.all(|service| service.is_ours) {
@@ -138,12 +143,13 @@ impl Acks {
         Some(late)
     }
 
-    /// Whether all have joined a log, and said which.
+    /// Returns whether all services are known to run in Taranis containers.
     pub(super) fn are_ours(&self) -> bool {
         self.services.iter().all(|service| service.is_ours)
     }
 
-    /// Every ack that is there must be the next one, of that position. A service that has failed to start is not kept back until the others have.
+    /// Checks that each service's first queued ack is next in sequence and has this position. A
+    /// failed start is reported at once, without waiting for the other services.
     fn check_next(&self, log_position: i64) -> Result<(), ModuleError> {
         for (service_id, service) in (0..).zip(&self.services) {
             if let Some(ack) = service.acks.front()
@@ -166,7 +172,8 @@ impl Acks {
         Ok(())
     }
 
-    /// A service may have said that it keeps its state of a place in the log.
+    /// Handles a snapshot marker, with which a service reports that it has captured its state at a
+    /// log position. Other messages are ignored.
     pub(super) fn on_begun(&mut self, message: &[u8]) {
         if let Ok(SnapshotRecord::SnapshotMarker(marker)) = SnapshotRecord::decode(message)
             && let Ok(service) = usize::try_from(marker.index)
@@ -176,24 +183,22 @@ impl Acks {
         }
     }
 
-    /// Those that have neither said that nor acked the place.
+    /// Returns the services that have neither captured their state at this position nor acked it.
     pub(super) fn unreached(&self, log_position: i64) -> impl Iterator<Item = i32> + '_ {
         self.which(move |service| !service.has_reached(log_position))
     }
 
-    /// Whether a service has done so.
     pub(super) fn has_reached(&self, service_id: i32, log_position: i64) -> bool {
         let service = usize::try_from(service_id).ok();
         let service = service.and_then(|id| self.services.get(id));
         service.is_some_and(|service| service.has_reached(log_position))
     }
 
-    /// Those of which no ack is there.
     pub(super) fn silent(&self) -> impl Iterator<Item = i32> + '_ {
         self.which(|service| service.acks.is_empty())
     }
 
-    /// Those that have not joined the log that they were told of last.
+    /// Returns the services that have not joined the log that they were last asked to join.
     pub(super) fn unjoined(&self) -> impl Iterator<Item = i32> + '_ {
         self.which(|service| !service.has_joined_last())
     }
@@ -203,17 +208,17 @@ impl Acks {
         services.filter_map(move |(id, service)| is_one(service).then_some(id))
     }
 
-    /// How many there are.
     pub(super) const fn count(&self) -> usize {
         self.services.len()
     }
 
-    /// Whether all have.
+    /// Returns whether the start-up ack of every service has been consumed.
     pub(super) fn have_started(&self) -> bool {
         self.services.iter().all(|service| service.next_ack_id > 0)
     }
 
-    /// All but those that have joined the log that they were told of last, and read it no more.
+    /// Returns the number of services that still need the newest log: those that have not joined
+    /// it, and those that are still reading it.
     pub(super) fn readers_to_come(&self, reads: impl Fn(i64) -> bool) -> usize {
         let to_come = self
             .services
@@ -222,10 +227,10 @@ impl Acks {
         to_come.count()
     }
 
-    /// Takes the acks of a snapshot, once all are there.
+    /// Consumes and returns the acks of a snapshot, once every service has sent one.
     ///
     /// # Errors
-    /// As [`Self::take`].
+    /// As for [`Self::take`].
     pub(super) fn take_snapshot(
         &mut self,
         log_position: i64,
@@ -244,8 +249,9 @@ impl Acks {
         Ok(Some(acks.collect()))
     }
 
-    /// Whether an ack of that position can only be of the newest log. Where one before began there, too, and was given up, one of Aeron's services that does not
-    /// read the newest yet can have said it of either.
+    /// Returns whether the acks of this position can only refer to the newest log. If an abandoned
+    /// log started at the same position, the ack of an Aeron service is ambiguous until that
+    /// service reads the newest log.
     pub(super) fn tell_apart(&self, log_position: i64, reads: impl Fn(i64) -> bool) -> bool {
         self.services.iter().all(|service| {
             let begun_there = service.joins.iter().filter(|(at, _)| *at == log_position);
@@ -254,18 +260,18 @@ impl Acks {
         })
     }
 
-    /// Clients of all services; nothing of one that has not started.
+    /// Returns the Aeron client id of each service, or `None` for a service that has not started.
     pub(super) fn clients(&self) -> impl Iterator<Item = Option<i64>> + '_ {
         self.services.iter().map(|service| service.client_id)
     }
 
-    /// Clients of Aeron's services, as far as they have joined a log.
+    /// Returns the client ids of the services that run in Aeron's container and have joined a log.
     pub(super) fn clients_of_aerons(&self) -> impl Iterator<Item = i64> + '_ {
         let aerons = self.services.iter().filter(|service| service.is_aerons);
         aerons.filter_map(|service| service.client_id)
     }
 
-    /// Whether all that have started still live.
+    /// Checks that every service that has started still has its client heartbeat counter.
     pub(super) fn check_alive(&mut self, counters: &CountersReader) -> Result<(), ModuleError> {
         for (service_id, service) in (0..).zip(&mut self.services) {
             let Some(client_id) = service.client_id else {
@@ -290,7 +296,6 @@ impl Acks {
 }
 
 impl Service {
-    /// It keeps its state of a snapshot's place, or has acked that.
     fn has_reached(&self, log_position: i64) -> bool {
         let mut acked = self.acks.iter().map(|ack| ack.log_position);
         self.begun == Some(log_position) || acked.any(|at| at == log_position)
@@ -302,7 +307,7 @@ impl Service {
             && ack.ack_id == self.next_ack_id
         {
             let is_other = match ack.relevant_id {
-                // Of a snapshot: a log it would have named.
+                // This ack is for a snapshot, because a Taranis service would name a log.
                 UNSAID if self.is_ours && wanted.is_some() => true,
                 UNSAID => {
                     let mut told = self.joins.iter();
@@ -312,7 +317,7 @@ impl Service {
                     Some(wanted) => log != wanted,
                     None => self.joins.iter().any(|(at, told)| match told {
                         Some(told) => *told == log,
-                        // Of a snapshot that nobody waits for any more: its recording.
+                        // The ack holds the recording id of an abandoned snapshot.
                         None => *at == ack.log_position && *at != log_position,
                     }),
                 },
@@ -326,14 +331,13 @@ impl Service {
         }
     }
 
-    /// It has joined a log that begins there, and joins none any more that it was told of before.
+    /// Notes that the service has acked this position, and will not join any earlier log.
     fn settle(&mut self, log_position: i64) {
         if let Some(at) = self.joins.iter().position(|(at, _)| *at == log_position) {
             self.joins.drain(..=at);
         }
     }
 
-    /// Whether an ack is there of the log that it was told of last.
     fn has_joined_last(&self) -> bool {
         let logs = self.joins.iter().rev();
         let mut logs = logs.filter_map(|(at, log)| log.map(|log| (*at, log)));
@@ -419,7 +423,7 @@ mod tests {
         ));
     }
 
-    /// Aeron's services don't say which log they have joined: what tells is where it began.
+    /// Aeron's services do not name the log that they joined, so its start position identifies it.
     #[test]
     fn aerons_late_acks_are_passed_over_where_their_log_began_elsewhere() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -433,7 +437,7 @@ mod tests {
         assert!(acks.take(128, Some("second")).unwrap());
     }
 
-    /// Two that began at the same place can't be told apart: one ack too many is left, and is in nobody's way.
+    /// Two logs with the same start position cannot be distinguished. The surplus ack is harmless.
     #[test]
     fn an_ack_too_many_does_not_block_the_next_log() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -448,13 +452,12 @@ mod tests {
         assert!(!acks.take(128, Some("third")).unwrap());
         acks.queue(ack(0, 3, 128, -1)).unwrap();
         assert!(acks.take(128, Some("third")).unwrap());
-        // Of where nobody was to join, nothing is guessed.
+        // An ack of a position at which no log was to be joined is an error.
         acks.queue(ack(0, 4, 96, -1)).unwrap();
         acks.on_join(160, "another");
         assert!(acks.take(160, Some("fourth")).is_err());
     }
 
-    /// The first was given up when the service came to it.
     #[test]
     fn an_ack_of_aerons_counts_for_the_second_of_two_logs_once_it_is_read() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -480,7 +483,8 @@ mod tests {
         ));
     }
 
-    /// Two containers with one id, or one that was started again: what the first one had is not what the second has.
+    /// Two containers have the same id, or one was restarted. The second lacks the first one's
+    /// state.
     #[test]
     fn a_service_that_starts_twice_ends_the_module_whatever_that_waits_for_09_10_1() {
         let mut acks = acks(&[ack(0, 0, 0, 71)]);
@@ -505,7 +509,8 @@ mod tests {
         assert_eq!(acks.unreached(96).collect::<Vec<_>>(), [0, 2]);
     }
 
-    /// A replay must not end before the slowest has come to it, and may when the quickest has read it and gone.
+    /// A replay must stay open for the slowest service, but not for one that has finished reading
+    /// it.
     #[test]
     fn a_log_has_as_many_readers_to_come_as_have_not_read_it_to_its_end() {
         let mut acks = Acks::of(2);
@@ -520,7 +525,8 @@ mod tests {
         assert_eq!(acks.readers_to_come(|_| false), 1);
     }
 
-    /// An election can begin again while a service is still busy with the log before: its ack comes late, and must not be taken for that of the next log.
+    /// An election can restart while a service is still busy with the previous log. Its late ack
+    /// must not be mistaken for the ack of the next log.
     #[test]
     fn a_late_ack_of_a_log_that_was_given_up_is_not_that_of_the_next_one() {
         let (old, new) = (joined_log("old"), joined_log("new"));
@@ -536,7 +542,8 @@ mod tests {
         assert!(aerons.take(128, Some("third")).unwrap(), "they don't say");
     }
 
-    /// A snapshot can be given up by an election while a service is busy with it, and a log before its service has come to it.
+    /// An election can abandon a snapshot while a service is writing it, and a log before a service
+    /// has joined it.
     #[test]
     fn acks_of_what_was_given_up_are_none_of_a_snapshot_and_a_snapshots_none_of_a_log() {
         let (old, new) = (joined_log("old"), joined_log("new"));

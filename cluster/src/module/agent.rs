@@ -23,14 +23,16 @@ use super::{
     start::Starting,
 };
 
-/// Why a node ends that has taken its leader's snapshot, and is to be started again on its directories: [`needs_restart`](crate::node::needs_restart).
+/// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
+/// same directories. See [`needs_restart`](crate::node::needs_restart).
 pub(crate) const NEEDS_RESTART: &str =
     "has taken its leader's snapshot, and begins anew from that: its node is to be started again";
 
-/// A consensus module: makes its node a member of a cluster.
+/// The agent that makes its node a member of a cluster.
 ///
-/// It is made over an Aeron client whose conductor has turns elsewhere: on the same thread before it, or on another; so have the node's driver, archive and
-/// services. It never waits for any of them, and reads its streams while it does.
+/// The module uses an Aeron client whose conductor is run elsewhere: earlier in the same thread's
+/// duty cycle, or on another thread. The same applies to the node's driver, archive and services.
+/// The module never blocks on any of them, and keeps polling its streams while it waits.
 ///
 /// ```no_run
 /// use taranis_archive::client::ArchiveContext;
@@ -53,7 +55,7 @@ pub(crate) const NEEDS_RESTART: &str =
 pub struct ConsensusModule {
     name: String,
     stage: Stage,
-    /// What tools see of it.
+    /// The mark file, through which tools find and monitor the module.
     mark: Option<ClusterMark>,
     said: LogLimiter,
     on_termination: Option<Halt>,
@@ -63,17 +65,23 @@ pub struct ConsensusModule {
 enum Stage {
     Starting(Box<Starting>),
     Member(Box<Member>),
-    /// What it knew last is being written.
+    /// The module's final state is being written to its files.
     Closing(Box<ModuleFiles>),
     Ended,
 }
 
 impl ConsensusModule {
-    /// A module, not started. Its archive is reached by IPC: an empty control channel is Aeron's default one, and the response stream is always that of
-    /// this cluster's consensus module (08 §3.1). The mark file is made before, with `ClusterMark::create`; without one, tools see less.
+    /// Creates a module that has not started yet.
+    ///
+    /// The module reaches its archive over IPC. An empty control channel means Aeron's default, and
+    /// the response stream is always the one for this cluster's consensus module (08 §3.1).
+    ///
+    /// Create the mark file first, with `ClusterMark::create`. Without one, tools cannot see the
+    /// module's heartbeat or error log.
     ///
     /// # Errors
-    /// [`ModuleError::Setting`], [`ModuleError::Contradiction`].
+    /// [`ModuleError::Setting`] if a setting is invalid, and [`ModuleError::Contradiction`] if
+    /// settings conflict.
     pub fn new(
         aeron: Aeron,
         (context, archive): (ModuleContext, ArchiveContext),
@@ -96,20 +104,21 @@ impl ConsensusModule {
         })
     }
 
-    /// Has the node halted when an operator has ended the cluster: for a module that is a process's purpose.
+    /// Makes the module halt its node when an operator shuts the cluster down, or when the node
+    /// needs a restart. Use this if the process exists to run the module.
     #[must_use]
     pub fn with_halt(mut self, halt: Halt) -> Self {
         self.on_termination = Some(halt);
         self
     }
 
-    /// Lets a leader hand over before its process closes any agent.
+    /// Lets a leader transfer its leadership before its process closes any agent.
     pub(crate) fn departing(mut self, departure: Departure) -> Self {
         self.leaving = Leaving::new(departure);
         self
     }
 
-    /// Where the module's archive has its files, for what people are told of them.
+    /// Sets the directory of the local archive, so that error messages can name it.
     #[must_use]
     pub fn with_archive_in(mut self, directory: PathBuf) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
@@ -118,7 +127,7 @@ impl ConsensusModule {
         self
     }
 
-    /// Has clients prove who they are, and looks at what they may do.
+    /// Sets how clients are authenticated and authorised.
     #[must_use]
     pub fn with_access_control(mut self, guards: AccessControl) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
@@ -127,7 +136,8 @@ impl ConsensusModule {
         self
     }
 
-    /// What its archive and those of other members are shown, if not the credentials of the archive's context.
+    /// Sets the credentials that the module presents to its own archive and to those of other
+    /// members. With `None`, it uses the credentials in the archive context.
     #[must_use]
     pub fn with_archive_credentials(mut self, credentials: Option<Credentials>) -> Self {
         if let Stage::Starting(starting) = &mut self.stage {
@@ -136,7 +146,7 @@ impl ConsensusModule {
         self
     }
 
-    /// Says in the mark file that the module lives, and what it has met.
+    /// Updates the heartbeat in the mark file, and records pending errors.
     fn show(&mut self, cycle: &Cycle<'_>) {
         if let Some(mark) = &mut self.mark {
             mark.beat(cycle.now);
@@ -146,7 +156,7 @@ impl ConsensusModule {
         }
     }
 
-    /// The cluster has ended: what is known is written, and the node told.
+    /// Writes the final state after the cluster has shut down, and then halts the node.
     fn terminate(&mut self, cycle: &mut Cycle<'_>) -> Result<WorkStatus, Fault> {
         let turn = self.close_work(cycle)?;
         if turn == WorkStatus::Finished
@@ -159,7 +169,7 @@ impl ConsensusModule {
 
     fn record(&mut self, cycle: &Cycle<'_>, fault: &str) {
         if let Some(again) = self.said.admit(fault, cycle.now.mono_ns) {
-            // The line already shows its level.
+            // The log line already shows its level.
             let fault = fault.trim_start_matches(WARNING_PREFIX);
             tracing::warn!("{}: {fault}{again}", self.name);
         }
@@ -170,7 +180,7 @@ impl ConsensusModule {
 }
 
 impl Stage {
-    /// The oldest fault that was not told yet.
+    /// Returns the oldest error that has not been reported yet.
     fn next_fault(&mut self) -> Option<String> {
         match self {
             Self::Starting(starting) => starting.next_fault(),
@@ -211,7 +221,7 @@ impl Agent for ConsensusModule {
         if matches!(&self.stage, Stage::Member(member) if member.needs_restart())
             && let Some(halt) = &self.on_termination
         {
-            // Before services are told to end, and say why.
+            // Halt first, so that the services' own termination does not become the halt reason.
             halt.request(&self.name, NEEDS_RESTART);
         }
         if matches!(&self.stage, Stage::Member(member) if member.has_ended)

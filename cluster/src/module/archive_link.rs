@@ -19,34 +19,37 @@ use super::{
     replication::Ways,
 };
 
-/// Answers kept for who has not come for them; those of tasks that were given up go first.
+/// The maximum number of uncollected responses. The oldest are dropped first, since they belong to
+/// abandoned tasks.
 const ANSWERS_MAX: usize = 64;
-/// Of questions where a recording ends that is being stopped: a disk may take its time.
+/// The backoff between queries for the stop position of a recording that is being stopped. A slow
+/// disk can delay the stop.
 pub(crate) const END_BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000, 100_000_000);
-/// What every channel contains.
+/// A channel fragment that matches every channel.
 const ANY_CHANNEL: &str = "aeron";
 
-/// What the module needs to know of a recording.
+/// The fields of a recording descriptor that the module needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Described {
     pub(crate) recording_id: i64,
     pub(crate) start_timestamp: i64,
     pub(crate) start_position: i64,
-    /// -1 while it is active.
+    /// The stop position, or -1 while the recording is active.
     pub(crate) stop_position: i64,
     pub(crate) shape: LogShape,
     pub(crate) segment_length: i32,
 }
 
 impl Described {
-    /// Where the segment file begins that a position lies in.
+    /// Returns the base position of the segment file that contains `position`.
     pub(crate) fn segment_base(&self, position: i64) -> Option<i64> {
         let shape = Shape::new(self.shape.term_length, self.shape.initial_term_id).ok()?;
         let geometry = Geometry::new(shape, self.segment_length).ok()?;
         Some(geometry.base(self.start_position, position))
     }
 
-    /// Up to where a recording that has stopped is on the disk for certain, whatever the sync level: all but the last files are.
+    /// Returns the position up to which a stopped recording is certainly on disk, at any sync
+    /// level. Only the last `UNSYNCED_SEGMENTS` segment files can be unsynced.
     pub(crate) fn forced(&self) -> i64 {
         let last = self.segment_base((self.stop_position - 1).max(self.start_position));
         let before = i64::from(self.segment_length) * (UNSYNCED_SEGMENTS as i64 - 1);
@@ -55,14 +58,14 @@ impl Described {
     }
 }
 
-/// The archive of this node.
+/// The control session with this node's archive.
 #[derive(Debug)]
 pub(crate) struct ArchiveLink {
     session: Session,
     answers: VecDeque<(i64, Answer)>,
     signals: Vec<Signal>,
     orders: Orders,
-    /// From it to those of members.
+    /// The routes from this archive to the archives of other members.
     pub(crate) ways: Ways,
 }
 
@@ -72,13 +75,14 @@ enum Answer {
     Described(Described),
 }
 
-/// A request that is answered once and starts nothing: sent when the stream takes it.
+/// The state of a request that has one response and starts no lasting operation. Sending is retried
+/// until the control stream accepts it.
 #[derive(Debug, Default)]
 pub(crate) enum Request {
-    /// Not sent yet.
+    /// The request has not been sent yet.
     #[default]
     Unsent,
-    /// Waits for the answer of this correlation id.
+    /// The request was sent with this correlation id, and awaits its response.
     Sent(i64),
 }
 
@@ -93,12 +97,12 @@ impl ArchiveLink {
         }
     }
 
-    /// The archive's id, by which its counters are known.
+    /// Returns the archive's id, which identifies its counters.
     pub(crate) fn archive_id(&self) -> i64 {
         self.session.archive_id()
     }
 
-    /// Takes what the archive has said. A malformed answer is reported and skipped.
+    /// Polls the archive's responses and signals. A malformed response is reported and skipped.
     pub(crate) fn poll(&mut self, report: &mut Vec<ModuleError>) -> Result<usize, ModuleError> {
         let Self {
             session,
@@ -144,12 +148,12 @@ impl ArchiveLink {
         }
     }
 
-    /// What happened to recordings since the last call.
+    /// Returns the recording signals received since the last call.
     pub(crate) fn take_signals(&mut self) -> Vec<Signal> {
         std::mem::take(&mut self.signals)
     }
 
-    /// One step of a request whose answer is a number: sends it, or looks for the answer.
+    /// Advances a request whose response is a number. Returns the number once it has arrived.
     pub(crate) fn ask(
         &mut self,
         request: &mut Request,
@@ -164,7 +168,8 @@ impl ArchiveLink {
         }
     }
 
-    /// One step of asking for a recording; the inner `None`: the archive has no such recording.
+    /// Advances a request for a recording's descriptor. Returns `None` while the request is
+    /// pending, and `Some(None)` if the archive has no such recording.
     pub(crate) fn describe(
         &mut self,
         request: &mut Request,
@@ -173,7 +178,7 @@ impl ArchiveLink {
         self.list(request, |session| session.list_recording(recording_id))
     }
 
-    /// The same for the first recording of a stream.
+    /// Like `describe`, but finds the first recording of a stream.
     pub(crate) fn find(
         &mut self,
         request: &mut Request,
@@ -218,17 +223,19 @@ impl ArchiveLink {
         }
     }
 
-    /// One step of having something started: asks for it, or looks whether it was granted; what the archive calls it, once it was.
+    /// Advances a request that starts an archive operation. Returns the archive's id for the
+    /// operation once it has been accepted.
     ///
     /// # Errors
-    /// The archive's refusal, also one that came later; said once.
+    /// The archive's error response, even one that follows the acceptance. It is returned only
+    /// once.
     pub(crate) fn start(
         &mut self,
         order: &mut Order,
         send: impl FnOnce(&mut Session) -> Result<i64, ArchiveError>,
     ) -> Result<Option<i64>, ModuleError> {
         if order.sent.is_none() {
-            // What was given up goes first: it can be in the way.
+            // Stop abandoned operations first, because they can conflict with the new one.
             self.orders.work(&mut self.session)?;
             let sent = self.send(&mut Request::Unsent, send)?;
             order.sent = sent.map(|correlation_id| self.orders.add(order.kind, correlation_id));
@@ -239,10 +246,10 @@ impl ArchiveLink {
         Ok(sent.and_then(|correlation_id| self.orders.id_of(*correlation_id)))
     }
 
-    /// Whether what was started goes on, as far as the archive has said.
+    /// Checks that the archive has not reported a failure of a started operation.
     ///
     /// # Errors
-    /// As [`Self::start`].
+    /// As for [`Self::start`].
     pub(crate) fn check(&mut self, order: &Order) -> Result<(), ModuleError> {
         let sent = order.sent.as_deref();
         match sent.and_then(|correlation_id| self.orders.take_refusal(*correlation_id)) {
@@ -251,12 +258,12 @@ impl ArchiveLink {
         }
     }
 
-    /// Whether anything that was asked for may still write into a recording.
+    /// Returns whether any requested operation may still write to a recording.
     pub(crate) fn may_write(&self) -> bool {
         self.orders.may_write()
     }
 
-    /// Asks the archive to end all that was started; it is not waited for.
+    /// Asks the archive to stop all started operations, without waiting for the responses.
     pub(crate) fn close(&mut self) {
         self.orders.stop_all(&mut self.session);
     }

@@ -16,21 +16,22 @@ use crate::codecs::{
     service::{ScheduleTimer, asked_at},
 };
 
-/// Timers, and messages of each service, that are appended in one turn.
+/// The maximum number of timers, and of messages per service, appended in one duty cycle.
 const APPENDS_MAX: usize = 100;
-/// A deadline that Aeron's timers take for none.
+/// The deadline that Aeron's timers use to mean "no deadline".
 const NEVER: i64 = i64::MAX;
 
-/// Held by every member; the leader appends what is due.
+/// The pending timers and service messages. Every member holds them, and the leader appends those
+/// that are due.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) timers: Timers,
-    /// By service.
+    /// The pending messages, indexed by service id.
     pub(super) messages: Vec<ServiceMessages>,
 }
 
 impl Asked {
-    /// By so many services.
+    /// Creates an empty set for the given number of services.
     pub(super) fn of(services: usize) -> Self {
         let ids = (0..).take(services);
         Self {
@@ -41,7 +42,7 @@ impl Asked {
         }
     }
 
-    /// A service schedules a timer; `message` is all that it sent.
+    /// Handles a service's request to schedule a timer. `message` is the whole encoded request.
     pub(super) fn on_schedule(
         &mut self,
         timer: &ScheduleTimer,
@@ -58,7 +59,8 @@ impl Asked {
         Ok(())
     }
 
-    /// A service sends a message to its cluster. The lower half of the session id says which (08 §1.7).
+    /// Handles a message from a service to its cluster. The low 32 bits of the session id hold the
+    /// service id (08 §1.7).
     pub(super) fn on_message(&mut self, message: &SessionMessage<'_>) -> Result<(), ModuleError> {
         let SessionMessageHeader {
             leadership_term_id,
@@ -74,7 +76,7 @@ impl Asked {
         messages.on_message(leadership_term_id, message.payload)
     }
 
-    /// The log has a message; a client's is not for here.
+    /// Handles a session message read from the log. Messages from clients are ignored.
     pub(super) fn on_log_message(&mut self, header: &SessionMessageHeader, position: i64) {
         let id = header.cluster_session_id;
         if let Some(service) = service_of(id)
@@ -84,16 +86,17 @@ impl Asked {
         }
     }
 
-    /// The log has the event of a timer.
+    /// Handles a timer event read from the log.
     pub(super) fn on_timer_event(&mut self, event: &TimerEvent, position: i64) {
         self.timers
             .on_event(event.correlation_id, event.timestamp, position);
     }
 
-    /// The leader's turn: appends timers that are due, then messages; how many. What the log does not take waits for the next turn.
+    /// Appends due timers and then service messages on the leader, and returns how many. Entries
+    /// that meet back pressure wait for the next duty cycle.
     ///
     /// # Errors
-    /// The log's stream is at its end: the leadership must end.
+    /// The log publication has ended, so the leadership must end too.
     pub(super) fn append(
         &mut self,
         log: &mut LogPublisher,
@@ -119,7 +122,7 @@ impl Asked {
                 let position = match log.append_message(id, timestamp, payload) {
                     Ok(position) => position,
                     Err(not_yet) if not_yet.is_temporary() => return Ok(appended),
-                    // It would come again and again, and nothing behind it.
+                    // Skip it: retrying would fail forever and block the messages behind it.
                     Err(NotAppended::Refused(refused @ Refused::MessageTooLong { .. })) => {
                         let service_id = messages.service_id();
                         report.push(ModuleError::ServiceMessage {
@@ -137,14 +140,14 @@ impl Asked {
         Ok(appended)
     }
 
-    /// What this leader has appended up to there can't be lost any more.
+    /// Releases the messages that this leader has appended up to the commit position.
     pub(super) fn sweep(&mut self, committed: i64) {
         for messages in &mut self.messages {
             messages.sweep(committed);
         }
     }
 
-    /// An election begins, from a position of the log: what is above it may never have been.
+    /// Rolls back the appends above `log_position` when an election begins, since they may be lost.
     pub(super) fn take_back(&mut self, log_position: i64) {
         self.timers.take_back(log_position);
         for messages in &mut self.messages {
@@ -152,13 +155,13 @@ impl Asked {
         }
     }
 
-    /// Whether something is kept only until services have read the log so far.
+    /// Returns whether any state is retained only until the services have read more of the log.
     pub(super) fn awaits_readers(&self) -> bool {
         let mut messages = self.messages.iter();
         self.timers.unread_events() > 0 || messages.any(ServiceMessages::lacks_some)
     }
 
-    /// All that services have asked for up to a position of the log has come here.
+    /// Notes that all requests that services made up to `log_position` have been received.
     pub(super) fn on_read(&mut self, log_position: i64, report: &mut Vec<ModuleError>) {
         self.timers.forget(log_position);
         let checked = self.messages.iter_mut();
@@ -178,7 +181,7 @@ mod tests {
             deadline,
         };
         let mut asked = Asked::of(1);
-        // Fired before it was scheduled here, at position 640.
+        // The timer fired at position 640, before this member's service scheduled it.
         asked.timers.on_event(7, 1_000, 640);
         asked.timers.on_event(7, 1_000, 704);
         let message = [&timer.to_vec(), behind].concat();
@@ -191,7 +194,7 @@ mod tests {
             (&704_i64.to_le_bytes()[..], false),
             (&640_i64.to_le_bytes(), true),
             (&[], true),
-            // Of some later version.
+            // A trailer from some later version.
             (&[0; 16], true),
         ] {
             let (scheduled, asked) = schedule(500, behind);
@@ -211,7 +214,7 @@ mod tests {
         assert!(asked.timers.is_empty());
     }
 
-    /// Java fails on it with an index error (08 §1.7).
+    /// Java throws an index error for such a message (08 §1.7).
     #[test]
     fn a_message_of_a_service_that_there_is_not_is_refused() {
         for (session_id, is_there) in [(0, true), (1, false), (-1, false), (9 << 32, true)] {

@@ -3,17 +3,18 @@
 
 use super::context::ModuleContext;
 
-/// Until those that are missing are named at the latest, and until they are again.
+/// The longest wait before late services are reported, and the interval between further reports.
 const TIMEOUT_NS: i64 = 10_000_000_000;
-/// The same in heartbeat time-outs, where these are short. A node gives services of Aeron's up after three at the earliest.
+/// The wait before the first report in leader heartbeat timeouts, used if that is shorter. A node
+/// gives up on Aeron's services after three timeouts at the earliest.
 const TIMEOUTS: i64 = 2;
 
-/// What services are to do before their node goes on.
+/// A step that the services must complete before their node continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Start,
     Join,
-    /// To a snapshot's place in the log.
+    /// Reach the log position of a snapshot.
     Reach,
     Snapshot,
     End,
@@ -31,10 +32,11 @@ impl Step {
     }
 }
 
-/// What is waited for at present. Whoever waits says so in each of its turns: an election can give up what it began.
+/// The step that the member is waiting for. The waiting code must renew it in every duty cycle,
+/// because an election can abandon that code's task.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
-    /// Since the last look.
+    /// The step and log position passed to `on_wait` since the last check.
     said: Option<(Step, i64)>,
     since: Option<Since>,
 }
@@ -46,19 +48,19 @@ struct Since {
     next_ns: i64,
 }
 
-/// How long services may keep a node waiting without being named.
+/// Returns how long services may keep a node waiting before they are reported.
 pub(super) fn patience_ns(context: &ModuleContext) -> i64 {
     let timeouts_ns = context.leader_heartbeat_timeout.0.saturating_mul(TIMEOUTS);
     timeouts_ns.min(TIMEOUT_NS)
 }
 
 impl Awaited {
-    /// Some services have not done that at a place of the log.
+    /// Notes that some services have not completed `step` at `log_position`.
     pub(super) const fn on_wait(&mut self, step: Step, log_position: i64) {
         self.said = Some((step, log_position));
     }
 
-    /// What has been waited for so long that it is to be told, and for how many milliseconds.
+    /// Returns the step, its log position and the milliseconds waited, if a report is due.
     pub(super) fn check(&mut self, now_ns: i64, patience_ns: i64) -> Option<(Step, i64, i64)> {
         let place = self.said.take();
         let Some(place) = place else {
@@ -95,7 +97,7 @@ mod tests {
         let mut awaited = Awaited::default();
         let mut told = Vec::new();
         for second in 0..40 {
-            // An election has given it up for a moment.
+            // An election interrupts the wait for a moment.
             if second != 25 {
                 awaited.on_wait(Step::Join, 96);
             }

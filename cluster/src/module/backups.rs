@@ -14,7 +14,7 @@ use crate::{
     term_history::TermHistory,
 };
 
-/// All that is told, to be read.
+/// A view of the member's state from which a backup response is built.
 pub(super) struct WhatIsHere<'a> {
     node: &'a Node,
     log: &'a RecordingLog,
@@ -32,7 +32,8 @@ impl Member {
         }
     }
 
-    /// One step for each backup node that asks: outside elections, and once there is a log.
+    /// Advances each pending backup query. Queries are answered only outside elections, and once
+    /// the log has a term.
     pub(super) fn answer_backups(&mut self, time: Time) -> usize {
         let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
         if !is_settled || self.common.term_history().last().is_none() {
@@ -54,7 +55,8 @@ impl Member {
 }
 
 impl WhatIsHere<'_> {
-    /// The whole answer, with the newest snapshot up to a position, or the oldest where all are behind it.
+    /// Encodes the response. It lists the newest snapshot at or before `up_to`, or the oldest
+    /// snapshot if all are later.
     pub(super) fn answer(&self, correlation_id: i64, up_to: i64) -> Vec<u8> {
         let sets = self.log.snapshots(self.node.context.service_count);
         let wanted = sets.iter().find(|set| set.at.log_position <= up_to);
@@ -82,11 +84,12 @@ impl WhatIsHere<'_> {
         .to_vec()
     }
 
-    /// Aeron's order: services from the highest down, and the consensus module.
+    /// Lists a snapshot's parts in Aeron's order: services by descending id, then the consensus
+    /// module.
     fn entries(&self, set: &SnapshotSet) -> Vec<Snapshot> {
         let at = set.at;
         let term = self.term_history.entry(at.leadership_term_id);
-        // A seed is there before any term.
+        // A seed snapshot precedes the first term.
         let base = term.map_or(if at.log_position == 0 { 0 } else { -1 }, |term| term.base);
         let (module, services) = match set.parts.split_last() {
             Some((module, services)) => (Some(module), services),

@@ -8,10 +8,11 @@ use taranis_transport::uri::{
 use super::context::ModuleContext;
 use crate::members::Member;
 
-/// Where an archive listens on its own machine.
+/// The default control channel of a local archive.
 const ARCHIVE_CONTROL: &str = "aeron:ipc?term-length=64k";
 
-/// A driver endpoint that several subscribers share: channel tag and tag of the publication or subscription.
+/// The tags of a driver endpoint that several subscribers share: the channel tag, and the tag of
+/// the publication or subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tags {
     pub(super) channel: i64,
@@ -24,7 +25,7 @@ impl Tags {
     }
 }
 
-/// What a log recording imposes on whoever extends it.
+/// The parameters that a publication must match to extend a log recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogShape {
     pub(super) initial_term_id: i32,
@@ -32,12 +33,12 @@ pub(crate) struct LogShape {
     pub(super) mtu_length: i32,
 }
 
-/// Whether each follower is a destination of the leader's log publication of its own.
+/// Returns whether the log uses multi-destination-cast, with one destination per follower.
 pub(super) fn is_log_mdc(log_channel: &ChannelUri) -> bool {
     log_channel.is_udp() && !log_channel.contains(keys::ENDPOINT)
 }
 
-/// The leader's log publication (09 §13.1).
+/// Builds the channel of the leader's log publication (09 §13.1).
 pub(super) fn log_publication(
     context: &ModuleContext,
     own: &Member,
@@ -71,7 +72,7 @@ pub(super) fn log_publication(
     Ok(channel.to_string())
 }
 
-/// The leader's own log, as its archive records it (09 §13.2).
+/// Builds the channel on which the leader's archive records the log (09 §13.2).
 pub(super) fn leader_recording(
     log_channel: &str,
     tags: Tags,
@@ -84,7 +85,7 @@ pub(super) fn leader_recording(
     Ok(channel)
 }
 
-/// The leader's own log, as its services read it.
+/// Builds the channel on which the leader's services read the log.
 pub(super) fn leader_services(recording: &ChannelUri) -> String {
     if recording.is_udp() {
         format!("{SPY_PREFIX}{recording}")
@@ -93,7 +94,7 @@ pub(super) fn leader_services(recording: &ChannelUri) -> String {
     }
 }
 
-/// A follower's subscription to the log (09 §13.4).
+/// Builds the channel of a follower's log subscription (09 §13.4).
 pub(super) fn follower_subscription(
     log_channel: &str,
     tags: Tags,
@@ -115,7 +116,7 @@ pub(super) fn follower_subscription(
     Ok(channel.to_string())
 }
 
-/// Where a follower receives the live log.
+/// Builds the destination at which a follower receives the live log.
 pub(super) fn live_destination(log_channel: &str, own: &Member) -> Result<String, UriError> {
     let channel = ChannelUri::parse(log_channel)?;
     if is_log_mdc(&channel) {
@@ -125,14 +126,14 @@ pub(super) fn live_destination(log_channel: &str, own: &Member) -> Result<String
     }
 }
 
-/// An endpoint on the media and interface of the log.
+/// Builds a destination for `endpoint`, with the media and interface of the log channel.
 pub(super) fn log_destination(log_channel: &str, endpoint: &str) -> Result<String, UriError> {
     Ok(ChannelUri::parse(log_channel)?
         .destination(endpoint)?
         .to_string())
 }
 
-/// On which a leader sends what a follower missed (09 §13.6).
+/// Builds the channel on which a leader replays the log to a follower that catches up (09 §13.6).
 pub(super) fn catchup_replay(
     channel: &str,
     endpoint: &str,
@@ -148,12 +149,12 @@ pub(super) fn catchup_replay(
     Ok(channel.to_string())
 }
 
-/// Where this member hears the others.
+/// Builds the channel on which this member receives consensus messages.
 pub(super) fn consensus_subscription(channel: &str, own: &Member) -> Result<String, UriError> {
     with_endpoint_if_none(channel, &own.consensus)
 }
 
-/// On which another member is told something.
+/// Builds the channel on which this member sends consensus messages to `other`.
 pub(super) fn consensus_publication(
     context: &ModuleContext,
     own: &Member,
@@ -167,7 +168,7 @@ pub(super) fn consensus_publication(
     Ok(channel.to_string())
 }
 
-/// Where clients are heard.
+/// Builds the channel on which this member receives messages from clients.
 pub(super) fn ingress_subscription(channel: &str, own: &Member) -> Result<String, UriError> {
     let mut channel = ChannelUri::parse(&with_endpoint_if_none(channel, &own.ingress)?)?;
     channel.put(keys::REJOIN, "false")?;
@@ -175,7 +176,7 @@ pub(super) fn ingress_subscription(channel: &str, own: &Member) -> Result<String
     Ok(channel.to_string())
 }
 
-/// Whether its endpoint is the address of a group.
+/// Returns whether the channel's endpoint is a literal multicast address.
 pub(super) fn is_multicast(channel: &str) -> bool {
     let address = ChannelUri::parse(channel).ok().and_then(|channel| {
         HostPort::parse(keys::ENDPOINT, channel.get(keys::ENDPOINT)?)
@@ -185,21 +186,21 @@ pub(super) fn is_multicast(channel: &str) -> bool {
     address.is_some_and(|address| address.ip().is_multicast())
 }
 
-/// A stream of one session.
+/// Restricts a channel to one session id.
 pub(super) fn of_session(channel: &str, session_id: i32) -> Result<String, UriError> {
     let mut channel = ChannelUri::parse(channel)?;
     channel.set_session_id(session_id)?;
     Ok(channel.to_string())
 }
 
-/// Control requests of another member's archive (09 §13.5).
+/// Builds the control request channel of another member's archive (09 §13.5).
 pub(crate) fn archive_of(channel: &str, leader: &Member) -> Result<String, UriError> {
     Ok(ChannelUri::parse(channel)?
         .destination(&leader.archive)?
         .to_string())
 }
 
-/// The own archive's control stream, with an alias if it has none (08 §3.1).
+/// Builds a control channel of the local archive, adding an alias if it has none (08 §3.1).
 pub(super) fn archive_control(
     context: &ModuleContext,
     channel: &str,
@@ -227,7 +228,7 @@ pub(crate) fn with_endpoint_if_none(channel: &str, endpoint: &str) -> Result<Str
     Ok(channel.to_string())
 }
 
-/// Binds what is sent to the host that this member is known by.
+/// Makes a publication send from the host of `endpoint`, on an ephemeral port.
 fn bind_to_host_of(channel: &mut ChannelUri, endpoint: &str) -> Result<(), UriError> {
     match replace_port_with_wildcard(endpoint) {
         Some(control) => channel.put(keys::CONTROL, &control).map(drop),
@@ -252,7 +253,7 @@ mod tests {
         }
     }
 
-    /// Channels are maps of parameters: their order says nothing (08 §3.2).
+    /// Compares two channels, ignoring the order of their parameters (08 §3.2).
     fn assert_is(channel: &str, expected: &str) {
         let sorted = |text: &str| {
             let channel = ChannelUri::parse(text).unwrap();

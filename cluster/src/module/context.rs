@@ -21,161 +21,185 @@ use crate::{
     time_unit::LogCompatibility,
 };
 
-/// Services of a node at most, as in Aeron.
+/// The maximum number of services on a node, as in Aeron.
 pub(crate) const SERVICES_MAX: usize = 10;
-/// Parameters that only the consensus module may put into the log's channel.
+/// The log channel parameters that only the consensus module may set.
 const LOG_POSITIONS: [&str; 3] = ["init-term-id", "term-id", "term-offset"];
 
 settings! {
-    /// Settings of a consensus module; names and defaults are Aeron's, where Aeron has them.
+    /// The settings of a consensus module. Those that Aeron also has use its names and defaults.
     pub struct ModuleContext {
-        /// Directory of the recording log, the node's state and the mark files.
+        /// The directory for the recording log, the node state and the mark files.
         pub dir: PathBuf = "aeron-cluster", env "AERON_CLUSTER_DIR", allowed "a path";
-        /// The cluster, where a driver serves several.
+        /// The cluster id, which distinguishes clusters that share a media driver.
         pub cluster_id: i32 = "0", env "AERON_CLUSTER_ID", allowed "a 32-bit number";
-        /// Which of the members this node is.
+        /// The member id of this node.
         pub member_id: i32 = "0", env "AERON_CLUSTER_MEMBER_ID",
             allowed "the id of one of the members, from 0" if |id: &i32| *id >= 0;
-        /// All members, alike on all of them.
+        /// The ids and endpoints of all members. Must be the same on every member.
         pub members: Option<Members> = "", env "AERON_CLUSTER_MEMBERS",
             allowed "members `id,ingress,consensus,log,catchup,archive`, joined by `|`: ids from 0, none twice, endpoints host:port";
-        /// The only member that stands for election; empty: any.
+        /// The only member that may become leader. If empty, any member may.
         pub appointed_leader_id: Option<i32> = "", env "AERON_CLUSTER_APPOINTED_LEADER_ID",
             allowed "the id of one of the members";
-        /// Services of each node, alike on all members: ids from 0 on, with a container each.
+        /// The number of services on each node. Must be the same on every member. Service ids start
+        /// at 0, and each service has its own container.
         pub service_count: usize = "1", env "AERON_CLUSTER_SERVICE_COUNT",
             allowed "1 to 10" if |count: &usize| (1..=SERVICES_MAX).contains(count);
-        /// Channel between consensus module and services.
+        /// The channel between the consensus module and its services.
         pub control_channel: String = "aeron:ipc?term-length=128k", env "AERON_CLUSTER_CONTROL_CHANNEL",
             allowed "a channel";
-        /// Stream to the services.
+        /// The stream id for messages from the consensus module to its services.
         pub service_stream_id: i32 = "104", env "AERON_CLUSTER_SERVICE_STREAM_ID", allowed "a 32-bit number";
-        /// Stream from the services.
+        /// The stream id for messages from the services to the consensus module.
         pub consensus_module_stream_id: i32 = "105", env "AERON_CLUSTER_CONSENSUS_MODULE_STREAM_ID",
             allowed "a 32-bit number";
-        /// Channel of the clients' messages; the member's ingress endpoint is added when it has none.
+        /// The channel on which clients send messages. If it has no endpoint, the member's ingress
+        /// endpoint is added.
         pub ingress_channel: String = "aeron:udp", env "AERON_CLUSTER_INGRESS_CHANNEL", allowed "a channel";
-        /// Its stream.
+        /// The stream id of the ingress channel.
         pub ingress_stream_id: i32 = "101", env "AERON_CLUSTER_INGRESS_STREAM_ID", allowed "a 32-bit number";
-        /// Clients on the leader's own driver may come by shared memory, with `aeron:ipc` for ingress and egress.
+        /// Whether clients on the leader's media driver may use `aeron:ipc` for ingress and egress.
         pub ingress_ipc_allowed: bool = "false", env "AERON_CLUSTER_INGRESS_IPC_ALLOWED", allowed "true or false";
-        /// Fragments of clients taken in one turn.
+        /// The maximum number of ingress fragments read in one duty cycle.
         pub ingress_fragment_limit: usize = "2000", env "AERON_CLUSTER_INGRESS_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
-        /// What is put onto the channels on which clients are answered; empty: they are used as they come.
+        /// A channel whose parameters are applied to the response channels of clients. If empty,
+        /// those channels are used unchanged.
         pub egress_channel: String = "", env "AERON_CLUSTER_EGRESS_CHANNEL", allowed "a channel, or nothing";
-        /// Channel of the log.
+        /// The channel on which the leader replicates the log.
         pub log_channel: String = "aeron:udp?term-length=64m", env "AERON_CLUSTER_LOG_CHANNEL",
             allowed "a channel without init-term-id, term-id and term-offset"
             if |channel: &String| !LOG_POSITIONS.iter().any(|key| channel.contains(key));
-        /// Its stream.
+        /// The stream id of the log channel.
         pub log_stream_id: i32 = "100", env "AERON_CLUSTER_LOG_STREAM_ID", allowed "a 32-bit number";
-        /// Fragments of the log taken in one turn.
+        /// The maximum number of log fragments read in one duty cycle.
         pub log_fragment_limit: usize = "2000", env "AERON_CLUSTER_LOG_FRAGMENT_LIMIT",
             allowed "at least 1" if |limit: &usize| *limit >= 1;
-        /// Followers hear at most that often what is committed; their services are behind by as much. 0: each time, as with Aeron.
+        /// The minimum interval between commit position updates to followers, whose services lag by
+        /// up to this time. 0 sends every update, as Aeron does.
         pub commit_position_interval: Nanos = "1ms", env "TARANIS_CLUSTER_COMMIT_POSITION_INTERVAL",
             allowed "0 to 100ms" if |interval: &Nanos| (0..=100_000_000).contains(&interval.0);
-        /// Channel of replays of the own log.
+        /// The channel for replays from the local archive.
         pub replay_channel: String = "aeron:ipc", env "AERON_CLUSTER_REPLAY_CHANNEL", allowed "a channel";
-        /// Its stream.
+        /// The stream id of the replay channel.
         pub replay_stream_id: i32 = "103", env "AERON_CLUSTER_REPLAY_STREAM_ID", allowed "a 32-bit number";
-        /// Channel between members; their consensus endpoints are added.
+        /// The channel for consensus messages between members. Their consensus endpoints are added.
         pub consensus_channel: String = "aeron:udp", env "AERON_CLUSTER_CONSENSUS_CHANNEL", allowed "a UDP channel";
-        /// Its stream.
+        /// The stream id of the consensus channel.
         pub consensus_stream_id: i32 = "108", env "AERON_CLUSTER_CONSENSUS_STREAM_ID", allowed "a 32-bit number";
-        /// Channel on which the leader's archive sends earlier terms.
+        /// The channel on which this member receives earlier terms from the leader's archive.
         pub replication_channel: String = "aeron:udp?endpoint=localhost:0", env "AERON_CLUSTER_REPLICATION_CHANNEL",
             allowed "a UDP channel with an endpoint";
-        /// Channel on which a leader sends what a follower missed; the follower's endpoint is added.
+        /// The channel on which a leader replays the log to a follower that catches up. The
+        /// follower's endpoint is added.
         pub follower_catchup_channel: String = "aeron:udp", env "AERON_CLUSTER_FOLLOWER_CATCHUP_CHANNEL",
             allowed "a UDP channel";
-        /// Media and interface by which the leader's archive is reached.
+        /// The channel whose media and interface are used to reach the leader's archive.
         pub leader_archive_control_channel: String = "aeron:udp?term-length=64k",
             env "AERON_CLUSTER_LEADER_ARCHIVE_CONTROL_CHANNEL", allowed "a UDP channel";
-        /// Whether the log is sent from the address of this member's log endpoint, where each follower gets its own copy.
+        /// Whether the log is sent from the host of this member's log endpoint. Applies only if the
+        /// log uses multi-destination-cast.
         pub log_control_enable: bool = "true", env "AERON_CLUSTER_LOG_CONTROL_ENABLE", allowed "true or false";
-        /// The same for what it tells the other members, and its consensus endpoint.
+        /// Whether consensus messages are sent from the host of this member's consensus endpoint.
         pub consensus_control_enable: bool = "true", env "AERON_CLUSTER_CONSENSUS_CONTROL_ENABLE", allowed "true or false";
-        /// Channel of snapshots on their way into the archive; a piece may have an eighth of its term length.
+        /// The channel on which snapshots are recorded. One snapshot message may be up to an eighth
+        /// of its term length.
         pub snapshot_channel: String = "aeron:ipc?alias=snapshot", env "AERON_CLUSTER_SNAPSHOT_CHANNEL",
             allowed "a channel" if |channel: &String| ChannelUri::parse(channel).is_ok();
-        /// Its stream; empty: 107 for the consensus module, 106 for services.
+        /// The stream id of the snapshot channel. If empty, the consensus module uses 107 and
+        /// services use 106.
         pub snapshot_stream_id: Option<i32> = "", env "AERON_CLUSTER_SNAPSHOT_STREAM_ID", allowed "a 32-bit number, or nothing";
-        /// Unit of the log's timestamps and of timers' deadlines: alike on all members, and for as long as the cluster has a log or a snapshot.
+        /// The unit of log timestamps and timer deadlines. Must be the same on every member, and
+        /// must not change while the cluster has a log or a snapshot.
         pub time_unit: ClusterTimeUnit = "ms", env "AERON_CLUSTER_CLOCK",
             allowed "ms, us, ns, or io.aeron.cluster.MillisecondClusterClock or NanosecondClusterClock";
-        /// Clients at a time; also by Aeron's `AERON_CLUSTER_MAX_SESSIONS`.
+        /// The maximum number of concurrent client sessions. Aeron's `AERON_CLUSTER_MAX_SESSIONS`
+        /// also sets it.
         pub max_sessions: usize = "10", env "AERON_CLUSTER_MAX_CONCURRENT_SESSIONS",
             allowed "a number from 1" if |v: &usize| *v >= 1;
-        /// How long a client may be silent.
+        /// How long a client may be silent before its session is closed.
         pub session_timeout: Nanos = "10s", env "AERON_CLUSTER_SESSION_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// How long a member may be silent.
+        /// How long a leader or follower may be silent before it is considered lost.
         pub leader_heartbeat_timeout: Nanos = "10s", env "AERON_CLUSTER_LEADER_HEARTBEAT_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Between two signs of life of a leader.
+        /// The interval between the leader's heartbeats.
         pub leader_heartbeat_interval: Nanos = "200ms", env "AERON_CLUSTER_LEADER_HEARTBEAT_INTERVAL",
             allowed "a duration from 1ms, less than leader_heartbeat_timeout" if |v: &Nanos| v.0 >= 1_000_000;
-        /// How long the first canvass waits for all members.
+        /// How long the first canvass after startup waits for all members.
         pub startup_canvass_timeout: Nanos = "60s", env "AERON_CLUSTER_STARTUP_CANVASS_TIMEOUT",
             allowed "a duration of at least two leader_heartbeat_timeout" if |v: &Nanos| v.0 >= 1_000_000;
-        /// How long a ballot may take.
+        /// How long a ballot in an election may take.
         pub election_timeout: Nanos = "1s", env "AERON_CLUSTER_ELECTION_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Between two messages of a member in an election.
+        /// The interval between a member's status messages during an election.
         pub election_status_interval: Nanos = "100ms", env "AERON_CLUSTER_ELECTION_STATUS_INTERVAL",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// How long a leader that ends its cluster waits for members that say nothing, and they for its end.
+        /// How long a leader that shuts the cluster down waits for silent members, and how long
+        /// they wait for the leader to finish.
         pub termination_timeout: Nanos = "10s", env "AERON_CLUSTER_TERMINATION_TIMEOUT",
             allowed "a duration from 1ms" if |v: &Nanos| v.0 >= 1_000_000;
-        /// Turns of the consensus module longer than this are counted.
+        /// Duty cycles of the consensus module that take longer than this are counted.
         pub cycle_threshold: Nanos = "100ms", env "AERON_CLUSTER_CYCLE_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// Snapshots of a node longer than this are counted.
+        /// Snapshots that take the node longer than this are counted.
         pub total_snapshot_threshold: Nanos = "1s", env "AERON_CLUSTER_TOTAL_SNAPSHOT_THRESHOLD",
             allowed "a duration from 1ns" if |v: &Nanos| v.0 >= 1;
-        /// The leader has a snapshot taken when the last one is so long ago and the log has grown since; 0: only when it is asked.
+        /// The leader starts a snapshot when the last one is this old and the log has grown since.
+        /// 0 disables this trigger.
         pub snapshot_interval: Nanos = "0ns", env "TARANIS_CLUSTER_SNAPSHOT_INTERVAL",
             allowed "0, or a duration from 1s" if |v: &Nanos| v.0 == 0 || v.0 >= 1_000_000_000;
-        /// The same when the log has grown by so much; 0: only when it is asked.
+        /// The leader starts a snapshot when the log has grown by this many bytes since the last
+        /// one. 0 disables this trigger.
         pub snapshot_log_length: Bytes = "0", env "TARANIS_CLUSTER_SNAPSHOT_LOG_LENGTH",
             allowed "0, or a size from 64k" if |v: &Bytes| v.0 == 0 || v.0 >= 65_536;
-        /// How long a snapshot may wait for a service; it is given up then, and the next one can be taken.
+        /// How long a snapshot may wait for a service. It is then abandoned, so that the next one
+        /// can be taken.
         pub snapshot_timeout: Nanos = "600s", env "TARANIS_CLUSTER_SNAPSHOT_TIMEOUT",
             allowed "a duration from 1s" if |v: &Nanos| v.0 >= 1_000_000_000;
-        /// Whether a member ends whose services have made something else of the log than those of a majority: never, if their state differs, or
-        /// always, if only what they send does, too. It is named in any case.
+        /// When a member stops because its services diverge from the majority's: `never`, `state`
+        /// (if their state differs) or `always` (also if only their output differs). The divergence
+        /// is reported in every case.
         pub stop_diverged: StopDiverged = "state", env "TARANIS_CLUSTER_STOP_DIVERGED", allowed "never, state or always";
-        /// Snapshots that a member keeps, and its log from the oldest of them on; 0: all, and the log from its beginning.
+        /// The number of snapshots that a member keeps, together with the log from the oldest of
+        /// them. 0 keeps all snapshots and the whole log.
         pub snapshots_kept: usize = "0", env "TARANIS_CLUSTER_SNAPSHOTS_KEPT",
             allowed "0, or a number from 2" if |v: &usize| *v != 1;
-        /// What a snapshot replaces is deleted only once it is that old: at sync level 0 the system takes half a minute to have it on the disk.
+        /// How old a snapshot must be before the data that it replaces is deleted. At sync level 0,
+        /// the operating system can take half a minute to write the snapshot to disk.
         pub purge_delay: Nanos = "60s", env "TARANIS_CLUSTER_PURGE_DELAY",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
-        /// How long a leader delays a purge for a live member that lacks the data, or that is installing a snapshot. 0 means no delay.
+        /// How long a leader delays a purge for a live member that lacks the data, or that is
+        /// installing a snapshot. 0 means no delay.
         pub purge_patience: Nanos = "600s", env "TARANIS_CLUSTER_PURGE_PATIENCE",
             allowed "0 or more" if |v: &Nanos| v.0 >= 0;
-        /// Standby nodes may tell this member of their snapshots; it copies the newest when it has started, and when it is asked to.
+        /// Whether standby nodes may notify this member of their snapshots. The member copies the
+        /// newest one at startup and on request.
         pub accept_standby_snapshots: bool = "false", env "AERON_CLUSTER_ACCEPT_STANDBY_SNAPSHOTS", allowed "true or false";
-        /// Such a snapshot is noted so long after its place in the log is committed.
+        /// The delay between the commit of a standby snapshot's log position and the processing of
+        /// its notification.
         pub standby_snapshot_notification_processing_delay: Nanos = "0ns",
             env "AERON_CLUSTER_STANDBY_SNAPSHOT_NOTIFICATION_PROCESSING_DELAY", allowed "0 or more" if |v: &Nanos| v.0 >= 0;
-        /// Room for errors in the mark file.
+        /// The length of the error log in the mark file.
         pub error_buffer_length: Bytes = "1m", env "AERON_CLUSTER_ERROR_BUFFER_LENGTH",
             allowed "1m to 2g less 8k" if |v: &Bytes| (1 << 20..=(1 << 31) - 8193).contains(&v.0);
-        /// The application's version, packed; a log of another major version stops the node.
+        /// The application's packed semantic version. A log with a different major version stops
+        /// the node.
         pub app_version: i32 = "1", env none,
             allowed "major << 16 | minor << 8 | patch, from 1" if |v: &i32| (1..=0xFF_FF_FF).contains(v);
-        /// Rules of consensus, alike on all members: strict ones lose no answered data, mixed are for a cluster with members that run Java, Aeron's for comparison.
+        /// The consensus rules, which must be the same on every member. `strict` loses no
+        /// acknowledged data, `mixed` is for a cluster that includes Java members, and `aeron` is
+        /// for comparison.
         pub rules: Rules = "strict", env "TARANIS_CLUSTER_RULES", allowed "strict, mixed or aeron";
-        /// For one start without all members: this node is whole although it looks new. Never leave it set.
+        /// Treats this node's state as complete although the node looks new, so that the cluster
+        /// can start without all members. Use it for one start only, and never leave it set.
         pub bootstrap: bool = "false", env "TARANIS_CLUSTER_BOOTSTRAP", allowed "true or false";
     }
 }
 
 impl ModuleContext {
-    /// All contradictions between these settings, each as text.
+    /// Returns a message for each conflict between these settings.
     pub fn contradictions(&self) -> Vec<String> {
         let mut faults = Vec::new();
         match &self.members {
@@ -213,10 +237,11 @@ impl ModuleContext {
         faults
     }
 
-    /// The members, of which this is one.
+    /// Validates the settings, and returns the cluster's members, including this one.
     ///
     /// # Errors
-    /// [`ModuleError::Setting`] for the first setting that can't be used, [`ModuleError::Contradiction`] for those that can't be used together.
+    /// [`ModuleError::Setting`] for the first invalid setting, or [`ModuleError::Contradiction`]
+    /// for settings that conflict.
     pub fn check(&self) -> Result<Members, ModuleError> {
         let mut taken = self.clone();
         for row in Self::rows() {
@@ -235,7 +260,8 @@ impl ModuleContext {
         }
     }
 
-    /// What its mark file says, over a driver in that directory and with an archive on that stream.
+    /// Returns the contents of the module's mark file, given the driver's directory and the
+    /// archive's control stream id.
     pub fn mark(&self, aeron_dir: &Path, archive_stream_id: i32) -> MarkSpec {
         MarkSpec {
             path: self.dir.join("cluster-mark.dat"),
@@ -259,7 +285,7 @@ impl ModuleContext {
         }
     }
 
-    /// Its name in the driver, its archive and its thread.
+    /// Returns the name that identifies the module to its driver and archive, and names its thread.
     pub fn name(&self) -> String {
         format!("consensus-module-{}-{}", self.cluster_id, self.member_id)
     }
@@ -271,7 +297,8 @@ impl ModuleContext {
         }
     }
 
-    /// Cluster time before which a snapshot was taken that has reached the disk by now.
+    /// Returns the cluster time before which a snapshot must have been taken to count as on disk at
+    /// `timestamp`.
     pub(crate) const fn settled_before(&self, timestamp: i64) -> i64 {
         timestamp.saturating_sub(self.time_unit.of_nanos(self.purge_delay.0))
     }

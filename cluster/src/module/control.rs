@@ -21,40 +21,41 @@ use crate::{
     snapshot::At,
 };
 
-/// Flag of an action that only standby nodes take.
+/// The flag that marks an action as meant only for standby nodes.
 pub(super) const ON_STANDBY: i32 = 1;
 
-/// The state of counter 200, and what is behind it.
+/// The module's state, as shown in the counter of type 200, and the operations in progress.
 #[derive(Debug)]
 pub(super) struct Control {
     state: ModuleState,
-    /// What this leader was in before it appended an action, by the position behind that, until that is committed.
+    /// For each uncommitted action that this leader has appended: the log position after the
+    /// action, and the module's state before it.
     before: VecDeque<(i64, ModuleState)>,
     taking: Option<Box<Taking>>,
-    /// Place and time of the last one, as far as this member knows.
+    /// The log position and monotonic time of the last snapshot, or of the member's start.
     last: (i64, i64),
-    /// The next one, which has to wait for that.
+    /// A snapshot that is waiting for the current one to finish.
     next: Option<At>,
     pub(super) termination: Option<Termination>,
-    /// This leader is to lead no more.
+    /// The leadership transfer that this leader has in progress.
     pub(super) transfer: Option<Transfer>,
-    /// Because it ends.
+    /// Whether this member is giving up its leadership because it is shutting down.
     pub(super) is_leaving: bool,
-    /// This member was told that it will lead next, and believes it until then.
+    /// The time until which this member expects to become leader, after being named as successor.
     pub(super) expects_until_ns: Option<i64>,
     archive: ArchiveLogin,
-    /// What members say of their services.
+    /// The digests that members report for their services, used to detect divergence.
     pub(super) digests: Digests,
-    /// Where this leader's log takes nothing more, and since when.
+    /// The position at which this leader's log is blocked, and the time when that began.
     pub(super) held: Option<(i64, i64)>,
-    /// What this node alone is doing for an operator.
+    /// The admin command in progress for this node alone.
     pub(super) node_order: Option<NodeOrder>,
-    /// What this leader is doing for an operator.
+    /// The cluster-wide admin command that this leader has in progress.
     pub(super) ordered: Option<Ordered>,
 }
 
 impl Control {
-    /// Of a member that has its state from that place in the log.
+    /// Creates the control state of a member that has recovered up to `log_position`.
     pub(super) fn new(archive: ArchiveLogin, log_position: i64, now_ns: i64) -> Self {
         Self {
             state: ModuleState::Active,
@@ -78,12 +79,12 @@ impl Control {
         self.state
     }
 
-    /// Whether a snapshot is being taken.
+    /// Returns whether a snapshot is in progress.
     pub(super) const fn is_taking(&self) -> bool {
         self.taking.is_some()
     }
 
-    /// Whether the settings want one, of a log that has come to there.
+    /// Returns whether `snapshot_interval` or `snapshot_log_length` calls for a snapshot now.
     pub(super) fn is_snapshot_due(
         &self,
         log_position: i64,
@@ -98,23 +99,23 @@ impl Control {
         self.taking.is_none() && (is_time || is_due(context.snapshot_log_length.0, grown))
     }
 
-    /// This leader has appended an action, up to there.
+    /// Notes that this leader has appended an action that ends at `log_position`.
     pub(super) fn on_appended(&mut self, log_position: i64) {
         self.before.push_back((log_position, self.state));
     }
 
-    /// Whether a leader takes what clients and services want in the log.
+    /// Returns whether a leader may append the requests of clients and services to the log.
     pub(super) fn is_active(&self) -> bool {
         let transfer = self.transfer.as_ref();
         self.state == ModuleState::Active && transfer.map_or(!self.is_leaving, Transfer::serves)
     }
 
-    /// Whether a follower reads on.
+    /// Returns whether a follower may continue to read the log.
     pub(super) fn reads_log(&self) -> bool {
         matches!(self.state, ModuleState::Active | ModuleState::Suspended)
     }
 
-    /// What this leader has appended up to there can't be lost any more.
+    /// Forgets the rollback states of actions up to the commit position.
     pub(super) fn sweep(&mut self, committed: i64) {
         while self.before.front().is_some_and(|(at, _)| *at <= committed) {
             self.before.pop_front();
@@ -123,7 +124,7 @@ impl Control {
 }
 
 impl Member {
-    /// The log has an action that this member has read.
+    /// Handles a cluster action read from the log.
     pub(super) fn on_action(&mut self, action: &ClusterActionRequest) {
         match action.action {
             ClusterAction::Suspend => self.enter_state(ModuleState::Suspended),
@@ -142,14 +143,14 @@ impl Member {
             return;
         }
         if state == ModuleState::Active {
-            // Nobody was heard meanwhile.
+            // Ingress was not polled in the meantime, so restart the session timeouts.
             self.sessions.refresh(self.node.now.mono_ns);
         }
         self.control.state = state;
         self.show_state();
     }
 
-    /// Until its first election is over, a member counts as starting.
+    /// Publishes the state in its counter. The counter shows `Init` until the first election ends.
     pub(super) fn show_state(&self) {
         if self.has_settled {
             self.counters.set_state(self.control.state);
@@ -161,7 +162,7 @@ impl Member {
         self.node.holds_log = true;
         self.control.last = (at.log_position, self.node.now.mono_ns);
         if let Some(taking) = self.control.taking.take_if(|taking| taking.is_late()) {
-            // Nobody waits for two places.
+            // Abandon the late snapshot rather than wait for services at two positions.
             let given_up = taking.given_up(&self.node);
             self.node.services.give_up_snapshot(taking.log_position());
             self.node.report(given_up);
@@ -174,7 +175,11 @@ impl Member {
         self.control.taking = Some(Box::new(taking));
     }
 
-    /// One turn's work on a snapshot. The log goes on as soon as nobody's state is needed as it is, but for a replay: what follows that ends what is not done.
+    /// Advances the snapshot in progress.
+    ///
+    /// The log resumes as soon as the snapshot no longer needs the state to stay unchanged. During
+    /// a replay it stays paused, because the step after the replay would abandon an unfinished
+    /// snapshot.
     pub(super) fn work_on_snapshot(&mut self) {
         let Some(taking) = &mut self.control.taking else {
             return;
@@ -224,7 +229,7 @@ impl Member {
         if self.control.state != ModuleState::Snapshot {
             return;
         }
-        // Nothing is to come behind a leader's last snapshot.
+        // Nothing may be appended after a leader's final snapshot.
         let is_last = self.leads() && self.control.termination.is_some();
         self.enter_state(if is_last {
             ModuleState::Terminating
@@ -233,7 +238,7 @@ impl Member {
         });
     }
 
-    /// Services may still ack what nobody waits for any more.
+    /// Marks the current snapshot's acks as abandoned, since services may still send them.
     fn give_up_acks(&mut self) {
         let taking = self.control.taking.as_ref();
         if let Some(taking) = taking.filter(|taking| taking.awaits_acks()) {
@@ -241,8 +246,9 @@ impl Member {
         }
     }
 
-    /// An election begins, from a position of the log: what this member has appended above it may never have been, and a snapshot is given up. It is taken again by
-    /// whoever comes by its place again.
+    /// Rolls back the actions appended above `log_position` when an election begins, since they may
+    /// be lost. A snapshot in progress is abandoned. A member that reads its action from the log
+    /// again takes it again.
     pub(super) fn take_control_back(&mut self, log_position: i64) {
         self.give_up_acks();
         self.control.taking = None;

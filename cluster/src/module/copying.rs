@@ -13,31 +13,32 @@ use super::{
     replication::Origin,
 };
 
-/// Times of a heartbeat time-out in which nothing may be copied.
+/// The number of leader heartbeat timeouts after which a copy without progress fails.
 const TIMEOUT: i64 = 2;
 
-/// A copy under way.
+/// A copy of a remote recording that is in progress.
 #[derive(Debug)]
 pub(crate) struct Copy {
     origin: Origin,
     recording_id: i64,
-    /// Where it is to end; `None` until the archive has come to where the leader's has ended.
+    /// The position at which the copy ends. If the caller gave none, this is `None` until the
+    /// archive signals that the copy has caught up with the source.
     to: Option<i64>,
-    /// For how long nothing may come.
+    /// How long the copy may make no progress.
     patience_ns: i64,
     order: Order,
     recording: LogRecording,
-    /// While it is not known where an earlier attempt has left the recording.
+    /// The query for the position at which an earlier attempt stopped, while it is pending.
     looking: Option<(Request, RetryBackoff)>,
-    /// Where that was.
+    /// The position at which the earlier attempt stopped.
     resumed_at: Option<i64>,
     has_ended: bool,
     has_stopped: bool,
-    /// How far it was when, the last time it had grown.
+    /// The position that the copy has reached, and the time when it last advanced.
     grown: (i64, Option<i64>),
 }
 
-/// A copy that is complete.
+/// The local recording id and stop position of a completed copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Copied {
     pub(crate) id: i64,
@@ -45,7 +46,7 @@ pub(crate) struct Copied {
 }
 
 impl Copy {
-    /// Nothing is asked yet. `archive_id` is the own one's.
+    /// Creates a copy without sending a request yet. `archive_id` is the id of the local archive.
     pub(crate) const fn new(
         archive_id: i64,
         origin: Origin,
@@ -67,24 +68,25 @@ impl Copy {
         }
     }
 
-    /// The same into a member's archive.
+    /// Creates a copy into a member's archive, with the timeout derived from its settings.
     pub(super) fn for_member(node: &Node, origin: Origin, wanted: (i64, Option<i64>)) -> Self {
         let patience_ns = TIMEOUT * node.context.leader_heartbeat_timeout.0;
         Self::new(node.archive.archive_id(), origin, wanted, patience_ns)
     }
 
-    /// Goes on behind what an earlier attempt has copied of the very same recording.
+    /// Resumes an earlier attempt, which copied part of the same recording into the local recording
+    /// `own`.
     pub(super) fn resume(&mut self, archive_id: i64, own: i64) {
         self.recording = LogRecording::stopped(archive_id, Some(own), 0);
         self.looking = Some((Request::Unsent, END_BACKOFF));
     }
 
-    /// Whether this attempt has brought anything.
+    /// Returns whether this attempt has copied any data.
     pub(super) fn has_grown(&self) -> bool {
         self.grown.0 > self.resumed_at.unwrap_or(0)
     }
 
-    /// Whether the recording here can be added to.
+    /// Polls for the stop position of a resumed recording. Returns whether copying can begin.
     fn look(&mut self, archive: &mut ArchiveLink, now_ns: i64) -> Result<bool, ModuleError> {
         let (Some((request, backoff)), Some(recording_id)) =
             (&mut self.looking, self.recording.id())
@@ -108,12 +110,12 @@ impl Copy {
         Ok(true)
     }
 
-    /// The recording here, once there is one.
+    /// Returns the id of the local recording, once it exists.
     pub(crate) const fn recording_id(&self) -> Option<i64> {
         self.recording.id()
     }
 
-    /// One step further; the recording, once it has all.
+    /// Advances the copy. Returns the local recording once it is complete.
     pub(crate) fn poll(
         &mut self,
         (archive, signals): (&mut ArchiveLink, &mut Vec<Signal>),
@@ -124,7 +126,7 @@ impl Copy {
             return self.watch(0, now_ns);
         }
         if let Some(end) = self.to.filter(|to| Some(*to) == self.resumed_at) {
-            // All was here already, and no recording begins or stops.
+            // The earlier attempt copied everything, so no recording will start or stop.
             return self.conclude(end).map(Some);
         }
         archive.check(&self.order)?;
@@ -162,7 +164,7 @@ impl Copy {
         }
     }
 
-    /// An archive waits for another one's stream for as long as it takes.
+    /// Fails the copy if it has stalled. The archive itself would wait for the source forever.
     fn watch(&mut self, position: i64, now_ns: i64) -> Result<Option<Copied>, ModuleError> {
         match self.grown {
             (before, Some(at_ns)) if position <= before => {

@@ -19,7 +19,7 @@ use crate::{
     quorum::Committed,
 };
 
-/// Codes of counter 200.
+/// The values of the consensus module state counter (type 200).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ModuleState {
     Init = 0,
@@ -30,21 +30,22 @@ pub(super) enum ModuleState {
     Closed = 6,
 }
 
-/// The toggles of operators: nothing can be toggled.
+/// The value of a control toggle while it accepts no admin commands.
 const TOGGLE_INACTIVE: i64 = 0;
-/// Aeron has no such counter.
+/// The type id of the counter of service divergences. Aeron has no such counter.
 const DIFFERENCES: i32 = 2_101;
-/// The committed bytes that a follower lacks, or 0 while it keeps up. Aeron has no such counter.
+/// The type id of the counter of committed bytes that a follower lacks, which is 0 while it keeps
+/// up. Aeron has no such counter.
 pub(crate) const FOLLOWER_LAG: i32 = 2_110;
 
-/// The counters, in the order of [`LABELS`].
+/// The module's counters, in the order of [`LABELS`].
 #[derive(Debug)]
 pub(super) struct ModuleCounters {
     counters: Vec<Counter>,
     commit: i64,
     longest_snapshot_ns: i64,
     snapshot_threshold_ns: i64,
-    /// What the member's clock has left out since the present snapshot began.
+    /// The pause time that the member's clock has excluded since the current snapshot began.
     snapshot_paused_ns: i64,
     cycle_time: CycleTime,
 }
@@ -73,7 +74,7 @@ enum Which {
     StandbySnapshots,
 }
 
-/// Type, label, whether the label ends with the version, and the first value.
+/// Each counter's type id, label, whether the label ends with the version, and initial value.
 const LABELS: [(i32, &str, bool, i64); 19] = [
     (
         type_id::CONSENSUS_MODULE_STATE,
@@ -146,11 +147,11 @@ const LABELS: [(i32, &str, bool, i64); 19] = [
     (FOLLOWER_LAG, "Cluster follower lag in bytes", false, 0),
 ];
 
-/// Behind these, where they are accepted.
+/// The counter that follows those of `LABELS` if standby snapshots are accepted.
 const STANDBY_SNAPSHOTS: (i32, &str, bool, i64) =
     (232, "Cluster standby snapshots received", false, 0);
 
-/// The counters while they are being added.
+/// The module's counters while the driver is adding them.
 #[derive(Debug)]
 pub(super) struct Connecting(Vec<Adding<Counter>>);
 
@@ -228,13 +229,13 @@ impl ModuleCounters {
         self.set(Which::State, state as i64);
     }
 
-    /// What operators want.
+    /// Returns the value of the cluster control toggle, which carries admin commands.
     pub(super) fn toggle(&self) -> i64 {
         let counter = self.counters.get(Which::Toggle as usize);
         counter.map_or(TOGGLE_INACTIVE, Counter::get)
     }
 
-    /// Sets it if it is `expected`; whether it was.
+    /// Sets the cluster control toggle if its value is `expected`. Returns whether it was set.
     pub(super) fn swap_toggle(&self, expected: Toggle, toggle: Toggle) -> bool {
         let counter = self.counters.get(Which::Toggle as usize);
         counter.is_some_and(|counter| counter.compare_and_set(expected as i64, toggle as i64))
@@ -244,7 +245,7 @@ impl ModuleCounters {
         self.set(Which::Toggle, toggle as i64);
     }
 
-    /// What they want of this node alone.
+    /// Returns the value of the node control toggle, which carries admin commands for this node.
     pub(super) fn node_toggle(&self) -> i64 {
         let counter = self.counters.get(Which::NodeToggle as usize);
         counter.map_or(TOGGLE_INACTIVE, Counter::get)
@@ -286,7 +287,7 @@ impl ModuleCounters {
         self.add(Which::Errors);
     }
 
-    /// Services were found to differ.
+    /// Counts a detected divergence between services.
     pub(super) fn on_difference(&self) {
         self.add(Which::Differences);
     }
@@ -299,8 +300,8 @@ impl ModuleCounters {
         self.set(Which::TimedOut, clients);
     }
 
-    /// The member's clock has left `paused_ns` out. The duration of a snapshot includes that time,
-    /// because a service that blocks the member's thread is what makes many snapshots slow.
+    /// Notes that the member's clock has excluded `paused_ns`. The duration of a snapshot includes
+    /// that time, because many slow snapshots are due to a service that blocks the member's thread.
     pub(super) const fn on_pause(&mut self, paused_ns: i64, is_taking_snapshot: bool) {
         self.snapshot_paused_ns = if is_taking_snapshot {
             self.snapshot_paused_ns + paused_ns
@@ -309,7 +310,7 @@ impl ModuleCounters {
         };
     }
 
-    /// A snapshot counts, and has taken so long on the member's clock.
+    /// Counts a completed snapshot that took `took_ns` on the member's clock.
     pub(super) fn on_snapshot(&mut self, took_ns: i64) {
         let took_ns = took_ns + std::mem::take(&mut self.snapshot_paused_ns);
         if took_ns > self.longest_snapshot_ns {
@@ -322,7 +323,7 @@ impl ModuleCounters {
         self.add(Which::Snapshots);
     }
 
-    /// What services read up to: never back.
+    /// Advances the commit position counter, which limits what services read. It never decreases.
     pub(super) fn propose_commit(&mut self, committed: Committed) {
         let position = committed.position();
         if position > self.commit {
@@ -331,7 +332,7 @@ impl ModuleCounters {
         }
     }
 
-    /// A turn begins: what lies between it and the one before is a cycle.
+    /// Records the cycle time, measured from the start of the previous duty cycle to this one.
     pub(super) fn on_turn(&mut self, now_ns: i64) {
         let cycled = self.cycle_time.turn(now_ns);
         if let Some(longest_ns) = cycled.longest_ns {
@@ -342,7 +343,7 @@ impl ModuleCounters {
         }
     }
 
-    /// The module ends.
+    /// Marks the module as closed, and deactivates both toggles.
     pub(super) fn close(&self) {
         self.set_state(ModuleState::Closed);
         self.set(Which::Toggle, TOGGLE_INACTIVE);

@@ -11,7 +11,8 @@ use taranis_runtime::{cycle::Cycle, mem::Word64};
 
 use super::{counters::ModuleState, error::ModuleError, member::Member};
 
-/// How long one duty cycle of a leader holds the stop back. A blocked thread delays it no longer.
+/// How long each duty cycle of a leader postpones the shutdown. A blocked thread therefore delays
+/// the shutdown by at most this time.
 const LEASE_NS: i64 = 1_000_000_000;
 /// How long the driver keeps running after the transfer. A client notices that the last datagram of
 /// a stream is lost at the next heartbeat, after 100 ms, and then asks for it again.
@@ -55,12 +56,12 @@ pub(super) struct Leaving {
 enum Step {
     #[default]
     Staying,
-    /// A snapshot holds the log, and no transfer can begin before it has let go.
+    /// A snapshot has paused the log, and a transfer cannot begin until the log resumes.
     Waiting {
         until_ns: i64,
     },
     HandingOver,
-    /// The member takes no part in the election that it has caused.
+    /// The transfer is over. The member takes no part in the election that it has caused.
     Left,
 }
 

@@ -20,7 +20,7 @@ struct Destination {
 
 #[derive(Debug)]
 enum State {
-    /// To be asked for.
+    /// The destination has yet to be requested from the driver.
     Missing(Retry),
     Adding {
         since_ns: i64,
@@ -30,7 +30,7 @@ enum State {
 }
 
 impl Destinations {
-    /// Of members, none of them asked for.
+    /// Creates the destinations from member ids and channels, without adding any of them yet.
     pub(super) fn of(channels: impl Iterator<Item = (i32, String)>) -> Self {
         let missing = |(member, channel)| Destination {
             member,
@@ -40,7 +40,7 @@ impl Destinations {
         Self(channels.map(missing).collect())
     }
 
-    /// Asks for what is missing of members that are there.
+    /// Adds the missing destinations of the members for which `is_there` returns true.
     pub(super) fn poll(
         &mut self,
         publication: &ExclusivePublication,

@@ -16,7 +16,7 @@ const SERVICE_FAILED: &str = "failed to start clustered service";
 const SERVICE_STOPPED: &str = "has stopped with an error";
 const SERVICE_GONE: &str = "Aeron client in service closed unexpectedly";
 
-/// Whether the text of a fault says only that the consensus module has lost a service.
+/// Returns whether an error message reports only that the consensus module has lost a service.
 pub(crate) fn is_loss_of_service(fault: &str) -> bool {
     fault.starts_with(SERVICE_GONE)
         || fault.contains(SERVICE_FAILED)
@@ -27,63 +27,63 @@ pub(crate) fn is_loss_of_service(fault: &str) -> bool {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ModuleError {
-    /// A setting that can't be used.
+    /// A setting has an invalid value.
     #[error("{key}={value}: expected {allowed}")]
     Setting {
-        /// Which.
+        /// The key of the setting.
         key: &'static str,
-        /// Its value.
+        /// The invalid value.
         value: String,
-        /// What it may be.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
-    /// Settings that can't be used together.
+    /// Settings conflict with each other.
     #[error("{0}")]
     Contradiction(String),
-    /// The Aeron client under it.
+    /// The module's Aeron client failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A channel that can't be used.
+    /// A channel URI is invalid.
     #[error(transparent)]
     Channel(#[from] UriError),
-    /// The archive.
+    /// A request to the archive failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// A file of the cluster directory.
+    /// A file in the cluster directory could not be used.
     #[error("{}", of_file(path, cause.as_ref()))]
     File {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The Aeron client was closed under the module.
+    /// The module's Aeron client was closed while the module was running.
     #[error("unexpected Aeron close")]
     AeronClosed,
-    /// A leader leads on.
+    /// A leadership transfer failed, and the leader keeps its role.
     #[error("the leadership is not handed over to {}: {why}", whom(*to))]
     NotHandedOver {
-        /// To whom it was to be.
+        /// The intended successor, if one was named.
         to: Option<i32>,
-        /// Why not.
+        /// The reason for the failure.
         why: String,
     },
-    /// The archive's answers have stopped.
+    /// The connection to the local archive was lost.
     #[error("local archive is not connected")]
     ArchiveGone,
-    /// Another module of the same cluster id runs on this driver.
+    /// Another consensus module with the same cluster id uses this driver.
     #[error("existing consensus module detected for clusterId={cluster_id}")]
     Existing {
-        /// The cluster.
+        /// The cluster id.
         cluster_id: i32,
     },
-    /// A service said that it did not start.
+    /// A service reported that it failed to start.
     #[error("service={service_id} {SERVICE_FAILED}")]
     ServiceFailed {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
     },
-    /// A service has stopped, and has said why.
+    /// A service has stopped and reported an error.
     #[error(
         "service={service_id} {}: {cause}",
         if *has_started { SERVICE_STOPPED } else { SERVICE_FAILED }
@@ -97,67 +97,67 @@ pub enum ModuleError {
         /// The error that the service reported.
         cause: String,
     },
-    /// A service has started although one with its id had already: what the first one has done is not what the second has.
+    /// A second service has started with the same id. It lacks the state of the first.
     #[error(
         "serviceId={service_id} has started twice: two containers have this id, or one was started again without its consensus module"
     )]
     ServiceTwice {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
     },
-    /// Services that this node waits for, and nobody knows for how long still.
+    /// The node has been waiting for services for a long time, and is still waiting.
     #[error(
         "this node waits for serviceId={} to {what} at log position {log_position}, for {waited_ms} ms by now",
         ids(services)
     )]
     ServicesAwaited {
-        /// Which.
+        /// The ids of the late services.
         services: Vec<i32>,
-        /// What they are to do.
+        /// The step that they have to complete.
         what: &'static str,
-        /// Where.
+        /// The log position of that step.
         log_position: i64,
-        /// For how long they have not.
+        /// The time waited so far, in milliseconds.
         waited_ms: i64,
     },
-    /// A snapshot that would wait for ever, or for longer than until the next one.
+    /// A snapshot was abandoned because services were late until its timeout or the next snapshot.
     #[error(
         "the snapshot at log position {log_position} is given up: it has waited for serviceId={} for {waited_ms} ms",
         ids(services)
     )]
     SnapshotGivenUp {
-        /// Those that are missing.
+        /// The ids of the late services.
         services: Vec<i32>,
-        /// Where.
+        /// The log position of the snapshot.
         log_position: i64,
-        /// Since the log asked for it.
+        /// The time since the snapshot began, in milliseconds.
         waited_ms: i64,
     },
-    /// A service of a member has made something else of the log than a majority's.
+    /// A member's service has diverged from the same service on a majority of members.
     #[error(
         "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: its {what} have digest {digest:016x}, theirs \
          {agreed:016x}{}",
         if *stops { ". This member ends: its state and newest snapshots can not be relied on, so start it on empty directories" } else { "" }
     )]
     ServiceDiffers {
-        /// Whose.
+        /// The id of the diverged member.
         member_id: i32,
-        /// Which.
+        /// The id of the service.
         service_id: i32,
-        /// Where the stretch of the log begins.
+        /// The start of the log range that was compared.
         from: i64,
-        /// Where it ends.
+        /// The end of the log range that was compared.
         to: i64,
-        /// Answers or state.
+        /// What differs: the service's responses or its state.
         what: &'static str,
-        /// Its digest.
+        /// The digest of the diverged service.
         digest: i64,
-        /// The majority's.
+        /// The digest on which the majority agrees.
         agreed: i64,
-        /// It is this member's, which ends.
+        /// Whether this member is the diverged one and stops.
         stops: bool,
     },
-    /// Services of members differ, and there is no majority.
+    /// A service differs between members, and no majority agrees on a digest.
     #[error(
         "service {service_id} is not the same on any majority of members between log positions {from} and {to}: two of them have digests {:016x} and {:016x} of their \
          {what}",
@@ -165,168 +165,170 @@ pub enum ModuleError {
         digests.1
     )]
     ServicesDiffer {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
-        /// Where the stretch of the log begins.
+        /// The start of the log range that was compared.
         from: i64,
-        /// Where it ends.
+        /// The end of the log range that was compared.
         to: i64,
-        /// Answers or state.
+        /// What differs: the service's responses or its state.
         what: &'static str,
-        /// Two of them.
+        /// Two of the differing digests.
         digests: (i64, i64),
     },
-    /// Services that did not come to a log when it began.
+    /// Services did not join a log in time, and the node continues without them.
     #[error(
         "this node goes on without serviceId={}, which has not come to log position {log_position}: it reads from the archive what it misses",
         ids(services)
     )]
     ServicesLate {
-        /// Which.
+        /// The ids of the late services.
         services: Vec<i32>,
-        /// Where the log begins.
+        /// The start position of the log.
         log_position: i64,
     },
-    /// A service that reads this leader's log, and stands still.
+    /// A stalled service blocks this leader's log, so the leadership is transferred.
     #[error(
         "this leader's log has taken nothing for {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Another member is to lead"
     )]
     LogHeld {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
-        /// Where.
+        /// The log position at which the service has stalled.
         log_position: i64,
-        /// For how long the log did not go on.
+        /// How long the log has been blocked, in milliseconds.
         waited_ms: i64,
     },
-    /// A leader that can answer nobody.
+    /// The leader steps down because none of its services has joined the log to answer clients.
     #[error("this member gives its leadership up: none of its services has come to the log")]
     LeadsWithoutServices,
-    /// The Aeron client of a service is gone.
+    /// The Aeron client of a service has closed.
     #[error("{SERVICE_GONE}: serviceId={service_id}")]
     ServiceGone {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
     },
-    /// A service waits for a log that was given up, and hears of no other.
+    /// Services are stuck waiting for an abandoned log, and do not join the newer one.
     #[error(
         "serviceId={} has joined no log and read none for {waited_ms} ms, although it was told of a newer one: it waits for one that is gone. Start this node and \
          its service again",
         ids(services)
     )]
     ServiceWaits {
-        /// Which.
+        /// The ids of the stuck services.
         services: Vec<i32>,
-        /// For how long nothing has moved.
+        /// The time without progress, in milliseconds.
         waited_ms: i64,
     },
-    /// An ack of a service that is not the next one.
+    /// A service sent an ack with an unexpected id or log position.
     #[error(
         "ack out of sequence: expected [ackId={ack_id}, logPosition={log_position}] vs received [ackId={received_ack_id}, \
          logPosition={received_log_position}] of serviceId={service_id}"
     )]
     AckOutOfSequence {
-        /// Whose.
+        /// The id of the service.
         service_id: i32,
-        /// The number it should have.
+        /// The expected ack id.
         ack_id: i64,
-        /// The position it should be at.
+        /// The expected log position.
         log_position: i64,
-        /// The number it has.
+        /// The received ack id.
         received_ack_id: i64,
-        /// The position it is at.
+        /// The received log position.
         received_log_position: i64,
     },
-    /// An ack of a service this node does not have.
+    /// An ack or message came from a service id that this node does not have.
     #[error("ack of serviceId={service_id}: this node has services 0 to {last}")]
     UnknownService {
-        /// Whose.
+        /// The unknown service id.
         service_id: i32,
-        /// The last one.
+        /// The highest service id on this node.
         last: usize,
     },
-    /// A message of a service, member or client that can't be understood. It is dropped.
+    /// A message from a service, member or client could not be decoded, and was dropped.
     #[error("{stream}: {malformed}")]
     Malformed {
-        /// Where.
+        /// The name of the stream that carried the message.
         stream: &'static str,
-        /// What is wrong.
+        /// The decoding error.
         malformed: Malformed,
     },
-    /// An event of the log that can't be understood: skipping it would diverge silently.
+    /// A log event could not be decoded. Skipping it would make the member diverge silently.
     #[error("event of the log at position {log_position}: {malformed}")]
     Log {
-        /// Position after it.
+        /// The log position after the event.
         log_position: i64,
-        /// What is wrong.
+        /// The decoding error.
         malformed: Malformed,
     },
-    /// The log's application has another major version.
+    /// The log or the leader has a different major application version than this node.
     #[error("incompatible version: {ours} log={theirs}")]
     AppVersion {
-        /// This node's.
+        /// This node's packed version.
         ours: i32,
-        /// The log's.
+        /// The packed version of the log or the leader.
         theirs: i32,
     },
-    /// The log counts time in another unit.
+    /// The log uses a different time unit than this node.
     #[error(
         "incompatible timeUnit: log has {theirs}, and cluster.time_unit of this node is another"
     )]
     TimeUnit {
-        /// The log's.
+        /// The time unit of the log.
         theirs: String,
     },
-    /// A stream that can't be written to any more.
+    /// A publication no longer accepts messages.
     #[error("{stream} does not take messages any more: {cause}")]
     Stream {
-        /// Which.
+        /// The name of the stream.
         stream: &'static str,
-        /// Why.
+        /// The reason why the message was refused.
         cause: Refused,
     },
-    /// An image that began elsewhere.
+    /// An image was joined at an unexpected position.
     #[error("joinPosition={join} expected startPosition={expected}")]
     JoinedElsewhere {
-        /// Where it began.
+        /// The actual join position.
         join: i64,
-        /// Where it should have.
+        /// The expected join position.
         expected: i64,
     },
-    /// A replay of the log that ended before all was read.
+    /// A replay of the log ended early.
     #[error("the replay of the log ended at position {position}, before {end}")]
     ReplayEnded {
-        /// Where it ended.
+        /// The position at which the replay ended.
         position: i64,
-        /// Where it should have.
+        /// The position at which it should have ended.
         end: i64,
     },
-    /// The archive is another one than this node had, or its files are gone. The node goes on as one that has to get its log from the others.
+    /// The archive lacks this node's log recording, because it was replaced or its files were lost.
+    /// The node continues, and must copy the log from the other members.
     #[error(
         "this node has lost its log: {} names recording {recording_id}, which the archive in {} does not have. It elects nobody and follows no leader until it has heard \
          all members, and copies the log from the leader. To keep what it had, stop it and bring back the archive's directory",
         recording_log.display(), archive.display()
     )]
     ArchiveLost {
-        /// The recording log.
+        /// The path of the recording log.
         recording_log: PathBuf,
         /// The archive's directory.
         archive: PathBuf,
-        /// Which recording.
+        /// The id of the missing recording.
         recording_id: i64,
     },
-    /// The archive has a log, and the node no files that say so. The node goes on as one that has to get its log from the others.
+    /// The archive has a log recording that the node's recording log does not list. The node
+    /// continues, and must copy the log from the other members.
     #[error(
         "this node has lost its own files, or never had any: the archive in {} has recording {recording_id} of a log, which {} does not name. That recording is not \
          used; the node copies the log from the leader. To keep what it had, stop it and bring back the directory of the second",
         archive.display(), recording_log.display()
     )]
     FilesLost {
-        /// The recording log.
+        /// The path of the recording log.
         recording_log: PathBuf,
         /// The archive's directory.
         archive: PathBuf,
-        /// Which recording.
+        /// The id of the unlisted recording.
         recording_id: i64,
     },
     /// The two directories of a node belong to different clusters or members.
@@ -336,12 +338,12 @@ pub enum ModuleError {
     )]
     #[non_exhaustive]
     ForeignArchive {
-        /// The cluster directory and whom it belongs to, in words.
+        /// A description of the cluster directory and its owner.
         cluster_dir: String,
-        /// The same for the archive's directory.
+        /// A description of the archive's directory and its owner.
         archive_dir: String,
     },
-    /// A member runs on the directories of another cluster than this one does.
+    /// Another member runs on directories that belong to a different cluster.
     #[error(
         "member {member_id} belongs to cluster {theirs:016x}, but this member's directory {} \
          belongs to cluster {ours:016x}, so its messages are dropped. Start the member that has \
@@ -350,16 +352,16 @@ pub enum ModuleError {
     )]
     #[non_exhaustive]
     OtherCluster {
-        /// The sender.
+        /// The id of the member that sent the message.
         member_id: i32,
-        /// The identity of its cluster.
+        /// The identity of the sender's cluster.
         theirs: u64,
         /// The identity of this member's cluster.
         ours: u64,
         /// This member's cluster directory.
         cluster_dir: PathBuf,
     },
-    /// A member that does not know its cluster's identity hears of two.
+    /// This member has no cluster identity yet, and other members claim two different ones.
     #[error(
         "member {member_id} belongs to cluster {theirs:016x}, but another member belongs to \
          cluster {other:016x}. This member has no identity yet, and ignores both until a majority \
@@ -367,14 +369,14 @@ pub enum ModuleError {
     )]
     #[non_exhaustive]
     TwoClusters {
-        /// The sender.
+        /// The id of the member that sent the message.
         member_id: i32,
-        /// The identity of its cluster.
+        /// The identity of the sender's cluster.
         theirs: u64,
-        /// The other identity.
+        /// The identity that another member claims.
         other: u64,
     },
-    /// Two nodes count different members, so each may find a majority without the other.
+    /// Two nodes have different member lists, so each might form a quorum without the other.
     #[error(
         "the settings of two nodes do not match: member {member_id} has the ids {theirs} in \
          cluster.members, and this member {own_id} has {ours}. All members need the same ids \
@@ -382,11 +384,11 @@ pub enum ModuleError {
     )]
     #[non_exhaustive]
     MembersDiffer {
-        /// The sender.
+        /// The id of the member that sent the message.
         member_id: i32,
-        /// The ids that it lists.
+        /// The member ids that the sender lists.
         theirs: String,
-        /// This member.
+        /// The id of this member.
         own_id: i32,
         /// The ids that this member lists.
         ours: String,
@@ -394,10 +396,10 @@ pub enum ModuleError {
     /// The recording log names a recording that the archive does not have.
     #[error("unknown recording id: {recording_id}")]
     UnknownRecording {
-        /// Its id.
+        /// The id of the missing recording.
         recording_id: i64,
     },
-    /// The log has no beginning, and there is nothing to start from instead.
+    /// The start of the log is missing, and there is no valid snapshot to start from instead.
     #[error(
         "the log begins at position {position} in leadershipTermId={term}, and no valid snapshot is there to start from: bring one back, or empty the directories of \
          this node alone to have it get what the others have"
@@ -405,156 +407,156 @@ pub enum ModuleError {
     SnapshotNeeded {
         /// The last term of the log.
         term: i64,
-        /// Its first position.
+        /// The position at which the log begins.
         position: i64,
     },
-    /// A leader has purged what this member lacks, and has no snapshot for it.
+    /// The leader has purged log data that this member lacks, and provides no usable snapshot.
     #[error(
         "no snapshot is taken from member {leader}, which has purged what this node lacks: {what}"
     )]
     SnapshotNotTaken {
-        /// Who.
+        /// The member id of the leader.
         leader: i32,
-        /// Why.
+        /// The reason why no snapshot was installed.
         what: &'static str,
     },
-    /// The archive does not have all of a snapshot.
+    /// A recording of a snapshot is missing from the archive, or is truncated.
     #[error(
         "the snapshot at logPosition={log_position} is marked as invalid: its recording {recording_id} is gone, or shorter than it was"
     )]
     SnapshotLost {
-        /// Its place.
+        /// The log position of the snapshot.
         log_position: i64,
-        /// The part.
+        /// The id of the missing or truncated recording.
         recording_id: i64,
     },
-    /// A standby node's archive has not given its snapshot.
+    /// A snapshot could not be copied from a standby node's archive.
     #[error("the standby snapshot at {endpoint} is not copied: {why}")]
     StandbySnapshotNotCopied {
-        /// Of that archive.
+        /// The endpoint of the standby node's archive.
         endpoint: String,
-        /// How it went.
+        /// The reason for the failure.
         why: String,
     },
-    /// A recording of a leader's was not copied.
+    /// A recording could not be copied from another member's archive.
     #[error("the copy of recording {recording_id} of member {leader} {what}")]
     NotCopied {
-        /// Whose.
+        /// The id of the source member, usually the leader.
         leader: i32,
-        /// Its id there.
+        /// The id of the recording in the source archive.
         recording_id: i64,
-        /// How it went.
+        /// A description of the failure.
         what: &'static str,
     },
-    /// A snapshot is torn or gone, and the one before does, or the log from its beginning.
+    /// A snapshot is damaged or missing, so recovery uses an older one or the whole log.
     #[error("the snapshot at log position {log_position} is passed over: {source}")]
     SnapshotPassedOver {
-        /// Where it was taken.
+        /// The log position of the snapshot.
         log_position: i64,
-        /// Why.
+        /// The reason why the snapshot cannot be loaded.
         source: SnapshotError,
     },
-    /// A snapshot of fewer services is none to start from: the log from its beginning, or an older one, has what the others need.
+    /// A snapshot covers too few services, so recovery uses an older one or the whole log.
     #[error(
         "the snapshot at log position {log_position} is passed over: it does not have all of service_count={service_count} services"
     )]
     SnapshotLacksService {
-        /// Where it was taken.
+        /// The log position of the snapshot.
         log_position: i64,
-        /// How many services this node has.
+        /// The number of services on this node.
         service_count: usize,
     },
-    /// A service has not taken its part of a snapshot.
+    /// A service failed to take its part of a snapshot.
     #[error("service={service_id} failed to take snapshot at log position {log_position}")]
     SnapshotFailed {
-        /// Which.
+        /// The id of the service.
         service_id: i32,
-        /// Where.
+        /// The log position of the snapshot.
         log_position: i64,
     },
-    /// A snapshot can't be taken, or not be loaded.
+    /// A snapshot could not be taken or loaded.
     #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
-    /// A service asks for something that there is not. It is dropped.
+    /// A service made an unsupported request, which was dropped.
     #[error("a service asks for {what}, which is not supported")]
     ServiceAsks {
-        /// What.
+        /// A description of the request.
         what: &'static str,
     },
-    /// The log can never take a service's message; it is left out, on all members.
+    /// The log can never accept a service's message, so all members omit it.
     #[error("message of service={service_id} to its cluster: {refused}")]
     ServiceMessage {
-        /// Which service.
+        /// The id of the service.
         service_id: i32,
-        /// Why.
+        /// The reason why the log refused the message.
         refused: Refused,
     },
-    /// Messages of a service that the log does not take, or that only this member's service sends.
+    /// A service has too many pending messages. It outpaces the cluster, or has diverged.
     #[error(
         "service={service_id} has {messages} messages to its cluster that wait for the log: no more than {max} bytes may. It sends faster than the cluster commits, or          what no other member's service sends"
     )]
     PendingMessagesFull {
-        /// Which service.
+        /// The id of the service.
         service_id: i32,
-        /// How many wait.
+        /// The number of pending messages.
         messages: usize,
-        /// Bytes that may.
+        /// The limit on pending messages, in bytes.
         max: usize,
     },
-    /// The log has messages that this member's service should have sent, too.
+    /// The log contains service messages that this member's service should also have sent.
     #[error(
         "service={service_id} has not sent {messages} messages to its cluster that another member's has: it has to do the same on all members, whoever leads"
     )]
     MissedMessages {
-        /// Which service.
+        /// The id of the service.
         service_id: i32,
-        /// How many.
+        /// The number of messages that were not sent.
         messages: i64,
     },
-    /// A snapshot whose messages of a service don't follow one another.
+    /// The pending messages of a service in a snapshot are not consecutive.
     #[error(
         "pending messages of service={service_id} in the snapshot: {what}={value}, expected {expected}"
     )]
     PendingMessages {
-        /// Which service.
+        /// The id of the service.
         service_id: i32,
-        /// What.
+        /// The name of the inconsistent value.
         what: &'static str,
-        /// As it is in the snapshot.
+        /// The value in the snapshot.
         value: i64,
-        /// As it should be.
+        /// The expected value.
         expected: i64,
     },
-    /// Something the log holds that is not supported.
+    /// The log contains an unsupported event.
     #[error("{what} at log position {log_position} is not supported yet")]
     NotSupported {
-        /// What.
+        /// A description of the event.
         what: &'static str,
-        /// Position after it.
+        /// The log position after the event.
         log_position: i64,
     },
-    /// A member whose archive does not record counts for nothing, and must not lead.
+    /// The archive stopped recording the log. The member cannot count towards a quorum or lead.
     #[error("the archive does not record the log any more, although it goes on")]
     RecordingStopped,
-    /// The archive does not begin to record the log.
+    /// The archive did not start to record the log in time.
     #[error("the archive has not begun to record the log within {waited_ms} ms")]
     NotRecording {
-        /// How long it was waited for.
+        /// The time waited, in milliseconds.
         waited_ms: i64,
     },
-    /// The log's stream takes nothing more.
+    /// The log publication is closed or has reached its maximum position.
     #[error("the log publication is closed or at its end")]
     LogEnded,
-    /// One of the module's own files.
+    /// One of the module's own files could not be written.
     #[error(transparent)]
     Write(#[from] WriteFailed),
-    /// The rules of consensus forbid to go on.
+    /// The consensus rules do not allow the member to continue.
     #[error(transparent)]
     Fatal(#[from] Fatal),
 }
 
 impl ModuleError {
-    /// Whether a task that fails so would fail again and again.
+    /// Returns whether the error must stop the node, because a retry would fail in the same way.
     pub(super) const fn ends_node(&self) -> bool {
         matches!(
             self,
@@ -566,7 +568,7 @@ impl ModuleError {
     }
 }
 
-/// Most causes begin with their file's name.
+/// Prefixes the cause with the file's path, unless it already begins with the path.
 fn of_file(path: &Path, cause: &dyn std::error::Error) -> String {
     let (name, cause) = (format!("{}: ", path.display()), cause.to_string());
     format!("{name}{}", cause.strip_prefix(&name).unwrap_or(&cause))

@@ -18,10 +18,10 @@ use crate::{
     term_history::{Change, PlannedHistory},
 };
 
-/// The files, open.
+/// The open files of a consensus module.
 ///
 /// # Threading
-/// Belongs to the consensus module's agent.
+/// Only the consensus module's agent uses them.
 #[derive(Debug)]
 pub struct ModuleFiles {
     pub(super) log: RecordingLog,
@@ -33,11 +33,15 @@ pub struct ModuleFiles {
 }
 
 impl ModuleFiles {
-    /// Reads the files of a cluster directory; makes the directory where there is none. Votes count as written when the system has taken them (level 0),
-    /// or when they survive a power cut (1 and 2): give the archive's level, as Aeron does. Blocks: for start-up code.
+    /// Opens and reads the files in a cluster directory, creating the directory if necessary.
+    ///
+    /// At `file_sync_level` 0, a vote counts as written once the operating system has accepted it.
+    /// At levels 1 and 2 it must be fsynced. Pass the archive's sync level, as Aeron does.
+    ///
+    /// This function blocks, so call it only during startup.
     ///
     /// # Errors
-    /// [`ModuleError::File`].
+    /// [`ModuleError::File`] if the directory or one of its files cannot be used.
     pub fn open(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -74,7 +78,8 @@ impl ModuleFiles {
         let cache = PageCache::of(disk, &directories, durability);
         let state = NodeState::open(disk, directory, durability, cache)
             .map_err(|error| failed(node_state::FILE_NAME)(error.into()))?;
-        // At every level: bytes of a term must not outlive a power cut without its TERM, nor an entry without those before it.
+        // Fsync at every sync level: after a power failure, a term's data must not exist without
+        // its TERM entry, nor an entry without the entries before it.
         let log = RecordingLog::open(disk, directory, Durability::OnDisk)
             .map_err(|error| failed(layout::FILE_NAME)(error.into()))?;
         let snapshot_install = NoteFile::open(disk, directory, &log, cache.known_id());
@@ -89,7 +94,7 @@ impl ModuleFiles {
         })
     }
 
-    /// Whether bytes may be lost, or damaged, that were not forced.
+    /// Returns whether data that was not fsynced may have been lost or damaged.
     pub(super) fn may_have_lost_data(&self) -> bool {
         self.state.may_have_lost_data()
     }
@@ -98,7 +103,9 @@ impl ModuleFiles {
         self.state.recovered()
     }
 
-    /// The same for the election. Where an operator has the log begin anew, promises stay, and what was committed of the old one is forgotten.
+    /// Returns the recovered node state for the first election. If an operator has seeded a new
+    /// log, the votes are kept, but the old log's commit position and pending truncation are
+    /// cleared.
     pub(super) fn node_state_at_start(&mut self) -> Option<(TermProposed, NodeStateEntry)> {
         let (proposed, mut entry) = self.node_state()?;
         if self.log.is_seeded() && self.log.recording_id().is_none() {
@@ -108,7 +115,7 @@ impl ModuleFiles {
         Some((proposed, entry))
     }
 
-    /// Goes on with what was asked; takes this agent's completions.
+    /// Handles this agent's I/O completions, and advances the pending writes.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let Self {
             log,
@@ -137,7 +144,7 @@ impl ModuleFiles {
         Ok(())
     }
 
-    /// Whether nothing is left to be written.
+    /// Returns whether no writes are pending.
     pub(super) fn is_idle(&self) -> bool {
         self.log.is_idle()
             && self.state.is_idle()
@@ -146,7 +153,7 @@ impl ModuleFiles {
             && self.identity.is_idle()
     }
 
-    /// What has been done since.
+    /// Returns the ticket and outcome of the next completed write.
     pub(super) fn next_done(&mut self) -> Option<(Ticket, Outcome)> {
         self.state.next_done().or_else(|| self.log.next_done())
     }

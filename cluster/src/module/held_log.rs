@@ -5,18 +5,20 @@
 
 use super::{error::ModuleError, member::Member};
 
-/// Of a term, how far a service must be behind to be the cause: a log may have half a term that it has not read.
+/// A service counts as blocking the log if it lags by more than the term length divided by this.
+/// The log can be at most half a term ahead of its slowest reader.
 const PART: i64 = 4;
 
 impl Member {
-    /// Hands over when the log has taken nothing for a heartbeat time-out, as far as there is somebody to hand over to.
+    /// Starts a leadership transfer once a service has blocked the log for a leader heartbeat
+    /// timeout, provided that a transfer is possible.
     pub(super) fn leave_held_log(&mut self) {
         let now_ns = self.node.now.mono_ns;
         let Some((end, service_id, log_position)) = self.holding_service() else {
             self.control.held = None;
             return;
         };
-        // A service that is only slow lets it go on now and then.
+        // Any progress restarts the timeout, so a service that is merely slow causes no transfer.
         let held = self.control.held.filter(|(before, _)| *before == end);
         let (_, since_ns) = *self.control.held.insert(held.unwrap_or((end, now_ns)));
         let waited_ns = now_ns.saturating_sub(since_ns);
@@ -32,7 +34,7 @@ impl Member {
         self.begin_transfer(None);
     }
 
-    /// Where the log takes nothing more, for which service, and where that is.
+    /// Returns the log's position, and the id and position of the service that blocks it, if any.
     fn holding_service(&mut self) -> Option<(i64, i32, i64)> {
         let publisher = self.node.log.publisher.as_mut()?;
         let position = publisher.position();
@@ -42,7 +44,8 @@ impl Member {
         }
         let term_length = i64::from(publication.shape().term_length());
         let (service_id, at) = self.node.slowest_service()?;
-        // It may read no further than is committed: beyond that the log waits for followers.
+        // A service may only read up to the commit position. Beyond that, the log waits for
+        // followers.
         let is_behind = self.common.commit().saturating_sub(at) > term_length / PART;
         is_behind.then_some((position, service_id, at))
     }

@@ -12,7 +12,8 @@ use super::{
 const IPC: &str = "aeron:ipc";
 
 impl Member {
-    /// Hears clients from now on. In a multicast group only the leader does: followers would send on every client that it takes.
+    /// Subscribes to the ingress channel. With multicast ingress only the leader subscribes,
+    /// because followers would redirect every client that the leader accepts.
     pub(super) fn open_ingress(&mut self) {
         let context = &self.node.context;
         let is_kept = matches!(self.ingress, IngressStream::There(_));
@@ -35,7 +36,8 @@ impl Member {
         }
     }
 
-    /// Clients are not heard during an election, unless this member has invited them.
+    /// Closes the ingress for an election, unless this member expects to lead next and has already
+    /// invited the clients.
     pub(super) fn close_ingress(&mut self) {
         if self.control.expects_until_ns.is_none() {
             self.ingress = IngressStream::None;
@@ -51,7 +53,8 @@ impl Member {
         self.ingress_backoff.failed(self.node.now.mono_ns);
     }
 
-    /// Hears clients on the leader's own driver beside the others, from the leader's election on. What the driver refuses is said once, and not tried again in this term.
+    /// Adds the IPC ingress subscription of an elected leader, if it is enabled. If the driver
+    /// refuses it, the error is reported once, and there is no retry in this term.
     pub(super) fn hear_ipc_clients(&mut self) {
         let context = &self.node.context;
         let IngressStream::There(ingress) = &mut self.ingress else {

@@ -21,32 +21,32 @@ use crate::{
 const INTERVAL_NS: i64 = 1_000_000_000;
 /// How long the claim of a silent member is remembered.
 const CLAIM_TIMEOUT_NS: i64 = 5 * INTERVAL_NS;
-/// The time after which a conflict that lasts is reported again.
+/// The time after which a lasting conflict is reported again.
 const REPORT_AGAIN_NS: i64 = 60_000_000_000;
-/// The most conflicts that are reported in that time.
+/// The maximum number of conflicts reported within `REPORT_AGAIN_NS`.
 const REPORTS_MAX: usize = 32;
 
-/// What this member tells the others about itself, and what it concludes from their messages.
+/// This member's side of the protocol by which the members agree on the cluster identity.
 #[derive(Debug)]
 pub(super) struct Introductions {
     own_id: i32,
     member_ids: String,
     cluster_dir: PathBuf,
     agreement: Agreement,
-    /// The claim that is on disk.
+    /// This member's identity claim, as stored on disk.
     claim: Claim,
     /// The identity in the last admitted message that had one.
     admitted: Option<Identity>,
     was_settled: bool,
     /// The time of the last slow tick.
     now_ns: i64,
-    /// When the next introduction is sent.
+    /// The time at which the next introduction is due.
     due_ns: i64,
     reported: Vec<(i32, Conflict)>,
     report_again_ns: i64,
 }
 
-/// What is wrong with a sender.
+/// The way in which a sender's identity or member list conflicts with this member's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Conflict {
     Identity(Identity),
@@ -73,14 +73,14 @@ impl Introductions {
         }
     }
 
-    /// Takes the stored claim, and marks the directories as this member's. Call it before any
-    /// message is sent or received.
+    /// Loads the stored identity claim, and marks the directories as this member's. Call this
+    /// before any message is sent or received.
     pub(super) fn begin(&mut self, files: &mut IdentityFiles) {
         self.claim = files.claim();
         files.store(self.claim, self.own_id);
     }
 
-    /// The trailer of this member's messages.
+    /// Returns the trailer, with cluster identity and member id, that this member's messages carry.
     pub(super) const fn trailer(&self) -> Trailer {
         Trailer {
             identity: self.claim.confirmed(),
@@ -88,12 +88,12 @@ impl Introductions {
         }
     }
 
-    /// The identity of the cluster that this member takes part in, even if it is not stored yet.
+    /// Returns the identity of this member's cluster, even if it is not stored yet.
     pub(super) fn identity(&self) -> Option<Identity> {
         self.claim.confirmed().or(self.admitted)
     }
 
-    /// Looks at a member's message before anything else does, and returns whether it may be used.
+    /// Checks the cluster identity of a member's message, and returns whether it may be processed.
     pub(super) fn admit(&mut self, message: &[u8], report: &mut Vec<ModuleError>) -> bool {
         let Some(Trailer {
             identity,
@@ -151,7 +151,7 @@ impl Introductions {
         };
         let is_listed = self.agreement.hear(member_id, claim, self.now_ns);
         if is_listed && claim == Claim::None && member_id == self.agreement.founder() {
-            // The founder waits for a fresh answer from every member.
+            // The member that proposes the identity waits for a fresh answer from every member.
             self.due_ns = i64::MIN;
         }
         let is_alike = is_listed && introduction.member_ids == self.member_ids;
@@ -180,7 +180,8 @@ impl Introductions {
         is_new
     }
 
-    /// Advances the agreement. Returns an introduction if one is due.
+    /// Advances the agreement on the cluster identity. Returns an encoded introduction if one is
+    /// due.
     fn work(
         &mut self,
         files: &mut IdentityFiles,
@@ -220,7 +221,7 @@ impl Introductions {
 }
 
 impl Member {
-    /// Gives the introductions their slow tick, and sends what they return.
+    /// Advances the agreement on the cluster identity, and sends an introduction if one is due.
     pub(super) fn introduce(&mut self, cycle: &mut Cycle<'_>) -> Result<(), ModuleError> {
         let has_role = matches!(
             self.state,
@@ -228,7 +229,7 @@ impl Member {
         );
         let is_settled = has_role && !self.common.is_impaired();
         let now = self.node.now;
-        // The clock keeps identities apart even if two processes seeded their generators alike.
+        // Mixing in the clock keeps identities distinct even if two processes have the same seed.
         let random = || cycle.rng.u64(..) ^ now.epoch_ns.cast_unsigned();
         let files = &mut self.files.identity;
         match (self.peers.introductions).work(files, is_settled, now.mono_ns, random) {

@@ -9,8 +9,11 @@ use crate::codecs::{
     service::{CancelTimer, ScheduleTimer, asked_at},
 };
 
-/// Of a snapshot that has to wait for a service: what the module holds there. Services of ours say of each timer where they were when they asked for it, and of a
-/// snapshot when they have come to it: so what they ask for counts here, too, as long as it is of before.
+/// The timers and service messages as of the log position of a snapshot that waits for a service.
+///
+/// A Taranis service reports its log position with each timer request, and reports when it reaches
+/// a snapshot. Requests that it makes before the snapshot's position can therefore be applied here
+/// too.
 #[derive(Debug)]
 pub(super) struct Kept {
     log_position: i64,
@@ -18,7 +21,7 @@ pub(super) struct Kept {
 }
 
 impl Kept {
-    /// Of a place that is committed, and behind which nothing of the log has come here yet.
+    /// Copies `asked` at a committed position, before any later log event has been applied to it.
     pub(super) fn new(log_position: i64, asked: &Asked) -> Self {
         Self {
             log_position,
@@ -26,7 +29,8 @@ impl Kept {
         }
     }
 
-    /// What is wrong with it is told of the original.
+    /// Applies a timer request made before the snapshot. Errors are ignored, because the live state
+    /// reports them.
     pub(super) fn on_schedule(&mut self, timer: &ScheduleTimer, message: &[u8]) {
         if self.is_before(message) {
             let _ = self.asked.on_schedule(timer, message);
@@ -46,7 +50,7 @@ impl Kept {
         }
     }
 
-    /// All services have come to the place.
+    /// Returns the state for the snapshot. Call this once all services have reached its position.
     pub(super) fn complete(mut self) -> Asked {
         self.asked.sweep(self.log_position);
         self.asked
@@ -90,7 +94,7 @@ mod tests {
     #[test]
     fn what_a_late_service_asked_for_before_the_place_counts_and_nothing_behind_it() {
         let mut asked = Asked::of(2);
-        // Appended before, and committed since.
+        // This timer was scheduled before the snapshot's position.
         asked.timers.schedule(1, 5_000, Some(96));
         let mut kept = Kept::new(HERE, &asked);
         schedule(&mut kept, 2, HERE);

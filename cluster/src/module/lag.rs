@@ -6,12 +6,12 @@
 
 use super::member::Member;
 
-/// How long a gap may stay open that a retransmission could still fill. A receiver has sent at
-/// least ten NAKs by then. The leader's sender can be further ahead than its commit position, so a
-/// gap that looks small may be out of reach as well.
+/// How long the follower waits for a retransmission to fill a gap. A receiver has sent at least ten
+/// NAKs by then. The leader's sender can be ahead of its commit position, so even a gap that looks
+/// small may be too old to retransmit.
 const REPAIR_NS: i64 = 1_000_000_000;
 
-/// What a follower knows about its log at one moment.
+/// A sample of a follower's log positions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Positions {
     /// The position that the follower's archive has recorded.
@@ -29,7 +29,7 @@ pub(super) struct Positions {
 pub(super) struct Lag {
     /// A commit position that was not recorded yet, and when it was seen.
     goal: Option<(i64, i64)>,
-    /// Whether the follower has needed more than a heartbeat interval for its latest goal.
+    /// Whether the follower has needed more than a heartbeat interval to record its latest `goal`.
     is_late: bool,
     gap: Option<Gap>,
     bytes: i64,
@@ -40,12 +40,12 @@ pub(super) struct Lag {
 #[derive(Clone, Copy, Debug)]
 struct Gap {
     position: i64,
-    /// When the follower stops waiting for it.
+    /// The time at which the follower stops waiting for the missing data.
     deadline_ns: i64,
 }
 
 impl Lag {
-    /// Takes a new look at the positions.
+    /// Updates the lag from a new sample of the positions.
     pub(super) fn update(&mut self, at: Positions, now_ns: i64, heartbeat_interval_ns: i64) {
         let missing = at.committed.saturating_sub(at.recorded);
         if missing <= 0 {
@@ -95,7 +95,7 @@ impl Lag {
 }
 
 impl Member {
-    /// Watches a follower that depends on the live log alone.
+    /// Updates the lag and its counter. Only a follower that reads just the live log is measured.
     pub(super) fn watch_lag(&mut self) {
         if self.state.follows_live_log() {
             // The search through the counters is worth its cost only for a follower that lags.

@@ -25,55 +25,56 @@ use crate::{
     time_unit::LogCompatibility,
 };
 
-/// The log's streams.
+/// The streams through which a member writes or reads the log.
 #[derive(Debug, Default)]
 pub(super) struct Log {
-    /// A leader's, until its term has a number here.
+    /// The leader's log publication, until `publisher` takes it over.
     pub(super) publication: Option<taranis_transport::client::ExclusivePublication>,
-    /// A leader's, from joining on.
+    /// The leader's log publisher, which exists once the leader has joined its log.
     pub(super) publisher: Option<LogPublisher>,
-    /// Where a leader's goes.
+    /// The followers' destinations on the leader's publication.
     pub(super) followers: Destinations,
-    /// Endpoint of the publication or subscription.
+    /// The tags of the driver endpoint that the publication or subscription uses.
     pub(super) tags: Option<Tags>,
-    /// A follower's.
+    /// A follower's log subscription.
     pub(super) subscription: Option<Subscription>,
-    /// Session of the leader's publication, for its followers.
+    /// The session id of the leader's publication, which its followers subscribe to.
     pub(super) session_id: i32,
-    /// Where the subscription receives.
+    /// The destinations on which the subscription receives.
     pub(super) destinations: Vec<String>,
-    /// Destinations that are being added and removed.
+    /// The pending requests to add or remove destinations.
     pub(super) changes: Vec<Pending<()>>,
-    /// What is read: the live log, or a replay.
+    /// The image being read: the live log or a replay.
     pub(super) reading: Option<Reading>,
-    /// The greatest time in the log, as far as it was read or written here.
+    /// The greatest timestamp that this member has read from or written to the log.
     pub(super) time: i64,
-    /// How a follower keeps up with the live log.
+    /// The follower's lag behind the live log.
     pub(super) lag: Lag,
-    /// Of all images in turn: each begins where the one before ended, perhaps inside a message (09 §13.4).
+    /// The assembler that successive images share. Each image begins where the previous one ended,
+    /// which may be inside a fragmented message (09 §13.4).
     assembler: ImageAssembler,
 }
 
-/// An image of the log.
+/// An image of the log that is being read.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) image: Image,
     pub(super) is_live: bool,
-    /// Nothing at or above it is read.
+    /// The position at which reading stops.
     pub(super) end: i64,
-    /// The image of a replay lives as long as it.
+    /// The subscription of a replay, which keeps its image open.
     pub(super) _subscription: Option<Subscription>,
 }
 
-/// What reading came to.
+/// The result of one poll of the log.
 #[derive(Debug, Default)]
 pub(super) struct Read {
     pub(super) fragments: usize,
-    /// The first event of a term, or something that all members do there: nothing behind it was read in this poll.
+    /// The new-term event or cluster action that ended this poll. Nothing after it was read.
     pub(super) event: Option<Event>,
 }
 
-/// What of the log concerns more than those who follow it.
+/// A log event that the member itself must handle, rather than its sessions or timers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Term(TermEvent),
@@ -81,7 +82,7 @@ pub(super) enum Event {
 }
 
 impl Log {
-    /// Closes everything but what a service reads by itself.
+    /// Closes the module's log streams. The services' own subscriptions are not affected.
     pub(super) fn close(&mut self) {
         if let Some(mut publisher) = self.publisher.take() {
             publisher.publication().close();
@@ -96,7 +97,7 @@ impl Log {
         self.tags = None;
     }
 
-    /// Has a leader's log go to all members that are there.
+    /// Adds a destination to the leader's publication for each member that `is_there` accepts.
     pub(super) fn reach_followers(
         &mut self,
         now_ns: i64,
@@ -109,7 +110,7 @@ impl Log {
         }
     }
 
-    /// Receives at one more place.
+    /// Adds a destination to the follower's subscription.
     pub(super) fn add_destination(&mut self, destination: String) -> Result<(), ClientError> {
         if let Some(subscription) = &self.subscription {
             let change = subscription.async_add_destination(&destination)?;
@@ -119,7 +120,7 @@ impl Log {
         Ok(())
     }
 
-    /// Receives at one place less.
+    /// Removes a destination from the follower's subscription.
     pub(super) fn remove_destination(&mut self, destination: &str) -> Result<(), ClientError> {
         self.destinations.retain(|other| other != destination);
         if let Some(subscription) = &self.subscription {
@@ -129,10 +130,14 @@ impl Log {
         Ok(())
     }
 
-    /// How the election sees the log of a leader that is followed. One that its leader has ended is over once all of it is recorded here: what of it is not
-    /// committed by then nobody will say to be, and readers that wait for that keep the image open.
+    /// Returns the state of the live log image for the election.
     ///
-    /// Except under Aeron's rules, an overrun image counts as closed, so that the follower catches up.
+    /// A log that its leader has ended counts as closed once all of it is recorded here. Its
+    /// uncommitted tail will never be announced as committed, and readers that wait for that keep
+    /// the image open.
+    ///
+    /// Except under Aeron's rules, an overrun image counts as closed, so that the follower catches
+    /// up.
     pub(super) fn image(&self, recorded: i64, rules: Rules) -> Option<election::Image> {
         let reading = self.reading.as_ref().filter(|reading| reading.is_live)?;
         let end_of_stream = recorded >= reading.image.info().end_of_stream_position();
@@ -169,21 +174,22 @@ impl Log {
         self.lag.update(positions, now_ns, heartbeat_interval_ns);
     }
 
-    /// Whether the leader that is followed has ended its log, or the driver has.
+    /// Returns whether the image being read is closed, or its publisher has signalled end of
+    /// stream.
     pub(super) fn is_ending(&self) -> bool {
         self.reading.as_ref().is_some_and(|reading| {
             reading.image.is_closed() || reading.image.info().end_of_stream_position() < i64::MAX
         })
     }
 
-    /// Where reading has come to.
+    /// Returns the position up to which the current image has been read.
     pub(super) fn position(&self) -> Option<i64> {
         self.reading
             .as_ref()
             .map(|reading| reading.image.position())
     }
 
-    /// Takes destinations that have changed off the list.
+    /// Polls the pending destination changes, removes the finished ones, and reports failures.
     pub(super) fn settle_changes(&mut self, report: &mut Vec<ModuleError>) {
         self.changes.retain_mut(|change| match change.poll() {
             Ok(Some(())) => false,
@@ -195,10 +201,12 @@ impl Log {
         });
     }
 
-    /// Reads up to the limit, and has sessions follow, timers and messages of services.
+    /// Reads the log up to `limit`, and applies its events to the sessions, timers and service
+    /// messages.
     ///
     /// # Errors
-    /// An event that can't be followed: this member must stop, skipping it would diverge silently.
+    /// An event cannot be applied. The member must stop, because skipping it would diverge
+    /// silently.
     pub(super) fn read(
         &mut self,
         limit: i64,
@@ -239,7 +247,7 @@ impl Log {
     }
 }
 
-/// What an event does to this member (09 §13.7).
+/// Applies one log event. Returns the event if the member itself must handle it (09 §13.7).
 fn follow(
     event: &Fragment<'_>,
     convention: LogCompatibility,
@@ -263,7 +271,7 @@ fn follow(
             return begin(&term, convention).map(|term| Some(Event::Term(term)));
         }
         LogEvent::ClusterActionRequest(action) => return Ok(Some(Event::Action(action))),
-        // Of older clusters, or newer ones.
+        // These events come from older or newer versions of Aeron Cluster.
         LogEvent::MembershipChangeEvent(_) | LogEvent::Unknown(_) => {}
     }
     Ok(None)
@@ -298,7 +306,7 @@ fn begin(
     })
 }
 
-/// Compatible are equal major versions.
+/// Checks that two application versions have the same major version.
 pub(super) const fn check_app_version(ours: i32, theirs: i32) -> Result<(), ModuleError> {
     if ours >> 16 == theirs >> 16 {
         return Ok(());

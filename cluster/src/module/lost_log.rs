@@ -11,13 +11,15 @@ use crate::{
     term_history::TermHistory,
 };
 
-/// Nobody else writes meanwhile.
+/// The ticket for all writes here. Nothing else writes to the files during this recovery.
 const TICKET: Ticket = Ticket(0);
-/// Entries of any are another's.
+/// A recording id that matches no entry, so that no existing term entry is retained.
 const NO_RECORDING: i64 = -1;
 
-/// Makes of it a node without a log, which heals like any other: it keeps its promises, may rely on nothing else, and its terms are gone. They would give it a
-/// rank for which it has no bytes, and name a recording that is another one as soon as the archive has a new log.
+/// Resets a node to one without a log, which then recovers like any member that has lost data.
+///
+/// The node keeps its votes and discards its terms. Those would let it claim a log that it does not
+/// have in an election, and their recording id will be reused once the archive has a new log.
 #[derive(Debug)]
 pub(super) struct Forget {
     entry: NodeStateEntry,
@@ -26,17 +28,18 @@ pub(super) struct Forget {
 }
 
 impl Forget {
-    /// The flag is written first: a crash in between leaves at least that.
+    /// Starts the reset. The `impaired` flag is written first, so that it survives a crash midway.
     pub(super) fn begin(files: &mut ModuleFiles, timestamp: i64) -> Self {
         let before = files.node_state().map(|(_, entry)| entry);
         let entry = NodeStateEntry {
             impaired: true,
-            // Nothing is left to be cut, and of what comes nothing is known to be committed: it may have to be.
+            // No log is left to truncate. The log to be copied is not known to be committed, and
+            // may have to be truncated.
             commit: 0,
             truncation: None,
             ..before.unwrap_or(NodeStateEntry::ABSENT)
         };
-        // Their recordings went with the archive, which gives the same ids away again.
+        // The snapshots' recordings were lost with the archive, which will reuse their ids.
         files.log.forget_before(i64::MAX);
         let last_term = files.log.term_history().last_term();
         files.write_entry(TICKET, entry);
@@ -48,7 +51,7 @@ impl Forget {
         }
     }
 
-    /// What the node's state is, once all of it is written.
+    /// Advances the reset. Returns the new node state once everything has been written.
     pub(super) fn poll(
         &mut self,
         files: &mut ModuleFiles,
@@ -82,7 +85,7 @@ mod tests {
         snapshot::At,
     };
 
-    /// What is purged later would be others' recordings.
+    /// Otherwise a later purge would delete unrelated recordings that reuse the ids.
     #[test]
     fn snapshots_of_an_archive_that_is_gone_are_forgotten_with_its_log() {
         let mut disk = MemoryDisk::default();

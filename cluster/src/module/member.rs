@@ -32,21 +32,25 @@ use crate::{
     quorum::Committed,
 };
 
-/// Between two slow ticks that found nothing to do.
+/// The normal interval between slow ticks, which do the periodic housekeeping.
 const SLOW_TICK_NS: i64 = 10_000_000;
-/// For how long after an election, or a step of one, streams to followers and clients are looked after in every such look.
+/// How long after an election state change slow ticks run more often, so that streams to followers
+/// and clients connect quickly.
 const NEW_NS: i64 = 1_000_000_000;
-/// Between two looks at what an election waits for, and before followers are told of what was committed since they last were.
+/// The polling interval while an election waits for something, and the delay before followers are
+/// sent a new commit position.
 pub(super) const SOON_NS: i64 = 1_000_000;
-/// The same for a moment after each step of an election: clients wait, and a dozen such looks lie between one leader and the next.
+/// The polling interval for `MOMENT_NS` after an election state change. Clients are waiting, and a
+/// failover takes about a dozen polls.
 const AT_ONCE_NS: i64 = 100_000;
 const MOMENT_NS: i64 = 3_000_000;
-/// Heartbeat time-outs for which a service may neither join nor read a log, once one that it was told of is gone.
+/// The number of leader heartbeat timeouts for which a service may neither join nor read a log,
+/// after a log that it was asked to join has closed.
 const SERVICE_TIMEOUT: i64 = 3;
-/// Pauses before an ingress stream that was refused is asked for again.
+/// The minimum and maximum backoff before a refused ingress subscription is retried.
 const INGRESS_PAUSES_NS: (i64, i64) = (100_000_000, 5_000_000_000);
 
-/// A member, from its recovery on.
+/// A running cluster member, which exists once recovery has finished.
 pub(super) struct Member {
     pub(super) node: Node,
     /// The source of `node.now`.
@@ -55,9 +59,9 @@ pub(super) struct Member {
     pub(super) counters: ModuleCounters,
     pub(super) sessions: Sessions,
     pub(super) control: Control,
-    /// Its first election is over.
+    /// Whether the member's first election has finished.
     pub(super) has_settled: bool,
-    /// All members end, and this one has done its part.
+    /// Whether the cluster is shutting down and this member has completed its part.
     pub(super) has_ended: bool,
     pub(super) ingress: IngressStream,
     pub(super) ingress_backoff: RetryBackoff,
@@ -67,7 +71,7 @@ pub(super) struct Member {
     pub(super) common: Common,
     pub(super) state: State,
     pub(super) effects: Effects,
-    /// Effects of the present step, taken out of it to be performed.
+    /// A reusable buffer for the effects of the current election step while they are performed.
     asked: Vec<Effect>,
     pub(super) tasks: Vec<(Ticket, Task)>,
     pub(super) check: Option<Check>,
@@ -76,34 +80,36 @@ pub(super) struct Member {
     pub(super) purge_holds: PurgeHolds,
     pub(super) orphans: OrphanSearch,
     pub(super) snapshot_install: SnapshotInstaller,
-    /// Messages that wait for a candidate term to be on disk.
+    /// Messages that may be sent only once a candidate term is on disk.
     pub(super) drafts: Vec<(Ticket, To, UnsentMessage)>,
-    /// Where members that asked for a catch-up listen.
+    /// The catch-up endpoints of the followers that have requested a catch-up, by member id.
     pub(super) catchup_endpoints: BTreeMap<i32, String>,
-    /// The log may be consumed up to here.
+    /// The position up to which the log may be consumed.
     pub(super) bound: Committed,
-    /// Effects that were done while they were performed.
+    /// The outcomes of effects that completed immediately, which the election has yet to receive.
     pub(super) done_at_once: Vec<(Ticket, Outcome)>,
     faults: VecDeque<String>,
     pub(super) fatal: Option<ModuleError>,
     pub(super) slow_tick_ns: i64,
-    /// When others were last told that there may be something for them: tasks ask archive, driver and services.
+    /// The time when `wake_asked` last woke the archive, driver and services on which tasks wait.
     asked_ns: i64,
-    /// Effects performed in this turn: whoever waits for them is woken by its work.
+    /// The number of effects performed in this duty cycle. They count as work, which wakes the
+    /// agents that wait for them.
     performed: usize,
 }
 
-/// Where clients are heard, from the end of an election to the next.
+/// The state of the ingress subscription, which is open between elections.
 #[derive(Debug)]
 pub(super) enum IngressStream {
     None,
     Adding(Pending<Subscription>),
     There(Box<Ingress>),
-    /// Perhaps another process still holds the address.
+    /// The driver refused the subscription, perhaps because another process still holds the
+    /// address.
     Refused,
 }
 
-/// What a member starts with.
+/// The resources and recovered state from which a member is created.
 pub(super) struct Parts {
     pub(super) node: Node,
     pub(super) peers: Peers,
@@ -112,9 +118,9 @@ pub(super) struct Parts {
     pub(super) files: ModuleFiles,
     pub(super) settings: election::Settings,
     pub(super) recovered: election::Recovered,
-    /// Of snapshots.
+    /// The login for the archive sessions that record snapshots.
     pub(super) archive: ArchiveLogin,
-    /// Of its start, not told yet.
+    /// The errors from startup that have not been reported yet.
     pub(super) faults: VecDeque<String>,
 }
 
@@ -165,14 +171,14 @@ impl Member {
         }
     }
 
-    /// One turn.
+    /// Runs one duty cycle, and returns the work count.
     ///
     /// # Errors
-    /// The node must stop.
+    /// Any error means that the node must stop.
     pub(super) fn work(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         self.read_clock(cycle.now);
         if self.node.log.publisher.is_some() {
-            // Of what is written in this turn.
+            // This is the timestamp of the entries appended in this duty cycle.
             self.node.log.time = self.node.timestamp();
         }
         self.counters.on_turn(cycle.now.mono_ns);
@@ -207,7 +213,7 @@ impl Member {
         }
     }
 
-    /// Sets the member's time, which leaves its own pauses out, from the system's.
+    /// Sets the member's time from the system time, excluding the member's own pauses.
     pub(super) fn read_clock(&mut self, system: Now) {
         let (now, paused_ns) = self.clock.read(system);
         self.node.now = now;
@@ -217,7 +223,8 @@ impl Member {
         self.counters.on_pause(paused_ns, self.control.is_taking());
     }
 
-    /// While tasks wait for others, one bit of work now and then: that wakes those who may not have seen yet what they are asked.
+    /// Returns a work count of 1 at intervals while tasks are waiting. That wakes the agents that
+    /// may not have seen their requests yet.
     fn wake_asked(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
         let waits = !self.tasks.is_empty() || self.soon_ns() == AT_ONCE_NS;
@@ -228,20 +235,20 @@ impl Member {
         usize::from(is_due)
     }
 
-    /// Between two looks at what it waits for.
+    /// Returns the interval at which the member polls for whatever it is waiting for.
     pub(super) fn soon_ns(&self) -> i64 {
         let is_fresh = self.node.now.mono_ns < self.common.since_ns.saturating_add(MOMENT_NS);
-        // Clients also wait while a leader hands over.
+        // Clients also wait during a leadership transfer.
         let is_urgent = is_fresh || self.control.transfer.is_some();
         if is_urgent { AT_ONCE_NS } else { SOON_NS }
     }
 
-    /// Whether its role is: then others are about to come.
+    /// Returns whether the election state changed recently, so that new connections are expected.
     pub(super) fn is_new(&self, now_ns: i64) -> bool {
         now_ns < self.common.since_ns.saturating_add(NEW_NS)
     }
 
-    /// Gives the election an input and performs what it asks.
+    /// Passes an input to the election state machine, and performs the resulting effects.
     pub(super) fn step(&mut self, cycle: &mut Cycle<'_>, input: Input<'_>) {
         let recorded = self.node.recording.recorded();
         let facts = StepInputs {
@@ -264,7 +271,8 @@ impl Member {
             .iter()
             .any(|effect| matches!(effect, Effect::Enter { .. }))
         {
-            // What was refused is of the state that was left; what this step sends is of the next.
+            // Unsent messages belong to the previous state, and this step's messages to the new
+            // one.
             self.peers.forget_unsent();
         }
         self.performed += asked.len();
@@ -276,12 +284,13 @@ impl Member {
         self.asked = asked;
     }
 
-    /// The term that this member leads, from the term's first event on.
+    /// Returns whether this member is the leader and its election has finished.
     pub(super) const fn leads(&self) -> bool {
         matches!(self.state, State::Closed(Closed::Leader(_)))
     }
 
-    /// Without a recording of its log a member has nothing to count with. One that ends with the leader's stream ended well.
+    /// Informs the election if the log recording has stopped, since the member then cannot count
+    /// towards a quorum. A recording that ends with the leader's stream is not an error.
     fn check_recording(&mut self, cycle: &mut Cycle<'_>) {
         let is_recording = self.node.recording.is_active() || self.node.log.is_ending();
         if !matches!(self.state, State::Closed(_)) || is_recording {
@@ -328,7 +337,7 @@ impl Member {
             return Err(ModuleError::AeronClosed);
         }
         if !self.control.is_leaving {
-            // Of a node that ends, services go first.
+            // A node that is shutting down closes its services first, so their absence is no error.
             self.check_services(now_ns)?;
         }
         let since_ns = now_ns.saturating_sub(self.settings.leader_heartbeat_timeout_ns);
@@ -439,12 +448,13 @@ impl Member {
         self.follow_node_order();
         self.tidy(cycle);
         self.delete_leftovers();
-        // What no task has taken is of recordings that nobody waits for.
+        // The remaining signals are for recordings that no task is waiting for.
         self.node.signals.clear();
         done
     }
 
-    /// Follows the log as far as it may be, and has services follow.
+    /// Reads the log as far as it is committed and recorded, and advances the commit position for
+    /// the services.
     fn read_log(&mut self, cycle: &mut Cycle<'_>) -> Result<usize, ModuleError> {
         if !self.control.reads_log() {
             return Ok(0);
@@ -467,7 +477,7 @@ impl Member {
         Ok(read.fragments)
     }
 
-    /// A leader appends what services have asked for and is due.
+    /// On the leader, appends the due timers and service messages.
     fn serve_services(&mut self) -> usize {
         let timestamp = self.node.timestamp();
         let leads = self.leads() && self.control.is_active();
@@ -509,7 +519,7 @@ impl Member {
         {
             self.open_ingress();
         }
-        // Who does not lead sends clients on.
+        // A follower polls the ingress too, to redirect clients to the leader.
         let is_elected = matches!(self.state, State::Closed(_)) && (is_active || !leads);
         match &mut self.ingress {
             IngressStream::There(ingress) if is_elected => {
@@ -525,7 +535,7 @@ impl Member {
         }
     }
 
-    /// The oldest fault of this turn, for people.
+    /// Returns the oldest error message that has not been reported yet.
     pub(super) fn next_fault(&mut self) -> Option<String> {
         self.faults.pop_front()
     }
@@ -557,8 +567,11 @@ impl Member {
         }
     }
 
-    /// The last turn: whoever reads the log sees its end, and services are told, with a position below theirs if this was not in order (09 §10.5). The
-    /// files have the last commit position still to be written, unless they are what failed.
+    /// Closes the member. Readers of the log see its end, and the services are told to terminate.
+    /// If `is_in_order` is false, their termination position is 0 (09 §10.5).
+    ///
+    /// Returns the files, which still have to write the last commit position, unless they have
+    /// failed.
     pub(super) fn close(mut self, is_in_order: bool) -> ModuleFiles {
         self.node.log.close();
         self.ingress = IngressStream::None;
