@@ -26,7 +26,7 @@ use super::{
 /// The halt reason of a node that has installed its leader's snapshot and must be restarted on the
 /// same directories. See [`needs_restart`](crate::node::needs_restart).
 pub(crate) const NEEDS_RESTART: &str =
-    "has taken its leader's snapshot, and begins anew from that: its node is to be started again";
+    "has installed its leader's snapshot; its node must be restarted to load that snapshot";
 
 /// The agent that makes its node a member of a cluster.
 ///
@@ -162,7 +162,10 @@ impl ConsensusModule {
         if turn == WorkStatus::Finished
             && let Some(halt) = &self.on_termination
         {
-            halt.request(&self.name, "ended with its cluster, as an operator wanted");
+            halt.request(
+                &self.name,
+                "stopped because an operator shut the cluster down",
+            );
         }
         Ok(turn)
     }

@@ -25,9 +25,9 @@ impl Step {
         match self {
             Self::Start => "start",
             Self::Join => "join the log",
-            Self::Reach => "come to the snapshot",
+            Self::Reach => "reach the snapshot",
             Self::Snapshot => "write the snapshot",
-            Self::End => "come to the end",
+            Self::End => "reach the end",
         }
     }
 }

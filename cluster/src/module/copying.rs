@@ -169,7 +169,7 @@ impl Copy {
         match self.grown {
             (before, Some(at_ns)) if position <= before => {
                 if now_ns > at_ns.saturating_add(self.patience_ns) {
-                    return Err(self.fault("does not go on"));
+                    return Err(self.fault("has stalled"));
                 }
             }
             _ => self.grown = (position, Some(now_ns)),

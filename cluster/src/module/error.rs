@@ -28,7 +28,7 @@ pub(crate) fn is_loss_of_service(fault: &str) -> bool {
 #[non_exhaustive]
 pub enum ModuleError {
     /// A setting has an invalid value.
-    #[error("{key}={value}: expected {allowed}")]
+    #[error("{key}=`{value}` is invalid; expected {allowed}")]
     Setting {
         /// The key of the setting.
         key: &'static str,
@@ -61,7 +61,7 @@ pub enum ModuleError {
     #[error("unexpected Aeron close")]
     AeronClosed,
     /// A leadership transfer failed, and the leader keeps its role.
-    #[error("the leadership is not handed over to {}: {why}", whom(*to))]
+    #[error("the leadership was not transferred to {}: {why}", whom(*to))]
     NotHandedOver {
         /// The intended successor, if one was named.
         to: Option<i32>,
@@ -107,7 +107,7 @@ pub enum ModuleError {
     },
     /// The node has been waiting for services for a long time, and is still waiting.
     #[error(
-        "this node waits for serviceId={} to {what} at log position {log_position}, for {waited_ms} ms by now",
+        "this node waits for serviceId={} to {what} at log position {log_position} ({waited_ms} ms so far)",
         ids(services)
     )]
     ServicesAwaited {
@@ -122,7 +122,7 @@ pub enum ModuleError {
     },
     /// A snapshot was abandoned because services were late until its timeout or the next snapshot.
     #[error(
-        "the snapshot at log position {log_position} is given up: it has waited for serviceId={} for {waited_ms} ms",
+        "the snapshot at log position {log_position} was abandoned after waiting for serviceId={} for {waited_ms} ms",
         ids(services)
     )]
     SnapshotGivenUp {
@@ -137,7 +137,7 @@ pub enum ModuleError {
     #[error(
         "service {service_id} of member {member_id} differs from a majority between log positions {from} and {to}: its {what} have digest {digest:016x}, theirs \
          {agreed:016x}{}",
-        if *stops { ". This member ends: its state and newest snapshots can not be relied on, so start it on empty directories" } else { "" }
+        if *stops { ". This member stops: its state and newest snapshots cannot be trusted, so restart it on empty directories" } else { "" }
     )]
     ServiceDiffers {
         /// The id of the diverged member.
@@ -178,7 +178,7 @@ pub enum ModuleError {
     },
     /// Services did not join a log in time, and the node continues without them.
     #[error(
-        "this node goes on without serviceId={}, which has not come to log position {log_position}: it reads from the archive what it misses",
+        "this node goes on without serviceId={}, which has not reached log position {log_position}: the service will catch up from the archive",
         ids(services)
     )]
     ServicesLate {
@@ -189,7 +189,7 @@ pub enum ModuleError {
     },
     /// A stalled service blocks this leader's log, so the leadership is transferred.
     #[error(
-        "this leader's log has taken nothing for {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Another member is to lead"
+        "this leader's log has been blocked for {waited_ms} ms: serviceId={service_id} stands still at log position {log_position}. Transferring the leadership"
     )]
     LogHeld {
         /// The id of the service.
@@ -200,7 +200,7 @@ pub enum ModuleError {
         waited_ms: i64,
     },
     /// The leader steps down because none of its services has joined the log to answer clients.
-    #[error("this member gives its leadership up: none of its services has come to the log")]
+    #[error("this member steps down as leader: none of its services has joined the log")]
     LeadsWithoutServices,
     /// The Aeron client of a service has closed.
     #[error("{SERVICE_GONE}: serviceId={service_id}")]
@@ -210,8 +210,8 @@ pub enum ModuleError {
     },
     /// Services are stuck waiting for an abandoned log, and do not join the newer one.
     #[error(
-        "serviceId={} has joined no log and read none for {waited_ms} ms, although it was told of a newer one: it waits for one that is gone. Start this node and \
-         its service again",
+        "serviceId={} has not joined or read a log for {waited_ms} ms, although it was asked to join a newer one: it is waiting for a closed log. Restart this \
+         node and its service",
         ids(services)
     )]
     ServiceWaits {
@@ -271,14 +271,14 @@ pub enum ModuleError {
     },
     /// The log uses a different time unit than this node.
     #[error(
-        "incompatible timeUnit: log has {theirs}, and cluster.time_unit of this node is another"
+        "incompatible timeUnit: log has {theirs}, which differs from this node's cluster.time_unit"
     )]
     TimeUnit {
         /// The time unit of the log.
         theirs: String,
     },
     /// A publication no longer accepts messages.
-    #[error("{stream} does not take messages any more: {cause}")]
+    #[error("{stream} no longer accepts messages: {cause}")]
     Stream {
         /// The name of the stream.
         stream: &'static str,
@@ -304,8 +304,8 @@ pub enum ModuleError {
     /// The archive lacks this node's log recording, because it was replaced or its files were lost.
     /// The node continues, and must copy the log from the other members.
     #[error(
-        "this node has lost its log: {} names recording {recording_id}, which the archive in {} does not have. It elects nobody and follows no leader until it has heard \
-         all members, and copies the log from the leader. To keep what it had, stop it and bring back the archive's directory",
+        "this node has lost its log: {} names recording {recording_id}, which the archive in {} does not have. It will not vote or follow a leader until it has heard \
+         from all members, and will copy the log from the leader. To keep its data, stop it and restore the archive's directory",
         recording_log.display(), archive.display()
     )]
     ArchiveLost {
@@ -320,7 +320,7 @@ pub enum ModuleError {
     /// continues, and must copy the log from the other members.
     #[error(
         "this node has lost its own files, or never had any: the archive in {} has recording {recording_id} of a log, which {} does not name. That recording is not \
-         used; the node copies the log from the leader. To keep what it had, stop it and bring back the directory of the second",
+         used; the node copies the log from the leader. To keep its data, stop it and restore the cluster directory",
         archive.display(), recording_log.display()
     )]
     FilesLost {
@@ -401,8 +401,8 @@ pub enum ModuleError {
     },
     /// The start of the log is missing, and there is no valid snapshot to start from instead.
     #[error(
-        "the log begins at position {position} in leadershipTermId={term}, and no valid snapshot is there to start from: bring one back, or empty the directories of \
-         this node alone to have it get what the others have"
+        "the log begins at position {position} in leadershipTermId={term}, and no valid snapshot is there to start from: restore one, or empty the directories of \
+         only this node, so that it copies the state of the other members"
     )]
     SnapshotNeeded {
         /// The last term of the log.
@@ -478,7 +478,7 @@ pub enum ModuleError {
     #[error("snapshot: {0}")]
     Snapshot(#[from] SnapshotError),
     /// A service made an unsupported request, which was dropped.
-    #[error("a service asks for {what}, which is not supported")]
+    #[error("a service requested {what}, which is not supported")]
     ServiceAsks {
         /// A description of the request.
         what: &'static str,
@@ -493,7 +493,8 @@ pub enum ModuleError {
     },
     /// A service has too many pending messages. It outpaces the cluster, or has diverged.
     #[error(
-        "service={service_id} has {messages} messages to its cluster that wait for the log: no more than {max} bytes may. It sends faster than the cluster commits, or          what no other member's service sends"
+        "service={service_id} has {messages} messages to its cluster pending, and the limit is {max} bytes. It sends faster than the cluster commits, or \
+         sends messages that no other member's service sends"
     )]
     PendingMessagesFull {
         /// The id of the service.
@@ -505,7 +506,7 @@ pub enum ModuleError {
     },
     /// The log contains service messages that this member's service should also have sent.
     #[error(
-        "service={service_id} has not sent {messages} messages to its cluster that another member's has: it has to do the same on all members, whoever leads"
+        "service={service_id} has not sent {messages} messages to its cluster that another member's service sent: a service must send the same messages on every member"
     )]
     MissedMessages {
         /// The id of the service.
@@ -536,7 +537,7 @@ pub enum ModuleError {
         log_position: i64,
     },
     /// The archive stopped recording the log. The member cannot count towards a quorum or lead.
-    #[error("the archive does not record the log any more, although it goes on")]
+    #[error("the archive has stopped recording the log, although the log has not ended")]
     RecordingStopped,
     /// The archive did not start to record the log in time.
     #[error("the archive has not begun to record the log within {waited_ms} ms")]
