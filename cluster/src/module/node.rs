@@ -20,7 +20,7 @@ use crate::{
     members::{Member, Members},
 };
 
-/// The parts of a node as its consensus module holds them.
+/// The parts of a node that its consensus module works with.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) aeron: Aeron,
@@ -28,22 +28,24 @@ pub(super) struct Node {
     pub(super) members: Members,
     pub(super) own: Member,
     pub(super) archive: ArchiveLink,
-    /// That archive's; those of other members have its stream, and are shown the same.
+    /// The login for the local archive. Other members' archives use the same control stream id and
+    /// credentials.
     pub(super) login: ArchiveLogin,
     pub(super) services: Services,
     pub(super) recording: LogRecording,
     pub(super) log: Log,
-    /// What services were told of, until they have joined another log.
+    /// The replays that services were told to join, kept until they have joined another log.
     pub(super) replays: Replays,
-    /// Nothing more of the log is read: what the services have here is being kept.
+    /// Whether reading the log is paused while the state at this position is captured for a
+    /// snapshot.
     pub(super) holds_log: bool,
-    /// Up to where this member has consumed the log.
+    /// The position up to which this member has consumed the log.
     pub(super) applied: i64,
-    /// Where this member listens for what it missed.
+    /// The endpoint on which this member receives a catch-up replay.
     pub(super) catchup_endpoint: String,
-    /// What happened to recordings since the last turn.
+    /// The recording signals received since the last duty cycle.
     pub(super) signals: Vec<Signal>,
-    /// To be recorded when the turn ends.
+    /// The errors to record at the end of this duty cycle.
     pub(super) faults: Vec<ModuleError>,
     /// The monotonic time is that of the member's running clock, and falls behind the system's
     /// with each pause. It must not be compared with the time of another agent.
@@ -51,18 +53,20 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Cluster time, in its unit: that of the clock, but never before what the log says already.
+    /// Returns the cluster time in its configured unit: the clock's time, but never earlier than
+    /// the log's latest timestamp.
     pub(super) fn timestamp(&self) -> i64 {
         let unit = self.context.time_unit;
         unit.of_nanos(self.now.epoch_ns).max(self.log.time)
     }
 
-    /// What the election takes for consumed: a place whose state is being kept is not behind this member yet.
+    /// Returns the consumed position to report to the election. A position whose state is still
+    /// being captured for a snapshot does not count as consumed.
     pub(super) fn consumed(&self) -> i64 {
         self.applied - i64::from(self.holds_log)
     }
 
-    /// Follows the log up to a position, and has sessions follow.
+    /// Reads the log up to `limit` and applies its events to the sessions.
     ///
     /// # Errors
     /// As [`Log::read`].
@@ -77,7 +81,7 @@ impl Node {
             self.context.convention(),
             (sessions, &mut self.services.asked),
         )?;
-        // It also moves where there was nothing but padding.
+        // The position also advances if only padding was read.
         if let Some(position) = self.log.position() {
             self.applied = self.applied.max(position);
         }

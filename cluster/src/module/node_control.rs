@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{election::State, recording_log::SnapshotSet};
 
-/// Values of counter 233.
+/// The values of the node control toggle (counter type 233).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeToggle {
     /// The node's first election is not over, or it has ended.
@@ -17,16 +17,19 @@ pub(crate) enum NodeToggle {
     ValidateRecordingLog = 3,
 }
 
-/// An order that is being followed. The toggle keeps it until it is done, so that whoever gave it can tell what came of it.
+/// An admin command in progress. The toggle keeps its value until the command is done, so that the
+/// tool that issued it knows when to read the outcome.
 #[derive(Debug)]
 pub(super) enum NodeOrder {
-    /// The parts that the archive is still to be asked for, from the last.
+    /// Validates the recording log. Holds the snapshots still to check against the archive, last
+    /// first.
     Validate(Vec<SnapshotSet>, Request),
     Fetch(Box<Fetching>),
 }
 
 impl Member {
-    /// The first election is over. Standby snapshots are copied only now: no start waits for an archive that may be gone.
+    /// Activates the toggle after the first election. Standby snapshots are copied only from now
+    /// on, so that startup never waits for an archive that may be gone.
     pub(super) fn activate_node_toggle(&self) {
         self.counters
             .set_node_toggle(if self.node.context.accept_standby_snapshots {
@@ -36,7 +39,7 @@ impl Member {
             });
     }
 
-    /// A look at it, outside elections.
+    /// Starts the command in the toggle, if any. Does nothing during an election.
     pub(super) fn handle_node_toggle(&mut self) {
         let is_settled = matches!(self.state, State::Closed(_)) && self.control.is_active();
         if !is_settled || self.control.node_order.is_some() {
@@ -53,7 +56,7 @@ impl Member {
         }
     }
 
-    /// One turn's work on an order.
+    /// Advances the command in progress by one duty cycle.
     pub(super) fn follow_node_order(&mut self) {
         let Some(mut order) = self.control.node_order.take() else {
             return;
@@ -69,14 +72,16 @@ impl Member {
         }
     }
 
-    /// An election begins, and waits until nothing is copied. The order stays in the toggle, and is followed anew afterwards.
+    /// Abandons the command in progress when an election begins, because the election waits for all
+    /// copying to stop. The command stays in the toggle and restarts afterwards.
     pub(super) fn put_node_order_off(&mut self) {
         if let Some(NodeOrder::Fetch(mut fetching)) = self.control.node_order.take() {
             self.delete_copies(fetching.give_up());
         }
     }
 
-    /// Whether it is done: a turn after its last finding, which has been counted and written by then.
+    /// Checks the next snapshot recording against the archive. Returns `true` at least one duty
+    /// cycle after the last finding, which has been counted and written by then.
     fn validate(&mut self, sets: &mut Vec<SnapshotSet>, request: &mut Request) -> bool {
         sets.pop_if(|set| set.parts.is_empty());
         let Some((part, set)) = sets
@@ -92,7 +97,7 @@ impl Member {
             }
             Ok(Some(_)) => {
                 self.files.log.invalidate_snapshot(set.at);
-                // A purge that is due may count on it.
+                // A pending purge may rely on this snapshot.
                 self.retention.cancel();
                 self.begin_to_tidy();
                 self.node.report(ModuleError::SnapshotLost {

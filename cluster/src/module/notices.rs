@@ -11,20 +11,20 @@ use crate::{
 };
 
 const SECOND_NS: i64 = 1_000_000_000;
-/// An election that is over by then has waited for nobody.
+/// How long an election may run before the member logs what it is waiting for.
 const TIMEOUT_NS: i64 = 2 * SECOND_NS;
-/// Until the same wait is told again.
+/// The interval at which an ongoing wait is logged again.
 const AGAIN_NS: i64 = 30 * SECOND_NS;
 
-/// What a member has told.
+/// Logs a member's notices, and tracks what it has already logged.
 #[derive(Debug)]
 pub(super) struct Notices {
     own: i32,
-    /// The other members, and whether this one has said that it leads without them.
+    /// Each other member's id, and whether this leader has logged that the member is silent.
     others: Vec<(i32, bool)>,
     state: Code,
     leads: bool,
-    /// When the election began, and when it is told of next.
+    /// The time at which the election began. `next_ns` is when it is next logged.
     began_ns: i64,
     next_ns: i64,
     retries: LogLimiter,
@@ -87,7 +87,8 @@ impl Notices {
         }
     }
 
-    /// Looks who is missed; `is_there`: a member was heard lately.
+    /// Logs which members are missing. `is_there` returns whether a member has recently sent a
+    /// message.
     pub(super) fn look(&mut self, now_ns: i64, is_there: impl Fn(i32) -> bool) {
         let own = self.own;
         if self.leads {

@@ -4,13 +4,14 @@
 //! leader appends an action, which may never be committed, and the state `CLOSED` looks the same
 //! after a shutdown as after a failure.
 
-/// The type of the counter for orders to the cluster. Aeron has no such counter.
+/// The type of the counter for the outcome of cluster-wide admin commands. Aeron has none.
 pub(crate) const ORDER_OUTCOME: i32 = 2_115;
 /// The type of the counter for the last validation of this node's recording log.
 pub(crate) const VALIDATION_OUTCOME: i32 = 2_116;
 
-/// The values of those counters. The leader writes `Pending` before its toggle or state shows that
-/// it has taken an order, so a tool that has seen this never reads an earlier order's outcome.
+/// The values of the outcome counters. The leader writes `Pending` before its toggle or state shows
+/// that it has accepted a command, so a tool that has seen the acceptance never reads an earlier
+/// command's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OrderOutcome {
     Pending = 0,
@@ -26,7 +27,7 @@ pub(crate) enum OrderOutcome {
 }
 
 impl OrderOutcome {
-    /// An unknown value proves nothing, and counts as pending.
+    /// Converts a counter value. An unknown value counts as pending.
     pub(crate) const fn of(value: i64) -> Self {
         match value {
             1 => Self::Done,
@@ -40,11 +41,12 @@ impl OrderOutcome {
     }
 }
 
-/// The order whose outcome a leader still has to show, with the log position after its action.
+/// The admin command whose outcome the leader has yet to publish, with the log position after its
+/// action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ordered {
-    /// It is done when that position is committed.
+    /// A command that is done when this position is committed.
     Action(i64),
-    /// It is done when the leader has taken the snapshot at that position.
+    /// A command that is done when the leader has taken the snapshot at this position.
     Snapshot(i64),
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use taranis_archive::client::{ArchiveError, Response, Session};
 
-/// What an archive can start.
+/// The kind of operation that an archive can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Recording,
@@ -18,16 +18,17 @@ pub(crate) enum Kind {
     Replication,
 }
 
-/// Something that the archive is to start, in the hands of who wants it. It is ended when the last of them drops this, also where the archive has not answered
-/// yet.
+/// A handle to an archive operation. The operation is stopped when the last clone is dropped, even
+/// if the archive has not responded yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub(crate) kind: Kind,
-    /// The request's correlation id, once it was sent; the list looks whether it is still held.
+    /// The request's correlation id, once it has been sent. `Orders` uses a weak reference to it to
+    /// detect that the handle was dropped.
     pub(crate) sent: Option<Arc<i64>>,
 }
 
-/// All that was asked for and is not over.
+/// All requested archive operations that have not ended or still have a handle.
 #[derive(Debug, Default)]
 pub(crate) struct Orders(Vec<Entry>);
 
@@ -37,17 +38,17 @@ struct Entry {
     correlation_id: i64,
     holder: Weak<i64>,
     stage: Stage,
-    /// For the holder.
+    /// The archive's error, kept for the holder of the handle.
     refusal: Option<ArchiveError>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The archive has not answered.
+    /// The archive has not responded yet.
     Asked,
-    /// It goes by this id there.
+    /// The archive has started the operation under this id.
     Granted(i64),
-    /// The request to stop it was sent.
+    /// The stop request has been sent.
     Stopping {
         id: i64,
         correlation_id: i64,
@@ -56,14 +57,14 @@ enum Stage {
 }
 
 impl Order {
-    /// Nothing is asked yet.
+    /// Creates a handle whose request has not been sent yet.
     pub(crate) const fn new(kind: Kind) -> Self {
         Self { kind, sent: None }
     }
 }
 
 impl Orders {
-    /// Takes a request that was sent.
+    /// Starts tracking a request that has been sent.
     pub(crate) fn add(&mut self, kind: Kind, correlation_id: i64) -> Arc<i64> {
         let held = Arc::new(correlation_id);
         self.0.push(Entry {
@@ -76,7 +77,7 @@ impl Orders {
         held
     }
 
-    /// Takes what the archive said about one of them. Gives anything else back.
+    /// Consumes an archive response if it concerns a tracked operation, and returns it otherwise.
     pub(crate) fn take(&mut self, response: Response) -> Option<Response> {
         let mut entries = self.0.iter_mut();
         match entries.find(|entry| entry.is_meant(response.correlation_id)) {
@@ -88,7 +89,7 @@ impl Orders {
         }
     }
 
-    /// Stops what nobody holds any more, and forgets what is over.
+    /// Stops the operations whose handles were dropped, and forgets those that have also ended.
     pub(crate) fn work(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
         for entry in &mut self.0 {
             if entry.is_abandoned() {
@@ -100,15 +101,16 @@ impl Orders {
         Ok(())
     }
 
-    /// Stops everything, held or not: the last thing that is said to the archive, which is not waited for.
+    /// Stops all operations, with or without a handle. These are the last requests to the archive,
+    /// and their responses are not awaited.
     pub(crate) fn stop_all(&mut self, session: &mut Session) {
         for entry in &mut self.0 {
-            // An archive that does not listen any more has ended them itself.
+            // If the session is gone, the archive has already stopped the operations itself.
             let _ = entry.stop(session);
         }
     }
 
-    /// What the archive calls it, once it has granted it.
+    /// Returns the archive's id for an operation that it has started.
     pub(crate) fn id_of(&self, correlation_id: i64) -> Option<i64> {
         let mut entries = self.0.iter();
         let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
@@ -118,14 +120,14 @@ impl Orders {
         }
     }
 
-    /// Why the archive does not do it, or not any more; said once.
+    /// Takes the error with which the archive rejected or aborted an operation.
     pub(crate) fn take_refusal(&mut self, correlation_id: i64) -> Option<ArchiveError> {
         let mut entries = self.0.iter_mut();
         let entry = entries.find(|entry| entry.correlation_id == correlation_id)?;
         entry.refusal.take()
     }
 
-    /// Whether anything may still be written into a recording.
+    /// Whether any operation may still write to a recording.
     pub(crate) fn may_write(&self) -> bool {
         let writes = |kind| matches!(kind, Kind::Recording | Kind::Replication);
         self.0
@@ -139,7 +141,8 @@ impl Entry {
         self.holder.strong_count() == 0
     }
 
-    /// What happens to a recording or replay is said under the id of its request, to a replication under its own.
+    /// Whether a response concerns this operation. Recordings and replays are reported under the
+    /// request's correlation id, and replications under their own id.
     fn is_meant(&self, correlation_id: i64) -> bool {
         let by_itself = match self.stage {
             Stage::Granted(id) => self.kind == Kind::Replication && id == correlation_id,
@@ -165,7 +168,8 @@ impl Entry {
                 self.stage = Stage::Over;
             }
             (Stage::Stopping { id, correlation_id }, result) if correlation_id == about => {
-                // A replication ends some time after the answer: it has ended when it is not known any more.
+                // A replication ends some time after the response to the stop request. It has ended
+                // once the archive no longer knows it.
                 let ends_later = self.kind == Kind::Replication && result.is_ok();
                 self.stage = if ends_later {
                     Stage::Granted(id)
@@ -173,16 +177,18 @@ impl Entry {
                     Stage::Over
                 };
             }
-            // Something of it may be left: it is stopped like any other.
+            // Part of the operation may still be running, so it is stopped like any other.
             (Stage::Granted(_) | Stage::Stopping { .. }, Err(refusal)) => {
                 self.refusal = Some(refusal);
             }
-            // The archive's answer to itself, where a replication goes on with a recording (07 §8.2).
+            // Ignore the archive's response to itself when a replication extends a recording
+            // (07 §8.2).
             (Stage::Granted(_) | Stage::Stopping { .. } | Stage::Over, _) => {}
         }
     }
 
-    /// Asks the archive to end it, if it knows it and was not asked; in another turn where the stream does not take the request now.
+    /// Asks the archive to stop the operation if it has started and is not being stopped yet. Under
+    /// back pressure, a later duty cycle retries.
     fn stop(&mut self, session: &mut Session) -> Result<(), ArchiveError> {
         let Stage::Granted(id) = self.stage else {
             return Ok(());

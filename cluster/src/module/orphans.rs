@@ -28,7 +28,8 @@ pub(super) struct OrphanSearch {
     streams: Vec<(i32, i64)>,
     /// The index of the stream that is being searched, and the recording id at which that continues.
     cursor: (usize, i64),
-    /// The search has passed an active recording of this stream, to which the next one must return.
+    /// Whether the search has passed an active recording on this stream, which the next search must
+    /// revisit.
     has_passed_active: bool,
     /// The recordings that the recording log named when they were seen. They are checked again
     /// after each search, because an election can remove a snapshot's entries.
@@ -65,7 +66,7 @@ impl OrphanSearch {
     ) -> Result<(), ModuleError> {
         self.services.poll(node, &mut files.garbage, is_taking);
         if is_taking {
-            // An answer that is on its way may describe a recording of the snapshot in progress.
+            // A response in flight may describe a recording of the snapshot in progress.
             self.begin_stream(0);
             return Ok(());
         }

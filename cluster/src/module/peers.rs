@@ -19,24 +19,24 @@ use crate::{
     members::Members,
 };
 
-/// Fragments taken in one poll.
+/// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 10;
-/// Offers of one message.
+/// The number of attempts to offer one message.
 const OFFERS: usize = 3;
-/// Words about services that wait at a time.
+/// The maximum number of queued service digests.
 const DIGESTS_MAX: usize = 1_024;
-/// Longest message, with the longest endpoint that a CatchupPosition may carry.
+/// The maximum message length, which allows for the longest endpoint in a `CatchupPosition`.
 const MESSAGE_MAX: usize = 1024;
 
-/// What a member said.
+/// An election message received from another member.
 #[derive(Clone, Debug)]
 pub(super) struct FromMember {
     pub(super) packet: Packet,
-    /// Where a member that asks for a catch-up listens.
+    /// The endpoint on which a member that requests a catch-up listens.
     pub(super) catchup_endpoint: Option<String>,
 }
 
-/// The streams between this member and the others.
+/// The consensus streams between this member and the others.
 #[derive(Debug)]
 pub(super) struct Peers {
     stream_id: i32,
@@ -45,10 +45,10 @@ pub(super) struct Peers {
     received: VecDeque<FromMember>,
     endings: VecDeque<Ending>,
     about_snapshots: VecDeque<AboutSnapshots>,
-    /// Of members' services.
+    /// The service digests received from other members.
     digests: VecDeque<ServiceDigest>,
     get_ready: Option<GetReady>,
-    /// Refused, and tried again until the election changes state.
+    /// The messages whose offer failed. They are retried until the election changes state.
     unsent: Vec<(To, election::Message)>,
     buffer: [u8; MESSAGE_MAX],
     /// The message that is being sent, with its trailer.
@@ -66,7 +66,7 @@ struct Peer {
 
 #[derive(Debug)]
 enum Link {
-    /// To be added.
+    /// The publication has yet to be added.
     None(Retry),
     Adding {
         since_ns: i64,
@@ -75,7 +75,7 @@ enum Link {
     There(Box<ExclusivePublication>),
 }
 
-/// The streams while the subscription is being added.
+/// The consensus streams while the subscription is being added.
 #[derive(Debug)]
 pub(super) struct Connecting {
     subscription: Pending<Subscription>,
@@ -142,7 +142,7 @@ impl Connecting {
 }
 
 impl Peers {
-    /// Adds what publications are missing.
+    /// Adds any missing publications to other members.
     pub(super) fn connect(
         &mut self,
         aeron: &Aeron,
@@ -160,7 +160,7 @@ impl Peers {
         }
     }
 
-    /// Sends again what was refused; `endpoint` as for [`Self::send`].
+    /// Retries the messages whose offer failed. `endpoint` is as for [`Self::send`].
     pub(super) fn send_again(&mut self, endpoint: &str) -> Result<(), ModuleError> {
         for at in (0..self.unsent.len()).rev() {
             let Some(&(to, message)) = self.unsent.get(at) else {
@@ -179,13 +179,13 @@ impl Peers {
             if peer.tail_probe.poll(now_ns)
                 && let Link::There(publication) = &mut peer.link
             {
-                // The driver's heartbeat does the same for a publication that refuses it.
+                // If the padding is rejected, the driver's heartbeat reveals the loss instead.
                 let _ = publication.append_padding(0);
             }
         }
     }
 
-    /// What is refused now is of another time.
+    /// Drops the messages that are waiting for a retry, because they are out of date.
     pub(super) fn forget_unsent(&mut self) {
         self.unsent.clear();
     }
@@ -197,7 +197,7 @@ impl Peers {
         })
     }
 
-    /// Takes what members sent, for [`Self::next`].
+    /// Receives and queues messages from other members. See [`Self::next`].
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
         let Self {
             subscription,
@@ -250,37 +250,37 @@ impl Peers {
         })
     }
 
-    /// The oldest message that was taken.
+    /// Takes the oldest queued election message.
     pub(super) fn next(&mut self) -> Option<FromMember> {
         self.received.pop_front()
     }
 
-    /// The oldest word about an end of the cluster.
+    /// Takes the oldest queued termination message.
     pub(super) fn next_ending(&mut self) -> Option<Ending> {
         self.endings.pop_front()
     }
 
-    /// What a member says of its services.
+    /// Takes the oldest queued service digest from another member.
     pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
         self.digests.pop_front()
     }
 
-    /// A leader's word that this member is to be the next.
+    /// Takes the leader's notice that this member is to succeed it.
     pub(super) fn take_get_ready(&mut self) -> Option<GetReady> {
         self.get_ready.take()
     }
 
-    /// The oldest question, or answer, about snapshots.
+    /// Takes the oldest queued request or response about snapshots.
     pub(super) fn next_about_snapshots(&mut self) -> Option<AboutSnapshots> {
         self.about_snapshots.pop_front()
     }
 
-    /// Sends something that is said again while it matters.
+    /// Sends a message without queueing a retry. The caller repeats it for as long as it matters.
     pub(super) fn tell(&mut self, to: To, message: &impl Message) -> Result<(), ModuleError> {
         self.tell_bytes(to, &message.to_vec())
     }
 
-    /// The same of a message that is made.
+    /// Like `tell`, for a message that is already encoded.
     pub(super) fn tell_bytes(&mut self, to: To, message: &[u8]) -> Result<(), ModuleError> {
         let bytes = self
             .introductions
@@ -294,7 +294,8 @@ impl Peers {
         Ok(())
     }
 
-    /// Sends a message; `endpoint` goes with a CatchupPosition. One that is not taken is lost, or kept, by its kind (09 §5.5).
+    /// Sends an election message. `endpoint` is used only for a `CatchupPosition`. If the offer
+    /// fails, the message is dropped or retried, depending on its type (09 §5.5).
     pub(super) fn send(
         &mut self,
         to: To,
@@ -302,7 +303,7 @@ impl Peers {
         endpoint: &str,
     ) -> Result<(), ModuleError> {
         if message.is_retried() {
-            // An older one, sent after this, would take its word back.
+            // An older message of this type would override this one if it were retried later.
             let kind = std::mem::discriminant(message);
             self.unsent.retain(|(whom, older)| {
                 let is_older = std::mem::discriminant(older) == kind;
@@ -322,7 +323,7 @@ impl Peers {
         self.offer(to, message, endpoint).map(drop)
     }
 
-    /// Whether all whom it is for have taken it.
+    /// Offers a message, and returns whether the publications to all recipients accepted it.
     fn offer(
         &mut self,
         to: To,
@@ -397,7 +398,8 @@ impl Peer {
     }
 }
 
-/// The message as bytes. `None` for an endpoint too long to be told: the member asks again after its time-out.
+/// Encodes the message and returns its length, or `None` if the endpoint is too long to fit. In
+/// that case the member asks again after its timeout.
 fn encode(message: &election::Message, endpoint: &str, out: &mut [u8]) -> Option<usize> {
     use election::Message as M;
     match message {
@@ -466,7 +468,8 @@ const fn is_query(message: &ConsensusMessage<'_>) -> bool {
     )
 }
 
-/// What of the stream the election takes; the rest is of backup and standby nodes.
+/// Converts a message for the election. Returns `None` for other messages, such as those of backup
+/// and standby nodes.
 fn from_member(message: &ConsensusMessage<'_>) -> Option<FromMember> {
     use election as e;
     let mut catchup_endpoint = None;

@@ -131,7 +131,8 @@ impl Member {
             .propose(ticket, candidate_term, (timestamp, position));
     }
 
-    /// What is replayed of the own recording is what its leader has told to be committed, or what this member leads from.
+    /// Starts a replay of the local recording. The range counts as committed: either the leader has
+    /// reported it as such, or this member is about to lead from it.
     fn replay(&mut self, ticket: Ticket, from: i64, to: i64) {
         let committed = Committed::told(to, self.node.recording.recorded());
         self.bound = self.bound.max(committed);
@@ -184,7 +185,8 @@ impl Member {
         }
     }
 
-    /// No entry names a recording that nobody knows: a file that has one is refused at the next start.
+    /// Writes a term history change. Fails if the recording id is unknown, because a recording log
+    /// with such an entry would be rejected at the next start.
     fn write_term_history(&mut self, ticket: Ticket, change: Change) {
         let timestamp = self.node.timestamp();
         match self.node.recording.id() {
@@ -206,7 +208,7 @@ impl Member {
         self.counters.set_election(to);
         if from == Code::Closed {
             self.counters.on_election();
-            // Whoever has had a quiet term looks after its streams rarely.
+            // Run the slow tick now: after a quiet term it may not be due for a while.
             self.slow_tick_ns = self.node.now.mono_ns;
         }
     }
@@ -215,7 +217,8 @@ impl Member {
         self.counters.set_role(role);
     }
 
-    /// The last attempt, or the last term, is over for clients, services and tasks; what takes longer is the task.
+    /// Ends the previous election attempt or term for clients, services and tasks. The `Prepare`
+    /// task does the steps that take longer.
     fn prepare(&mut self, ticket: Ticket, log_position: i64) {
         self.set_role(Role::Follower);
         self.close_ingress();
@@ -233,7 +236,8 @@ impl Member {
         self.begin(ticket, Task::Prepare(prepare));
     }
 
-    /// What was seen once is not looked up again: whoever copies many terms checks after each.
+    /// Starts checking the term history against the log. Term events already found are not looked
+    /// up again, because a member that copies many terms checks after each one.
     fn begin_check(&mut self, ticket: Ticket) {
         let append = self.node.recording.recorded().position();
         let entries = self.common.term_history().entries().iter();
@@ -282,13 +286,14 @@ impl Member {
         self.done_at_once.push((ticket, outcome));
     }
 
-    /// The archive is told by its link, which knows what nobody holds any more.
+    /// Drops the replication task. The archive link notices the dropped handle and stops the
+    /// replication.
     fn stop_replication(&mut self) {
         self.tasks
             .retain(|(_, task)| !matches!(task, Task::Replicate(_)));
     }
 
-    /// A leader answers up to here; a follower may read up to here.
+    /// Advances the commit position, up to which a leader responds and a follower may read.
     fn commit(&mut self, committed: Committed) {
         self.bound = self.bound.max(committed);
         if self.leads() {
@@ -313,7 +318,7 @@ impl Member {
         if leader == self.settings.member_id {
             self.sessions.lead(leadership_term_id, time);
             self.counters.set_toggle(Toggle::Neutral);
-            // Clients wait to be told.
+            // Run the slow tick now, because clients are waiting to learn the new leader.
             self.slow_tick_ns = time.mono_ns;
         } else {
             self.sessions.follow(leadership_term_id, leader);
@@ -323,7 +328,7 @@ impl Member {
         self.open_ingress();
     }
 
-    /// What waited for a write is sent, or forgotten with a write that failed.
+    /// Sends the messages that were waiting for a write, or drops them if the write failed.
     pub(super) fn send_drafts(&mut self, ticket: Ticket, proof: Option<TermProposed>) {
         let mut failed = None;
         let Self {
@@ -348,7 +353,7 @@ impl Member {
         }
     }
 
-    /// What was done while it was asked.
+    /// Passes the outcomes of effects that completed synchronously to the election.
     pub(super) fn take_done_at_once(&mut self, cycle: &mut taranis_runtime::cycle::Cycle<'_>) {
         while let Some((ticket, outcome)) = self.done_at_once.pop() {
             self.step(cycle, Input::Done(ticket, outcome));

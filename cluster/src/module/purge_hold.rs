@@ -2,8 +2,8 @@
 //!
 //! A member delays a purge while it is alive and lacks a part of the log. A member that has asked
 //! for a snapshot counts as alive until it has loaded one, because it restarts to do that and sends
-//! nothing meanwhile. No member delays a purge for longer than `cluster.purge_wait_timeout`. Otherwise
-//! a full disk on that member would cause the leader's disk to fill too.
+//! nothing meanwhile. No member delays a purge for longer than `cluster.purge_wait_timeout`.
+//! Otherwise a full disk on that member would cause the leader's disk to fill too.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(super) struct Follower {
     pub(super) reported: Option<Rank>,
 }
 
-/// The holds of all members.
+/// The state of the purge delay for each member.
 #[derive(Debug, Default)]
 pub(super) struct PurgeHolds(BTreeMap<i32, Hold>);
 
@@ -36,12 +36,14 @@ enum State {
     Since(i64),
     /// The timeout has passed, and the purge may proceed.
     Expired,
-    /// The log was purged after the timeout. The member gets a new timeout if it asks for a snapshot.
+    /// The log was purged after the timeout. The member gets a new timeout if it requests a
+    /// snapshot.
     Overtaken,
 }
 
 impl PurgeHolds {
-    /// A member has asked for a snapshot, and the newest one has this term and position.
+    /// Records that a member has requested a snapshot. `snapshot` is the newest snapshot's term and
+    /// position.
     pub(super) fn on_snapshot_request(&mut self, member: i32, snapshot: Rank) {
         let hold = self.0.entry(member).or_default();
         hold.install = Some(snapshot);
@@ -50,7 +52,7 @@ impl PurgeHolds {
         }
     }
 
-    /// The log has been purged.
+    /// Records that the log has been purged.
     pub(super) fn on_purge(&mut self) {
         for hold in self.0.values_mut() {
             if hold.state == State::Expired {
@@ -86,7 +88,8 @@ impl PurgeHolds {
         verdict
     }
 
-    /// Only a leader holds purges back, and what it knew in an earlier term is out of date.
+    /// Forgets all delays. Only a leader delays purges, and what it knew in an earlier term is out
+    /// of date.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }
@@ -98,7 +101,7 @@ pub(super) enum Verdict {
     Free,
     Begins,
     Continues,
-    /// The member still needs the data, but its time is over.
+    /// The member still needs the data, but its timeout has expired.
     Expires,
 }
 

@@ -9,13 +9,14 @@ use super::{
     error::ModuleError,
 };
 
-/// Of tries to delete what is being read.
+/// The backoff between attempts to delete a recording that is in use.
 const BACKOFF: RetryBackoff = RetryBackoff::forgiving(100_000_000, 60_000_000_000);
 
-/// One after the other. Who replays one of them, to copy it or to start from it, is waited for.
+/// Deletes recordings one at a time. If a recording is being replayed, for a copy or a node's
+/// startup, deletion waits for the replay to end.
 #[derive(Debug)]
 pub(crate) struct Purging {
-    /// The last is next.
+    /// The recordings still to delete, last first.
     recordings: Vec<i64>,
     request: Request,
     backoff: RetryBackoff,
@@ -30,7 +31,8 @@ impl Purging {
         }
     }
 
-    /// Whether all are gone. What the archive does not know was gone before.
+    /// Continues deleting, and returns whether all recordings are gone. A recording that the
+    /// archive does not know counts as deleted.
     pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
@@ -60,7 +62,7 @@ impl Purging {
     }
 }
 
-/// Whether the archive refuses for that reason.
+/// Returns whether `error` is a rejection by the archive with this error code.
 pub(crate) fn is(error: &ModuleError, reason: ErrorCode) -> bool {
     let reason = reason.relevant_id();
     matches!(error, ModuleError::Archive(ArchiveError::Refused { code, .. }) if *code == reason)

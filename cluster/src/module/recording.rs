@@ -13,13 +13,13 @@ pub(crate) struct LogRecording {
     archive_id: i64,
     id: Option<i64>,
     counter: Option<RecPos>,
-    /// What the archive was asked to record, by a leader or a follower.
+    /// The archive operation that records the log, on a leader or a follower.
     pub(crate) order: Order,
     last: Recorded,
 }
 
 impl LogRecording {
-    /// A recording that is not active; without one nothing is recorded.
+    /// Creates the state of an inactive recording. `id` is `None` if nothing has been recorded.
     pub(crate) const fn stopped(archive_id: i64, id: Option<i64>, stop_position: i64) -> Self {
         Self {
             archive_id,
@@ -34,7 +34,8 @@ impl LogRecording {
         self.id
     }
 
-    /// How far it goes: by its counter, or by what is known since that has gone.
+    /// Returns the recorded position from the counter, or the last known position if the counter is
+    /// gone.
     pub(crate) fn recorded(&mut self) -> Recorded {
         if let Some(counter) = &self.counter {
             match counter.recorded() {
@@ -45,12 +46,13 @@ impl LogRecording {
         self.last
     }
 
-    /// Whether bytes are still added, as far as was seen when it was last asked how far it goes.
+    /// Whether the recording was still active at the last call of `recorded`.
     pub(crate) const fn is_active(&self) -> bool {
         self.counter.is_some()
     }
 
-    /// Looks for the counter of what is recorded of a session; the recording, once it is there.
+    /// Looks for the position counter of a session's recording, and returns the recording id once
+    /// it exists.
     pub(crate) fn attach(&mut self, counters: &CountersReader, session_id: i32) -> Option<i64> {
         let (id, counter) = RecPos::find_by_session(counters, self.archive_id, session_id)?;
         self.id = Some(id);
@@ -59,7 +61,7 @@ impl LogRecording {
         Some(id)
     }
 
-    /// The same by the recording, where its session is not known.
+    /// Like `attach`, but by recording id, for when the session id is unknown.
     pub(crate) fn attach_to(&mut self, counters: &CountersReader, recording_id: i64) {
         self.id = Some(recording_id);
         if self.counter.is_none() {
@@ -68,13 +70,14 @@ impl LogRecording {
         self.recorded();
     }
 
-    /// It has stopped there, or was cut there: the archive's word, also downwards.
+    /// Sets the position at which the archive says the recording has stopped or was truncated. It
+    /// may be lower than before.
     pub(crate) fn stopped_at(&mut self, position: i64) {
         self.counter = None;
         self.last = Recorded::completed(position);
     }
 
-    /// Whether a counter of it is still there.
+    /// Whether the recording's position counter still exists.
     pub(crate) fn has_counter(&self, counters: &CountersReader) -> bool {
         self.id
             .is_some_and(|id| RecPos::find(counters, self.archive_id, id).is_some())

@@ -6,15 +6,20 @@ use taranis_transport::counters::{StreamKey, type_id};
 
 use super::{log::Reading, orders::Order, services::Services};
 
-/// Replays that are kept; an archive has few.
+/// The maximum number of replays kept open. An archive allows only a few concurrent replays.
 const KEPT_MAX: usize = 8;
 
-/// What is kept for services, which are up to half a term behind this member: they may read a replay, or only come to it, when this member has given it up. One
-/// of Aeron's that comes to a log waits until it is there, and hears of no other meanwhile. So each stays until services have joined another log.
+/// The replays kept open for services.
+///
+/// Services can be up to half a term buffer behind this member, so they may still be reading a
+/// replay, or only reach it, after the member has abandoned it. An Aeron service that is told to
+/// join a log blocks until the log is available, and handles no other join meanwhile. Each replay
+/// therefore stays open until the services have joined another log.
 #[derive(Debug, Default)]
 pub(super) struct Replays {
     kept: Vec<Kept>,
-    /// Session of the log that services were told of last, if it is one of these and they have not joined it.
+    /// The session id of the latest log announced to services, if it is a replay that they have not
+    /// joined.
     awaited: Option<i32>,
 }
 
@@ -23,19 +28,22 @@ struct Kept {
     session_id: i32,
     _order: Order,
     is_joined: bool,
-    /// This member's image of one that nobody has joined: an archive ends what has no reader, and who comes late begins where the slowest one is.
+    /// This member's image of a replay that services have not joined. It stays open because the
+    /// archive ends a replay without subscribers, and a late subscriber starts at the slowest one's
+    /// position.
     unread: Option<Reading>,
 }
 
 impl Replays {
-    /// Services were told of a log; of a replay with its order.
+    /// Records that services were told to join a log. `replay` is its handle if that log is a
+    /// replay.
     pub(super) fn on_told(&mut self, session_id: i32, replay: Option<Order>) {
         self.awaited = replay.as_ref().map(|_| session_id);
         let Some(order) = replay else {
             return;
         };
         if self.kept.len() == KEPT_MAX {
-            // The first is what they read.
+            // Keep the first replay, which is the one that services are reading.
             self.kept.remove(1);
         }
         self.kept.push(Kept {
@@ -46,7 +54,8 @@ impl Replays {
         });
     }
 
-    /// Services have joined the log that they were told of last.
+    /// Records that services have joined the latest log announced to them, and releases all other
+    /// replays.
     pub(super) fn on_joined(&mut self, session_id: i32) {
         self.awaited = None;
         self.kept.retain(|replay| replay.session_id == session_id);
@@ -55,7 +64,8 @@ impl Replays {
         }
     }
 
-    /// This member reads something no further.
+    /// Takes an image that this member has stopped reading, and keeps it if services have yet to
+    /// join that replay.
     pub(super) fn leave(&mut self, reading: Reading) {
         let session_id = reading.image.info().session_id();
         let mut unjoined = self.kept.iter_mut().filter(|replay| !replay.is_joined);
@@ -64,7 +74,8 @@ impl Replays {
         }
     }
 
-    /// Whether services have come to a position wherever they read, and to the replay that they were told of last.
+    /// Whether services have reached `position` in every replay that they read, and have reached
+    /// the latest replay announced to them.
     pub(super) fn are_read_to(
         &self,
         position: i64,
@@ -87,15 +98,17 @@ impl Replays {
     }
 }
 
-/// Who reads what: session and stream, the client, and how far it is.
+/// Returns each subscriber's (session id, stream id), client id and position.
 pub(super) fn positions(
     counters: &CountersReader,
 ) -> impl Iterator<Item = ((i32, i32), i64, i64)> + '_ {
     subscribers(counters).map(|(stream, counter)| (stream, counter.owner_id(), counter.value()))
 }
 
-/// How far a client has read a log on these streams, if that is known. It is not while it stands where it has joined one: a service that is late holds on to
-/// the live log, and reads from the archive what comes before.
+/// Returns how far a client has read the log on these streams, if known.
+///
+/// It is unknown while a subscriber is still at its join position: a late service holds on to the
+/// live log while it reads the earlier part from the archive.
 pub(super) fn read_by(counters: &CountersReader, client_id: i64, streams: &[i32]) -> Option<i64> {
     let its = subscribers(counters).filter(|((_, stream_id), counter)| {
         streams.contains(stream_id) && counter.owner_id() == client_id

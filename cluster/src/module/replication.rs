@@ -15,21 +15,23 @@ use super::{
 };
 use crate::{identity::Identity, login::ArchiveLogin, members::Member};
 
-/// The archive of a member, as this node's reaches it.
+/// A source archive, and how the local archive connects to it.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) member_id: i32,
     pub(crate) control_channel: String,
-    /// On which it sends.
+    /// The channel on which the source sends the recording.
     pub(crate) replication_channel: String,
-    /// On which it answers and sends instead, the way that requests came.
+    /// The response channel, if the source is to respond and send over the path that the requests
+    /// took.
     pub(crate) response_channel: Option<String>,
-    /// As whom this node's archive comes, and on which stream.
+    /// The credentials and control stream id that the local archive uses at the source.
     pub(crate) login: ArchiveLogin,
 }
 
-/// How the archives of members with a response endpoint are reached. Earlier releases have not used that, so it may lead nowhere: after an attempt in vain
-/// the other way is taken.
+/// The routes to the archives of members that have a response endpoint. Earlier releases did not
+/// use that endpoint, so it may be unreachable. After an unanswered attempt, the next one takes the
+/// other route.
 #[derive(Debug, Default)]
 pub(crate) struct Ways {
     by_member: BTreeMap<i32, Way>,
@@ -40,12 +42,13 @@ pub(crate) struct Ways {
 #[derive(Debug, Default)]
 struct Way {
     is_plain: bool,
-    /// The last attempt has not been answered.
+    /// Whether the last attempt is still unanswered.
     is_in_doubt: bool,
 }
 
 impl Ways {
-    /// An attempt begins: the response channel, if it is to take the place of that one (09 §13.5).
+    /// Chooses the route for a new attempt. Returns the response channel if it is to replace
+    /// `channel` (09 §13.5).
     pub(crate) fn choose(
         &mut self,
         member: &Member,
@@ -74,14 +77,14 @@ impl Ways {
         Ok(Some(channel.to_string()))
     }
 
-    /// That member's archive has answered.
+    /// Records that a member's archive has responded.
     pub(crate) fn confirm(&mut self, member_id: i32) {
         if let Some(way) = self.by_member.get_mut(&member_id) {
             way.is_in_doubt = false;
         }
     }
 
-    /// A replication from it gives a signal.
+    /// Handles a signal of a replication from a member's archive, which may confirm the route.
     pub(super) fn hear(&mut self, member_id: i32, signal: &Signal) {
         if matches!(
             signal.signal,
@@ -93,7 +96,8 @@ impl Ways {
 }
 
 impl Origin {
-    /// That of another member, for one attempt; `None` if there is no such member.
+    /// Returns another member's archive as the source for one attempt, or `None` if there is no
+    /// such member.
     pub(super) fn of(member_id: i32, node: &mut Node) -> Result<Option<Self>, ModuleError> {
         let Some(member) = node.members.get(member_id) else {
             return Ok(None);
@@ -110,7 +114,7 @@ impl Origin {
         Ok(Some(origin))
     }
 
-    /// That of a standby node, which is no member.
+    /// Returns the archive of a standby node, which is not a member.
     pub(super) fn of_standby(endpoint: &str, node: &Node) -> Result<Self, ModuleError> {
         Self::at(NOBODY, endpoint, node)
     }
@@ -126,7 +130,9 @@ impl Origin {
         })
     }
 
-    /// Asks for a recording up to a position (-1: to where it has ended there), behind the own recording of that id, or as a new one. `None` while that can't be sent.
+    /// Requests the replication of a recording up to position `to`, or to its end if that is -1. It
+    /// extends the local recording `own`, or creates a new one. Returns `None` while the request
+    /// cannot be sent.
     pub(crate) fn ask(
         &self,
         order: &mut Order,
@@ -148,7 +154,7 @@ impl Origin {
             let options = ReplicationOptions {
                 encoded_credentials: &self.login.encoded_credentials(),
                 src_response_channel: response_channel.unwrap_or_default(),
-                // The stream of an attempt that broke off may still be there.
+                // Use a new session id: the stream of an interrupted attempt may still exist.
                 replication_session_id: own.map(|_| session.next_correlation_id() as i32),
                 ..ReplicationOptions::default()
             };

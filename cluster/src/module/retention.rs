@@ -21,36 +21,38 @@ use super::{
 };
 use crate::{election::Input, recording_log::RecordingLog};
 
-/// Of tries to purge a part of the log that somebody reads.
+/// The backoff between attempts to purge a part of the log that is being read.
 const BACKOFF: RetryBackoff = RetryBackoff::forgiving(1_000_000_000, 60_000_000_000);
 
-/// One round of tidying up, after a snapshot that counts.
+/// The state of one round of purging, which starts after a valid snapshot.
 #[derive(Debug)]
 pub(crate) struct Retention {
     step: Step,
     /// The step that replaces `step` as soon as the outcome of the purge in flight is known.
     next: Option<Step>,
     backoff: RetryBackoff,
-    /// Where the log was last seen to begin.
+    /// The last known start position of the log.
     log_start: i64,
 }
 
-/// A log that begins later than it did.
+/// The result of a purge that has advanced the start of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Purged {
     pub(crate) log_start: i64,
-    /// How many have gone.
+    /// The number of segment files deleted.
     pub(crate) files: i64,
 }
 
 #[derive(Debug)]
 enum Step {
     Rest,
-    /// What is before a position may go, as far as this node is concerned.
+    /// This node no longer needs the data before this position.
     Due(i64),
-    /// What was taken before a position goes: entries stay until their recordings are gone, so that who dies in between finds them again.
+    /// The snapshots before this position are being deleted. Their entries stay until the
+    /// recordings are gone, so that a restart after a crash finds them again.
     Snapshots(i64, Purging),
-    /// The log before it is next: where it begins, and in which files it is.
+    /// The log's descriptor is being fetched, to find its start and the segment boundary to purge
+    /// to.
     Look(i64, Request),
     Log(i64, Request),
     /// The archive has answered a purge with an error. It may have moved the start of the log
@@ -75,7 +77,7 @@ impl Retention {
         }
     }
 
-    /// Whether it waits for the archive.
+    /// Whether the round is waiting for the archive.
     pub(crate) const fn is_busy(&self) -> bool {
         !matches!(self.step, Step::Rest | Step::Due(_))
     }
@@ -93,7 +95,8 @@ impl Retention {
         }
     }
 
-    /// Has what was before the oldest of `kept` snapshots go, of those that were taken by `settled`.
+    /// Schedules the deletion of everything before the oldest snapshot to keep. That is the
+    /// `kept`-th newest one, or the next older one whose timestamp is at most `settled`.
     pub(crate) fn begin(
         &mut self,
         log: &RecordingLog,
@@ -110,7 +113,7 @@ impl Retention {
         }
     }
 
-    /// Gives up whatever the archive has not been asked to delete yet.
+    /// Cancels any deletion that has not been requested from the archive yet.
     pub(super) fn cancel(&mut self) {
         self.switch_to(Step::Rest);
     }
@@ -125,7 +128,8 @@ impl Retention {
         }
     }
 
-    /// One turn's work on it, where the log has that recording. What is refused is tried again with the next snapshot.
+    /// Does one duty cycle's work. `recording_id` is the log's recording. A deletion that the
+    /// archive rejects is retried after the next snapshot.
     pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
@@ -148,7 +152,8 @@ impl Retention {
         (log, recording_id): (&mut RecordingLog, Option<i64>),
         now_ns: i64,
     ) -> Result<Option<Purged>, ModuleError> {
-        // A seed stays as long as the log's beginning, which is nothing without it.
+        // Keep a seed snapshot (position 0) while the start of the log exists, which is useless
+        // without it.
         let from = i64::from(self.log_start == 0);
         match &mut self.step {
             Step::Rest => {}
@@ -220,7 +225,8 @@ impl Retention {
 }
 
 impl Member {
-    /// There is a snapshot more, or a node that may have been told to keep less.
+    /// Starts a round of purging. Called after a new snapshot, and after an election, since the
+    /// node may have been restarted with a lower retention.
     pub(super) fn begin_to_tidy(&mut self) {
         let context = &self.node.context;
         let kept = (context.snapshots_kept, context.service_count);
@@ -278,7 +284,7 @@ impl Member {
         }
     }
 
-    /// One turn's work on it.
+    /// Does one duty cycle's work on orphan deletion and retention.
     pub(super) fn tidy(&mut self, cycle: &mut Cycle<'_>) {
         self.delete_orphans();
         if self.waits_for_a_member() {
@@ -300,7 +306,7 @@ impl Member {
             }
             Err(error) => self.node.report(error),
         }
-        // The election takes the archive's latest answer, even if an operator purged the log.
+        // The election uses the archive's latest answer, even if an operator purged the log.
         if self.retention.log_start > self.common.log_start {
             self.step(cycle, Input::Purged(self.retention.log_start));
         }

@@ -1,13 +1,16 @@
 //! The backoff for retrying a publication or destination for another member after the driver has
 //! rejected it.
 
-/// Between two tries at least.
+/// The minimum time between two attempts.
 const LEAST_NS: i64 = 1_000_000_000;
-/// Times that it took to be refused: the pause for a member that is away.
+/// For an absent member, the pause is this multiple of the time that the failed attempt took.
 const LONG_PAUSE: i64 = 9;
 
-/// The next try. A driver does what it is asked one after the other: a name that it looks up for long, and in vain, must not keep all others waiting for most of
-/// the time. A member that is heard has its name back, most likely.
+/// The time of the next attempt.
+///
+/// A driver handles commands one at a time, so a slow, failing name lookup must not block the
+/// others most of the time. If the member is sending messages, its name probably resolves again, so
+/// the pause is shorter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retry {
     of_absent_ns: i64,
@@ -15,13 +18,13 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// Of what was never tried.
+    /// The value before the first attempt, which is due immediately.
     pub(super) const AT_ONCE: Self = Self {
         of_absent_ns: i64::MIN,
         of_present_ns: i64::MIN,
     };
 
-    /// Of what was refused.
+    /// Schedules the retry of a request that was made at `asked_ns` and rejected at `refused_ns`.
     pub(super) fn after(asked_ns: i64, refused_ns: i64) -> Self {
         let took_ns = refused_ns.saturating_sub(asked_ns);
         let at = |pause_ns: i64| refused_ns.saturating_add(pause_ns.max(LEAST_NS));
@@ -31,7 +34,7 @@ impl Retry {
         }
     }
 
-    /// Whether it is time; `is_there`: the member was heard lately.
+    /// Whether the retry is due. `is_there` says whether the member has recently sent a message.
     pub(super) fn is_due(self, now_ns: i64, is_there: bool) -> bool {
         now_ns >= self.of_absent_ns || is_there && now_ns >= self.of_present_ns
     }

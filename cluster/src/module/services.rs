@@ -31,22 +31,23 @@ use crate::{
     service::ServiceFailure,
 };
 
-/// Fragments taken in one poll.
+/// The maximum number of fragments read in one poll.
 const FRAGMENT_LIMIT: usize = 25;
-/// Between two looks how far services have read the log.
+/// The interval between checks of how far services have read the log.
 const LOOK_NS: i64 = 500_000_000;
-/// Questions of tools that wait at a time.
+/// The maximum number of queued membership queries from tools.
 const QUERIES_MAX: usize = 16;
-/// Digests that wait at a time: each service has one in a second of the log, and is asked after a hundred times in one of the clock.
+/// The maximum number of queued digests. Each service produces one per second of log time, and the
+/// queue is drained 100 times per second.
 const DIGESTS_MAX: usize = 1_024;
 /// Polls of the control stream in search of the last message of a service that is gone.
 const LAST_POLLS: usize = 10_000;
-/// Offers of one message.
+/// The number of attempts to offer one message.
 const OFFERS: usize = 5;
-/// Longest message: a [`JoinLog`] with the longest channel.
+/// The maximum message length, which allows for a [`JoinLog`] with the longest channel.
 const MESSAGE_MAX: usize = 8192;
 
-/// The services.
+/// The consensus module's connection to its services, and what it knows about them.
 #[derive(Debug)]
 pub(super) struct Services {
     publication: Publication,
@@ -55,23 +56,25 @@ pub(super) struct Services {
     unjoined: Unjoined,
     awaited: Awaited,
     pub(super) asked: Asked,
-    /// The same of a snapshot's place, while that waits for a service.
+    /// The services' timers and messages as of a snapshot's position, while that snapshot waits for
+    /// a late service.
     kept: Option<Box<Kept>>,
-    /// How far they had read the log when that was last looked up, until all that they had said by then has come here.
+    /// The services' log position at the last check, held until everything that they had sent by
+    /// then has been received.
     read: Option<i64>,
     next_look_ns: i64,
-    /// Sessions that services want closed.
+    /// The sessions that services have asked to close.
     closings: VecDeque<i64>,
-    /// Tools that want to know the members.
+    /// The unanswered membership queries from tools.
     queries: VecDeque<ClusterMembersQuery>,
-    /// What they have made of the log, for the other members.
+    /// The services' digests, to be sent to the other members.
     digests: VecDeque<ServiceDigest>,
     /// Why services have stopped, by service id.
     failures: BTreeMap<i32, String>,
     buffer: Vec<u8>,
 }
 
-/// The streams while they are being added.
+/// The control streams while they are being added.
 #[derive(Debug)]
 pub(super) struct Connecting {
     publication: Adding<Publication>,
@@ -126,7 +129,7 @@ impl Connecting {
 }
 
 impl Services {
-    /// Takes what services say.
+    /// Receives and handles messages from services.
     pub(super) fn poll(&mut self, report: &mut Vec<ModuleError>) -> usize {
         let Self {
             subscription,
@@ -153,7 +156,7 @@ impl Services {
                 Ok(ModuleControl::CloseSession(close)) => {
                     closings.push_back(close.cluster_session_id);
                 }
-                // Who gets no answer asks again.
+                // A query that does not fit is dropped, and the tool asks again.
                 Ok(ModuleControl::ClusterMembersQuery(query)) if queries.len() < QUERIES_MAX => {
                     queries.push_back(query);
                 }
@@ -175,7 +178,7 @@ impl Services {
                     }
                     report.extend(asked.on_message(&message).err());
                 }
-                // Of services of ours: Aeron's modules know no such message here.
+                // Only Taranis services send these messages, which Aeron does not define.
                 Ok(ModuleControl::Unknown(_)) => match ServiceDigest::decode(message.payload) {
                     Ok(said) if digests.len() < DIGESTS_MAX => digests.push_back(said),
                     Ok(_) => {}
@@ -200,13 +203,14 @@ impl Services {
         polled
     }
 
-    /// Whether nothing is left on the control stream: a poll also takes nothing at the end of a term, and at another service's open claim.
+    /// Whether the control stream is drained. An empty poll does not prove that: it also occurs at
+    /// the end of a term buffer and at another service's uncommitted claim.
     fn has_heard_all(&mut self) -> bool {
         let mut images = self.subscription.images().iter();
         images.all(|image| image.publisher_position() <= Some(image.position()))
     }
 
-    /// Looks how far services have read the log, if something is kept until they have.
+    /// Checks how far services have read the log, if any state is retained until they have read on.
     pub(super) fn look(&mut self, now_ns: i64, (aeron, context): (&Aeron, &ModuleContext)) {
         if now_ns < self.next_look_ns || !self.asked.awaits_readers() {
             return;
@@ -220,22 +224,23 @@ impl Services {
         self.read = read.and_then(|read| read.into_iter().min());
     }
 
-    /// The next session that a service wants closed.
+    /// Takes the next session that a service has asked to close.
     pub(super) fn next_closing(&mut self) -> Option<i64> {
         self.closings.pop_front()
     }
 
-    /// What a service has made of the log.
+    /// Takes the next digest from a local service.
     pub(super) fn next_digest(&mut self) -> Option<ServiceDigest> {
         self.digests.pop_front()
     }
 
-    /// The next tool that wants to know the members.
+    /// Takes the next membership query from a tool.
     pub(super) fn next_query(&mut self) -> Option<ClusterMembersQuery> {
         self.queries.pop_front()
     }
 
-    /// Has services join a log, and says of which recording it is; whether the stream took it.
+    /// Tells services to join a log, and which recording holds it. Returns whether the offer
+    /// succeeded.
     pub(super) fn join(
         &mut self,
         join: &JoinLog<'_>,
@@ -251,7 +256,8 @@ impl Services {
         Ok(is_sent)
     }
 
-    /// Has services end at a position. Best effort: a container notices the end of its consensus module, too.
+    /// Tells services to terminate at a position. This is best effort: a container also notices
+    /// when its consensus module has stopped.
     pub(super) fn terminate(&mut self, log_position: i64) {
         let ending = ServiceTerminationPosition {
             log_position,
@@ -260,7 +266,8 @@ impl Services {
         let _ = self.tell(&ending);
     }
 
-    /// Whether all services have acked a position, with the next ack id; takes the acks if so. `joined` is the channel of the log they were to join.
+    /// Returns whether all services have acked a position with the next ack id, and consumes the
+    /// acks if so. `joined` is the channel of the log that they were told to join.
     pub(super) fn take_acks(
         &mut self,
         log_position: i64,
@@ -281,8 +288,9 @@ impl Services {
         Ok(have_acked)
     }
 
-    /// Goes on without services that have not joined a log, which read later from the archive what they have missed; whether that can be. Nobody leads
-    /// without any.
+    /// Proceeds without the services that have not joined a log. They read what they missed from
+    /// the archive later. Returns their ids, or `None` if that is not possible. A leader
+    /// (`needs_one`) needs at least one service.
     pub(super) fn go_on_without_late(&mut self, needs_one: bool) -> Option<Vec<i32>> {
         if needs_one && self.acks.silent().count() == self.acks.count() {
             return None;
@@ -292,19 +300,22 @@ impl Services {
         Some(late)
     }
 
-    /// Whether all read by themselves what a replay does not bring them any more.
+    /// Whether all services can read from the archive what a replay no longer delivers, as Taranis
+    /// services do.
     pub(super) fn read_from_archive(&self) -> bool {
         self.acks.are_ours()
     }
 
-    /// The service that is furthest behind, and where it is, of those that read something.
+    /// Returns the id and position of the service that is furthest behind, among those with a known
+    /// position.
     pub(super) fn slowest(&self, position_of: impl Fn(i64) -> Option<i64>) -> Option<(i32, i64)> {
         let services = (0..).zip(self.acks.clients());
         let read = services.filter_map(|(id, client_id)| Some((id, position_of(client_id?)?)));
         read.min_by_key(|(_, position)| *position)
     }
 
-    /// Whether all services have come to a snapshot's place and keep their state of it, or have acked it.
+    /// Whether all services have reached a snapshot's position and either captured their state
+    /// there or acked it.
     pub(super) fn have_reached(&mut self, log_position: i64) -> bool {
         let have_reached = self.acks.unreached(log_position).next().is_none();
         if !have_reached {
@@ -313,7 +324,9 @@ impl Services {
         have_reached
     }
 
-    /// Has the log go on behind a snapshot's place while a service has not come there; whether that can be.
+    /// Preserves the services' timers and messages at a snapshot's position, so that the log can
+    /// continue although a service is late. Returns `false` unless all services are Taranis
+    /// services.
     pub(super) fn keep(&mut self, log_position: i64) -> bool {
         let is_kept = self.acks.are_ours();
         if is_kept {
@@ -322,12 +335,13 @@ impl Services {
         is_kept
     }
 
-    /// What services have asked for up to there, now that all have come: of the place that was kept, if it was.
+    /// Takes the timers and messages preserved by `keep`, if any, once all services have reached
+    /// the snapshot's position.
     pub(super) fn take_kept(&mut self) -> Option<Asked> {
         self.kept.take().map(|kept| kept.complete())
     }
 
-    /// What services have made of a snapshot, by service, once all have said.
+    /// Takes each service's ack of a snapshot, once all have arrived.
     pub(super) fn take_snapshot_acks(
         &mut self,
         log_position: i64,
@@ -339,13 +353,14 @@ impl Services {
         Ok(acks)
     }
 
-    /// Nobody waits for that any more.
+    /// Stops waiting for the services' acks of a snapshot.
     pub(super) fn give_up_snapshot(&mut self, log_position: i64) {
         self.kept = None;
         self.acks.give_up_snapshot(log_position);
     }
 
-    /// Whether an ack of that position would be of this stream, not of a log before that began there, too.
+    /// Whether an ack of this position would refer to this stream, and not to an earlier log that
+    /// began at the same position.
     pub(super) fn have_come_to(
         &self,
         stream: (i32, i32),
@@ -357,7 +372,7 @@ impl Services {
         })
     }
 
-    /// Whether services of Aeron's that have not joined what they were told of still move.
+    /// Fails if Aeron services that have not joined an announced log have stopped making progress.
     pub(super) fn check_joining(
         &mut self,
         now_ns: i64,
@@ -386,16 +401,17 @@ impl Services {
         }
     }
 
-    /// How many readers a log has to have for all services to have come to it that were told of it last: those that have read it to its end are gone already.
+    /// Returns how many subscribers the latest announced log must have for all services to have
+    /// reached it. Services that have read it to its end have already unsubscribed.
     pub(super) fn readers_to_come(&self, readers: &[i64]) -> usize {
         self.acks
             .readers_to_come(|client_id| readers.contains(&client_id))
     }
 
-    /// Whether all that have started still live.
+    /// Fails if a service that had started is gone.
     pub(super) fn check_alive(&mut self, aeron: &Aeron) -> Result<(), ModuleError> {
         self.acks.check_alive(aeron.counters()).map_err(|gone| {
-            // The node stops now, so other faults on the stream no longer matter.
+            // The node stops now, so other errors on the stream no longer matter.
             for _ in 0..LAST_POLLS {
                 if self.poll(&mut Vec::new()) == 0 && self.has_heard_all() {
                     break;
@@ -405,7 +421,8 @@ impl Services {
         })
     }
 
-    /// Replaces the loss of a service by the failure that caused it, if the service has told it.
+    /// Replaces the loss of a service by the failure that caused it, if the service has reported
+    /// one.
     fn with_first_cause(&mut self, error: ModuleError) -> ModuleError {
         let (service_id, has_started) = match error {
             ModuleError::ServiceGone { service_id } => (service_id, true),
@@ -422,7 +439,8 @@ impl Services {
         }
     }
 
-    /// Names services that this node has waited for too long, now and then.
+    /// Periodically returns an error that names the services that this node has waited for too
+    /// long.
     pub(super) fn check_awaited(
         &mut self,
         now_ns: i64,
@@ -442,7 +460,8 @@ impl Services {
         })
     }
 
-    /// Services that have not come to a snapshot's place, or not said what they made of it.
+    /// Returns the services that have not reached a snapshot's position or, if all have, those that
+    /// have not acked it.
     pub(super) fn missing_from_snapshot(&self, log_position: i64) -> Vec<i32> {
         let unreached: Vec<i32> = self.acks.unreached(log_position).collect();
         if unreached.is_empty() {
@@ -452,12 +471,12 @@ impl Services {
         }
     }
 
-    /// Says something to services and tools; whether the stream took it.
+    /// Sends a message to services and tools, and returns whether the offer succeeded.
     pub(super) fn tell(&mut self, message: &impl Message) -> Result<bool, ModuleError> {
         self.tell_with(message, &[])
     }
 
-    /// What stands behind a message is for services of ours.
+    /// Sends a message followed by the trailer `behind`, which only Taranis services read.
     fn tell_with(&mut self, message: &impl Message, behind: &[u8]) -> Result<bool, ModuleError> {
         let Ok(length) = message.encode(&mut self.buffer) else {
             return Ok(true);

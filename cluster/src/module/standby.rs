@@ -12,20 +12,22 @@ use crate::{
     snapshot::At,
 };
 
-/// A standby snapshot on its way here.
+/// A standby snapshot that is being copied to the local archive.
 #[derive(Debug)]
 pub(super) struct Fetching {
-    /// By the endpoint of their archive. The first is being copied; the next one is if that fails.
+    /// The candidate snapshots, each with its archive's endpoint. The first is being copied, and
+    /// the next is tried if that fails.
     sources: VecDeque<(String, SnapshotSet)>,
-    /// Of the first, as they are here.
+    /// The local copies of the first candidate's parts.
     parts: Vec<Part>,
     copy: Option<Copy>,
-    /// All of one is here, and its entries are being written.
+    /// Whether a snapshot has been copied completely and its recording log entries are being
+    /// written.
     is_named: bool,
 }
 
 impl Fetching {
-    /// Goes on to the next source; gives the recordings that were made in vain.
+    /// Moves on to the next source, and returns the recordings of the abandoned copy.
     pub(super) fn give_up(&mut self) -> Vec<i64> {
         self.sources.pop_front();
         let last = self.copy.take().and_then(|copy| copy.recording_id());
@@ -33,7 +35,7 @@ impl Fetching {
         whole.chain(last).collect()
     }
 
-    /// One step further; the snapshot, once all of it is here.
+    /// Advances the copy, and returns the snapshot once all its parts are local.
     fn poll(
         &mut self,
         node: &mut Node,
@@ -69,7 +71,8 @@ impl Fetching {
 }
 
 impl Member {
-    /// Writes down what standby nodes have told of, once this member has come to that place in the log.
+    /// Writes the snapshots that standby nodes have announced to the recording log, once this
+    /// member has reached their log positions.
     pub(super) fn note_standby_snapshots(&mut self) {
         let delay_ns = self
             .node
@@ -100,7 +103,8 @@ impl Member {
         }
     }
 
-    /// Whether that is a place of this member's log. With a snapshot of any other it would take itself for damaged at its next start.
+    /// Whether this member has applied its log up to this term and position. With a snapshot from
+    /// anywhere else, it would consider itself damaged at its next start.
     fn has_applied(&self, at: At) -> bool {
         let term = self.common.term_history().entry(at.leadership_term_id);
         let applied = self.node.applied;
@@ -110,7 +114,7 @@ impl Member {
         })
     }
 
-    /// One turn's work on it; whether it is done.
+    /// Does one duty cycle's work on the copy, and returns whether it is finished.
     pub(super) fn fetch(&mut self, fetching: &mut Fetching) -> bool {
         if fetching.is_named {
             let counts = self.files.log.has_written_snapshots();

@@ -43,18 +43,17 @@ use crate::{
     recording_log::{SnapshotSet, layout},
 };
 
-/// Term length of a log channel that does not say its own.
+/// The term length assumed for a log channel that does not specify one.
 const TERM_LENGTH: i32 = 64 << 20;
-/// A follower joins the live log at most so far from its end.
+/// The maximum distance in bytes from the end of the live log at which a follower joins it.
 const LIVE_JOIN_MAX: i64 = 32 << 20;
-/// What local control channels begin with.
 const IPC: &str = "aeron:ipc";
-/// How long the archive may take to answer whoever wants a snapshot.
+/// The archive's response timeout while a snapshot is being loaded.
 const SNAPSHOT_TIMEOUT: Nanos = Nanos(10_000_000_000);
-/// Offset of response streams of consensus modules' archive sessions.
+/// The offset of the response stream id for a consensus module's archive session.
 const RESPONSE_STREAM: i32 = 120;
 
-/// A module that is starting.
+/// A consensus module that is starting.
 pub(super) struct Starting {
     aeron: Aeron,
     context: ModuleContext,
@@ -62,11 +61,11 @@ pub(super) struct Starting {
     members: Members,
     files: Option<ModuleFiles>,
     stage: Stage,
-    /// Not told yet.
+    /// The errors that have not been logged yet.
     faults: VecDeque<String>,
-    /// For people.
+    /// The archive's directory, used only in error messages.
     pub(super) archive_dir: PathBuf,
-    /// Of clients' sessions.
+    /// The authentication and authorisation of client sessions.
     pub(super) guards: AccessControl,
 }
 
@@ -74,7 +73,6 @@ enum Stage {
     New,
     Connecting(Box<Connecting>),
     Recovering(Box<Recovering>),
-    /// Only while a stage is being worked on.
     Taken,
 }
 
@@ -85,39 +83,39 @@ struct Connecting {
     archive: Slot<Connect, ArchiveLink>,
 }
 
-/// Something that is on its way, or there.
+/// A resource that is either being added or ready.
 enum Slot<A, B> {
     Coming(A),
     There(B),
     Taken,
 }
 
-/// The log is found, and services begin at its start.
+/// The stage in which the log is located, a snapshot is loaded and the services start.
 struct Recovering {
     counters: ModuleCounters,
     peers: Peers,
     services: Services,
     archive: ArchiveLink,
     step: Step,
-    /// Of questions where the log ends.
+    /// The backoff between queries for the log's stop position.
     backoff: RetryBackoff,
     recovery: Option<Pending<Counter>>,
     recovery_counter: Option<Counter>,
     log: Option<Described>,
-    /// As it was written because the log is gone.
+    /// The node state that was written because the archive has lost the log.
     node_state: Option<(TermProposed, NodeStateEntry)>,
     restored: Option<Restored>,
 }
 
 enum Step {
-    /// A module that was killed left its recording running, or about to, in an archive that lives.
+    /// Stops a log recording that a killed module left active or pending in a running archive.
     Stop(Request),
     Describe(Request),
-    /// The archive does not have it.
+    /// Forgets the log, because the archive does not have its recording.
     Forget(Forget),
-    /// No recording is named: whether there is one all the same.
+    /// The recording log names no recording, so this checks whether the archive has one anyway.
     Find(Request),
-    /// The newest snapshot that the log reaches.
+    /// Loads the newest snapshot that the log reaches.
     Restore(Box<Restoring>),
     Services,
 }
@@ -142,7 +140,7 @@ impl Starting {
         }
     }
 
-    /// One step further; the member, once it is one.
+    /// Advances the startup, and returns the member once startup is complete.
     pub(super) fn work(
         &mut self,
         cycle: &mut Cycle<'_>,
@@ -168,7 +166,7 @@ impl Starting {
         Ok(None)
     }
 
-    /// The oldest fault that was not told yet.
+    /// Takes the oldest error that has not been logged yet.
     pub(super) fn next_fault(&mut self) -> Option<String> {
         self.faults.pop_front()
     }
@@ -254,7 +252,7 @@ impl Starting {
         })
     }
 
-    /// Whether log and services are ready.
+    /// Advances recovery, and returns whether the log and the services are ready.
     fn recover(&mut self, recovering: &mut Recovering, now: Now) -> Result<bool, ModuleError> {
         let mut faults = Vec::new();
         recovering.archive.poll(&mut faults)?;
@@ -283,7 +281,7 @@ impl Starting {
         }
     }
 
-    /// One step on the way to where the log ends, or to there being none.
+    /// Takes one step towards finding the end of the log, or finding that there is no log.
     fn find_log(
         &mut self,
         recovering: &mut Recovering,
@@ -321,7 +319,7 @@ impl Starting {
             (Step::Describe(request), Some(recording_id)) => {
                 match archive.describe(request, recording_id)? {
                     Some(None) => return Err(ModuleError::UnknownRecording { recording_id }),
-                    // Its end is on its way.
+                    // The recording has not stopped yet.
                     Some(Some(log)) if log.stop_position < 0 => {
                         *request = Request::default();
                         recovering.backoff.failed(now.mono_ns);
@@ -342,7 +340,7 @@ impl Starting {
             }
             (Step::Find(request), _) => {
                 if let Some(found) = archive.find(request, self.context.log_stream_id)? {
-                    // A log that is begun anew leaves the old one behind on purpose.
+                    // A seeded log deliberately leaves the old recording behind.
                     let found = found.filter(|_| !files.log.is_seeded());
                     let found = found.filter(|log| !files.snapshot_install.names(log.recording_id));
                     faults.extend(found.map(|log| ModuleError::FilesLost {
@@ -357,7 +355,7 @@ impl Starting {
                 let by = (&self.aeron, now);
                 if let Some(restored) = restoring.poll(by, files, faults)? {
                     check_beginning(files, recovering.log, restored.as_ref())?;
-                    // Services show that they are there as soon as they have read it.
+                    // Set this now: services look ready as soon as they have loaded the snapshot.
                     if let (Some(restored), Some(log)) = (&restored, recovering.log) {
                         let (archive_id, end) = (archive.archive_id(), log.stop_position);
                         let mut log = LogRecording::stopped(archive_id, recording_id, end);
@@ -374,7 +372,7 @@ impl Starting {
         Ok(())
     }
 
-    /// Services find the recovery counter and say that they are ready.
+    /// Adds the recovery counter, and returns whether all services have acked that they are ready.
     fn await_services(&self, recovering: &mut Recovering) -> Result<bool, ModuleError> {
         if recovering.recovery_counter.is_none() {
             match &mut recovering.recovery {
@@ -386,14 +384,14 @@ impl Starting {
             }
             return Ok(false);
         }
-        // One that is quick to start may be gone before the last one has.
+        // A service that started quickly may die before the last one has started.
         recovering.services.check_alive(&self.aeron)?;
         let restored = recovering.restored.as_ref();
         let from = restored.map_or(0, |restored| restored.set.at.log_position);
         recovering.services.take_acks(from, None)
     }
 
-    /// Where services begin (08 §6.2).
+    /// Adds the counter that tells services where to start (08 §6.2).
     fn add_recovery_counter(
         &self,
         set: Option<&SnapshotSet>,
@@ -433,7 +431,7 @@ impl Starting {
         let archive_id = recovering.archive.archive_id();
         let mut recording = LogRecording::stopped(archive_id, recording_id, append);
         let append: Recorded = recording.recorded();
-        // Also where the log has lost what it is of: then this node is known to be damaged.
+        // A snapshot beyond the end of the log counts too: it shows that this node is damaged.
         let snapshot = files.log.snapshot();
         let recovered = Recovered {
             node_state: recovering
@@ -523,7 +521,7 @@ impl Starting {
     }
 }
 
-/// Snapshots beyond the end of the log are of what this node has lost: it gets it from the others again.
+/// Starts loading a snapshot. One beyond the log's end covers lost data, and is skipped.
 fn restore(
     files: &ModuleFiles,
     context: &ModuleContext,
@@ -534,7 +532,7 @@ fn restore(
     let end = log.map_or(0, |log| log.stop_position);
     let service_count = context.service_count;
     let term_history = files.log.term_history();
-    // A torn file may have lost a term and not its snapshots. Where the log has everything, it is read from before them.
+    // A torn recording log may keep a lost term's snapshots. Skip them if the log is complete.
     let has_gaps = files.may_have_lost_data() && log.is_some_and(|log| log.start_position == 0);
     let of = |services| {
         let mut sets = files.log.snapshots(services);
@@ -562,7 +560,9 @@ fn restore(
     )))
 }
 
-/// Whether the log goes on from where the node starts. A node that can read no snapshot doesn't forget its log by itself: what keeps it from reading may keep all.
+/// Fails unless the log continues from the position at which the node starts. A node that cannot
+/// read any snapshot does not discard its log automatically, because the same cause may affect all
+/// members.
 fn check_beginning(
     files: &ModuleFiles,
     log: Option<Described>,

@@ -7,7 +7,7 @@
 /// The silence after which a probe is sent.
 const DELAY_NS: i64 = 2_000_000;
 
-/// The state of one consensus publication.
+/// The probe state of one consensus publication.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) enum TailProbe {
     #[default]

@@ -9,20 +9,22 @@ use crate::{
     term_history::{TermEvent, TermHistory},
 };
 
-/// A ladder that is being compared with the log.
+/// A comparison of the term history with the log that is in progress.
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) ticket: Ticket,
-    /// Bases still to be looked at, last first.
+    /// The term base positions still to check, last first.
     pub(super) bases: Vec<i64>,
     pub(super) found: Vec<TermEvent>,
     pub(super) scan: Option<Scan>,
-    /// The whole log is read from there: the ladder does not agree with it.
+    /// The position from which the whole log is scanned, once the term history is found to disagree
+    /// with it.
     pub(super) from: Option<i64>,
 }
 
 impl Member {
-    /// Looks the first events of terms up, and has the ladder repaired where it does not agree with them.
+    /// Looks up the first event of each term in the log, and repairs the term history where it
+    /// disagrees.
     pub(super) fn check_term_history(&mut self, cycle: &mut Cycle<'_>) {
         let Some(check) = &mut self.check else {
             return;
@@ -65,7 +67,7 @@ impl Member {
 }
 
 impl Check {
-    /// One look further; whether all is found.
+    /// Advances the scan, and returns whether all term events have been looked up.
     fn poll(&mut self, node: &mut Node, append: i64) -> Result<bool, ModuleError> {
         if let Some(scan) = &mut self.scan {
             let Some(found) = scan.poll(node)? else {

@@ -22,38 +22,38 @@ use crate::{
     election::{Closed, State, To},
 };
 
-/// Between two messages of the same.
+/// The interval at which a termination message is repeated.
 const AGAIN_NS: i64 = 100_000_000;
 
-/// What members tell each other of it.
+/// A termination message between members.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ending {
     Wanted(TerminationPosition),
     Reached(TerminationAck),
 }
 
-/// An end that is near.
+/// A termination in progress.
 #[derive(Debug)]
 pub(super) struct Termination {
     leadership_term_id: i64,
     log_position: i64,
-    /// Members that a leader has not heard of.
+    /// The members whose ack the leader has not received.
     missing: Vec<i32>,
     step: Step,
     told_ns: Option<i64>,
-    /// This member was the leader that took the order.
+    /// Whether this member was the leader that accepted the command.
     is_own: bool,
-    /// The snapshot of a shutdown has failed.
+    /// Whether the shutdown's snapshot has failed.
     pub(super) lacks_snapshot: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// This member comes to the place.
+    /// Waiting for this member to reach the termination position.
     Come,
-    /// Its services do.
+    /// Waiting for the local services to ack the position.
     Services,
-    /// The others do; since when it waits for them.
+    /// Waiting for the other members, since this time.
     Others(i64),
 }
 
@@ -70,7 +70,7 @@ impl Termination {
         }
     }
 
-    /// What the leader knows of the end of a cluster of so many members.
+    /// Returns the outcome as the leader knows it, for a cluster of `members` members.
     fn outcome(&self, members: usize) -> OrderOutcome {
         match self.missing.len() {
             missing if 2 * missing >= members => OrderOutcome::EndedWithMinority,
@@ -80,19 +80,19 @@ impl Termination {
         }
     }
 
-    /// The place that services were asked to ack, until they have.
+    /// Returns the position that services were asked to ack, while their acks are outstanding.
     pub(super) fn awaited_ack(&self) -> Option<i64> {
         (self.step == Step::Services).then_some(self.log_position)
     }
 
-    /// Whether this member has all that it needs to end, whatever becomes of the others.
+    /// Whether this member is ready to stop, regardless of what the other members do.
     pub(super) const fn is_near(&self) -> bool {
         matches!(self.step, Step::Others(_))
     }
 }
 
 impl Member {
-    /// This leader has all members end behind what it has appended.
+    /// Starts terminating all members at the end of what this leader has appended.
     pub(super) fn terminate(&mut self) {
         let Some(log) = &self.node.log.publisher else {
             return;
@@ -106,7 +106,7 @@ impl Member {
         });
     }
 
-    /// What another member says of an end.
+    /// Handles a termination message from another member.
     pub(super) fn on_ending(&mut self, ending: Ending) {
         match (ending, &mut self.control.termination) {
             (Ending::Wanted(wanted), None) => {
@@ -119,7 +119,7 @@ impl Member {
                     self.control.termination = Some(Termination::new(place, Vec::new()));
                 }
             }
-            // It has not heard the answer.
+            // The leader has not received the ack, so send it again.
             (Ending::Wanted(_), Some(termination)) => termination.told_ns = None,
             (Ending::Reached(ack), Some(termination)) => {
                 if ack.leadership_term_id == termination.leadership_term_id {
@@ -130,7 +130,7 @@ impl Member {
         }
     }
 
-    /// One look at it; whether this member is to end now.
+    /// Advances the termination, and returns whether this member must stop now.
     pub(super) fn work_on_termination(&mut self) -> Result<bool, ModuleError> {
         let ends = self.advance_termination()?;
         if let Some(termination) = self

@@ -11,12 +11,12 @@ use super::{
 };
 use crate::{codecs::ClusterAction, snapshot::At};
 
-/// Values of counter 202.
+/// The values of the control toggle (counter type 202).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Toggle {
-    /// This member does not lead.
+    /// This member is not the leader.
     Inactive = 0,
-    /// Nothing is wanted.
+    /// No command is pending.
     Neutral = 1,
     Suspend = 2,
     Resume = 3,
@@ -43,7 +43,8 @@ impl Toggle {
 }
 
 impl Member {
-    /// The leader's look at it. What the log does not take now is tried again with the next one.
+    /// Acts on the toggle if this member leads. An action that cannot be appended to the log now is
+    /// retried on the next call.
     pub(super) fn handle(&mut self) {
         if matches!(self.control.ordered, Some(Ordered::Action(at)) if at <= self.node.applied) {
             self.control.ordered = None;
@@ -64,7 +65,8 @@ impl Member {
                     self.counters.set_toggle(Toggle::Neutral);
                 })
             }
-            // There is nothing to resume; Aeron leaves it there, and takes nothing else until the next election.
+            // There is nothing to resume. Aeron leaves the toggle set, and accepts no other command
+            // until the next election.
             (ModuleState::Active, Some(Toggle::Resume)) => {
                 self.counters.set_toggle(Toggle::Neutral);
                 Ok(())
@@ -98,7 +100,7 @@ impl Member {
         }
     }
 
-    /// A client that may have a snapshot sets the toggle, as an operator does.
+    /// Sets the toggle for authorised clients that request a snapshot, as an operator would.
     pub(super) fn handle_clients(&mut self) {
         for request in self.sessions.take_snapshot_requests() {
             let is_taken = self.counters.swap_toggle(Toggle::Neutral, Toggle::Snapshot);
@@ -115,7 +117,7 @@ impl Member {
         })
     }
 
-    /// Appends the action for an operator's order, whose outcome is pending from now on.
+    /// Appends the action for an operator's command, whose outcome is pending from now on.
     fn append_order(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
         let at = self.append_action(action, flags)?;
         self.counters.set_order_outcome(OrderOutcome::Pending);
@@ -128,7 +130,8 @@ impl Member {
         Ok(at)
     }
 
-    /// A snapshot is over. One that began before an order does not fulfil that order.
+    /// Publishes the outcome of a finished snapshot. A snapshot that began before a command does
+    /// not fulfil that command.
     pub(super) fn conclude_snapshot_order(&mut self, log_position: i64, outcome: OrderOutcome) {
         if self.control.ordered != Some(Ordered::Snapshot(log_position)) {
             return;
@@ -141,7 +144,8 @@ impl Member {
         }
     }
 
-    /// Has all members do something at the place that it returns.
+    /// Appends a cluster action, and returns the term, position and time at which all members
+    /// perform it.
     fn append_action(&mut self, action: ClusterAction, flags: i32) -> Result<At, NotAppended> {
         let timestamp = self.node.timestamp();
         let Some(log) = &mut self.node.log.publisher else {

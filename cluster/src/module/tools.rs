@@ -10,12 +10,13 @@ use crate::{
     recorded::Recorded,
 };
 
-/// Aeron's NULL_VALUE: nobody leads, or nothing was heard.
+/// Aeron's `NULL_VALUE`, for no leader (`NOBODY`) or no message received (`NEVER`).
 pub(super) const NOBODY: i32 = -1;
 const NEVER: i64 = -1;
 
 impl Member {
-    /// Tells who the members are, and how far each has come. An answer that is not taken is asked for again.
+    /// Answers membership queries with the members and their positions. If the offer fails, the
+    /// tool asks again.
     pub(super) fn answer_tools(&mut self) {
         while let Some(query) = self.node.services.next_query() {
             let members = self.node.members.clone();
@@ -77,7 +78,7 @@ impl Member {
                 (it.term, it.position, Some(it.at_ns))
             })
         };
-        // Tools compare it with the time of the answer.
+        // Convert to epoch time, because tools compare it with the response's timestamp.
         let at = |heard_ns| now.epoch_ns - (now.mono_ns - heard_ns);
         MemberEntry {
             leadership_term_id,

@@ -24,18 +24,22 @@ use crate::{
     rules::PROTOCOL_JAVA,
 };
 
-/// For how long a leader serves on: two streams are made one after the other, each with its log. For as long again nobody leads but the member that got ready.
+/// How long a leader keeps serving after it announces a transfer: enough to set up two streams in
+/// sequence, each with its log buffer. For the same time afterwards, only the notified member may
+/// succeed it.
 const NOTICE_NS: i64 = 20_000_000;
 
-/// The toggle that has a leader hand over to any member; behind it are those for members, by their ids. Aeron's end at 7.
+/// The toggle value for a transfer to any member. The values above it select a member by id.
+/// Aeron's values end at 7.
 const TO_ANY: i64 = 100;
 
-/// What the toggle says to have a leader hand over.
+/// Returns the toggle value that requests a transfer to member `to`, or to any member.
 pub(crate) fn toggle_of(to: Option<i32>) -> i64 {
     TO_ANY + to.map_or(0, |id| 1 + i64::from(id))
 }
 
-/// To whom, if it says that.
+/// Returns the transfer target in a toggle value, or `None` if the value does not request a
+/// transfer.
 fn wanted(toggle: i64) -> Option<Option<i32>> {
     match toggle - TO_ANY {
         ..0 => None,
@@ -44,18 +48,18 @@ fn wanted(toggle: i64) -> Option<Option<i32>> {
     }
 }
 
-/// A leader's attempt.
+/// A leader's attempt to transfer leadership.
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Option<i32>,
-    /// Who was told to get ready.
+    /// The member that was sent `GetReady`.
     favourite: Option<i32>,
-    /// From when the log takes nothing.
+    /// The time from which nothing more is appended to the log.
     from_ns: i64,
     serves: bool,
     /// The leader waits for its services while this is set.
     draining: Option<Draining>,
-    /// The wait has ended before the services have read the whole log.
+    /// Whether the wait ended before the services had read the whole log.
     are_answers_pending: bool,
 }
 
@@ -81,14 +85,15 @@ impl Transfer {
         now_ns - self.from_ns < timeout_ns / 2
     }
 
-    /// Whether the log still takes what comes.
+    /// Whether the leader still appends to the log.
     pub(super) const fn serves(&self) -> bool {
         self.serves
     }
 }
 
 impl Member {
-    /// Whether the toggle wants this leader to hand over; begins if it can.
+    /// Starts a transfer if the toggle requests one and it is possible. Returns whether a transfer
+    /// is requested or in progress.
     pub(super) fn handle_transfer(&mut self) -> bool {
         let Some(to) = wanted(self.counters.toggle()) else {
             return self.control.transfer.is_some();
@@ -103,7 +108,7 @@ impl Member {
         true
     }
 
-    /// Whether there is somebody to hand over to.
+    /// Whether no transfer is in progress and a successor is available.
     pub(super) fn may_transfer(&self) -> bool {
         self.control.transfer.is_none() && self.objection(None).is_none()
     }
@@ -145,7 +150,7 @@ impl Member {
         });
     }
 
-    /// The member of ours that has most of the log.
+    /// Returns the eligible Taranis member with the highest log position.
     fn favourite(&self) -> Option<i32> {
         let members = self.settings.members.iter().copied();
         let heard = members.filter(|id| self.objection(Some(*id)).is_none());
@@ -154,7 +159,7 @@ impl Member {
         Some(ours.max_by_key(|(_, evidence)| evidence.position)?.0)
     }
 
-    /// A follower's turn's work on what its leader has said; gives how much.
+    /// Prepares a follower to take over after its leader's `GetReady`, and returns the work count.
     pub(super) fn get_ready(&mut self) -> usize {
         let now_ns = self.node.now.mono_ns;
         if let Some(word) = self.peers.take_get_ready()
@@ -184,7 +189,7 @@ impl Member {
         }
     }
 
-    /// Clients are heard again.
+    /// Abandons the transfer, reports why, and resumes serving clients.
     fn refuse_transfer(&mut self, to: Option<i32>, why: String) {
         self.control.transfer = None;
         self.sessions.refresh(self.node.now.mono_ns);
@@ -192,7 +197,7 @@ impl Member {
         self.node.report(ModuleError::NotHandedOver { to, why });
     }
 
-    /// Why it is not even tried.
+    /// Returns the reason why a transfer cannot be attempted, if any.
     fn objection(&self, to: Option<i32>) -> Option<&'static str> {
         let own = self.settings.member_id;
         let appointed = self.settings.appointed_leader;
@@ -221,7 +226,7 @@ impl Member {
         others.any(|id| self.is_heard(*id))
     }
 
-    /// A turn's work on it.
+    /// Does one duty cycle's work on the transfer.
     pub(super) fn work_on_transfer(&mut self, cycle: &mut Cycle<'_>) {
         let Some(transfer) = &mut self.control.transfer else {
             return;
@@ -286,7 +291,8 @@ impl Member {
         self.control.is_leaving = true;
     }
 
-    /// Whether the last transfer is over. The vote for the successor waits for the disk.
+    /// Whether the final transfer is over, including the vote for the successor, which waits for a
+    /// disk write.
     pub(super) fn has_handed_over(&self) -> bool {
         self.control.transfer.is_none() && self.drafts.is_empty()
     }

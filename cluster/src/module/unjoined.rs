@@ -1,25 +1,27 @@
 //! Detects services that are stuck waiting to join a log stream that has since been closed
 //! (09 §14.3).
 
-/// One look counts for so long at most: a machine that stands still stops services, too.
+/// The most time that one check counts as a stall, because a paused machine pauses services too.
 const LOOK_MAX_NS: i64 = 100_000_000;
 
-/// Logs that services were told of and have not joined.
+/// Tracks the logs that services were told to join and have not joined.
 ///
-/// One of Aeron's services waits for such a log until it is there, and hears of no other meanwhile. Replays are kept for those that come late; a leader's log
-/// that was given up can't be: the next one needs its addresses. A service that has come to one waits for ever, and a node that leads would wait for it.
+/// An Aeron service blocks until such a log is available, and handles no other join meanwhile.
+/// Replays are kept open for late services, but an abandoned leader's log cannot be, because the
+/// next log needs its addresses. A service that waits for such a log waits forever, and so would a
+/// leader that waits for the service.
 #[derive(Debug, Default)]
 pub(super) struct Unjoined {
     logs: usize,
     seen: Option<Seen>,
 }
 
-/// Services at the last look.
+/// The services' progress at the last check.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     at_ns: i64,
     positions: i64,
-    /// For how long they had been there.
+    /// How long the positions had been unchanged.
     still_ns: i64,
 }
 
@@ -32,14 +34,14 @@ impl Unjoined {
         *self = Self::default();
     }
 
-    /// Whether there may be one that is gone.
+    /// Whether an unjoined log has been superseded, and may therefore be closed.
     pub(super) const fn has_superseded(&self) -> bool {
         self.logs > 1
     }
 
-    /// Looks how far services are, all positions taken together.
+    /// Checks the services' progress, given the sum of their positions.
     ///
-    /// Gives for how many milliseconds nothing has moved, if that is longer than `patience_ns`.
+    /// Returns the milliseconds without progress, if that time exceeds `patience_ns`.
     pub(super) fn check(&mut self, at_ns: i64, patience_ns: i64, positions: i64) -> Option<i64> {
         let still_ns = match self.seen {
             Some(seen) if seen.positions == positions => {

@@ -6,7 +6,7 @@ use super::member::Member;
 use crate::election::{Closed, State};
 
 impl Member {
-    /// Says when it has something to do at the latest, whatever comes in before.
+    /// Sets the latest time for the member's next duty cycle, if nothing wakes it earlier.
     pub(super) fn ask_for_turn(&self, cycle: &mut Cycle<'_>) {
         let is_quiet = match &self.state {
             State::Closed(Closed::Leader(leading)) => leading.told >= self.common.commit(),
@@ -30,20 +30,20 @@ impl Member {
         if self.is_new(now_ns) {
             wake_at(self.slow_tick_ns);
         }
-        // A cluster without a leader waits for nobody's tick.
+        // Wake exactly at the leader timeout, so that failover does not wait for a tick.
         if let State::Closed(Closed::Follower(following)) = &self.state {
             wake_at(following.silent_ns(&self.settings));
         }
         if let Some(timer_ns) = self.next_timer_ns() {
             let is_refused = timer_ns <= now_ns;
-            // The log does not take it now.
+            // An overdue timer could not be appended to the log, so retry soon.
             wake_at(if is_refused { soon_ns } else { timer_ns });
         }
         cycle.wake.tick(cycle.now);
     }
 
-    /// When a leader's next timer is due. While the clock is behind the log's time, that is later
-    /// than it says.
+    /// Returns the monotonic time at which a leader's next timer is due. While the clock is behind
+    /// the log's time, that is later than cluster time suggests.
     fn next_timer_ns(&self) -> Option<i64> {
         let deadline = self.node.services.asked.timers.next_deadline()?;
         let Now { mono_ns, epoch_ns } = self.node.now;

@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Member {
-    /// Tells the others of this member's services, and hears of theirs.
+    /// Sends the local services' digests to the other members, and compares all digests.
     pub(in crate::module) fn compare_services(&mut self) -> Result<(), ModuleError> {
         while let Some(said) = self.node.services.next_digest() {
             let said = ServiceDigest {
@@ -18,7 +18,7 @@ impl Member {
                 ..said
             };
             if self.settings.rules.ours() {
-                // Under Aeron's rules members may be Aeron's, which would only drop it.
+                // Under Aeron's rules the other members may run Aeron, which would drop the digest.
                 self.peers.tell(To::All, &said)?;
             }
             self.compare(said);

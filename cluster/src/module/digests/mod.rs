@@ -17,36 +17,38 @@ use std::collections::VecDeque;
 
 use crate::codecs::digest::ServiceDigest;
 
-/// Stretches of the log that are kept.
+/// The maximum number of rounds kept. A round holds the members' digests of one service for one log
+/// range.
 const ROUNDS_MAX: usize = 64;
-/// Stretches of a service, behind the one that is compared, until members that have said nothing are taken to be away.
+/// The number of later rounds of a service after which members that sent no digest are considered
+/// absent.
 const TIMEOUT: usize = 8;
 
-/// What members say of their services.
+/// The recent service digests of all members.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     rounds: VecDeque<Vec<ServiceDigest>>,
-    /// What was told already.
+    /// The differences already reported, as member id, service id and kind.
     told: Vec<(Option<i32>, i32, What)>,
 }
 
-/// What is compared.
+/// The kind of digest that is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum What {
     Answers,
     State,
 }
 
-/// What came of a comparison.
+/// A difference found between members' digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
-    /// Who differs; nobody where there is no majority to differ from.
+    /// The member that differs, or `None` if there is no majority to differ from.
     pub(super) member_id: Option<i32>,
     pub(super) service_id: i32,
-    /// Where the stretch begins in which it was seen, and where it ends.
+    /// The start and end of the log range in which the difference was found.
     pub(super) log: (i64, i64),
     pub(super) what: What,
-    /// Its digest, and that of the majority; without one, those of two members.
+    /// The member's digest and the majority's or, without a majority, those of two members.
     pub(super) digests: (i64, i64),
 }
 
@@ -58,13 +60,13 @@ impl What {
         }
     }
 
-    /// The digests that can be compared.
+    /// Returns the comparable digests of this kind in a round, each with its member id.
     fn of(self, round: &[ServiceDigest]) -> Vec<(i32, i64)> {
         let values = round.iter().filter_map(|said| match self {
             Self::Answers => Some((said.member_id, said.answers)),
             Self::State => Some((said.member_id, said.state?)),
         });
-        // Some services answer only where they lead: that is wasteful here, and no difference.
+        // Some services respond only on the leader, which is wasteful here but is not a divergence.
         let is_silent = |said: &ServiceDigest| said.sent == 0;
         let are_comparable = self == Self::State || !round.iter().any(is_silent);
         values.filter(|_| are_comparable).collect()
@@ -72,7 +74,8 @@ impl What {
 }
 
 impl Digests {
-    /// Takes what a member says, of so many; gives what is new of who differs.
+    /// Adds a member's digest, and returns the differences not reported before. `members` is the
+    /// cluster size.
     pub(super) fn take(&mut self, said: ServiceDigest, members: usize) -> Vec<Difference> {
         let Some(round) = self.round_of(&said) else {
             return Vec::new();
@@ -86,7 +89,7 @@ impl Digests {
             round.first().map(|first| first.service_id) == Some(said.service_id)
         };
         if let Some(old) = self.rounds.iter().rev().filter(its).nth(TIMEOUT) {
-            // Whoever says nothing is not waited for.
+            // Stop waiting for members that have sent no digest for this old round.
             new.extend(
                 differences(old, old.len())
                     .into_iter()
@@ -104,7 +107,7 @@ impl Digests {
         new
     }
 
-    /// What all have said of the same stretch.
+    /// Returns the round for the digest's service and log range, creating it if necessary.
     fn round_of(&mut self, said: &ServiceDigest) -> Option<&mut Vec<ServiceDigest>> {
         let stretch = |it: &ServiceDigest| (it.service_id, it.from_position, it.to_position);
         let is_its = |round: &Vec<ServiceDigest>| round.first().map(stretch) == Some(stretch(said));

@@ -61,7 +61,7 @@ fn where_all_differ_nobody_is_at_fault() {
     assert_eq!((found[0].member_id, found[0].digests), (None, (0, 1)));
 }
 
-/// One of three is away, and nobody knows which of the others is right.
+/// One of three members is absent, so it is unknown which of the other two is right.
 #[test]
 fn two_that_differ_are_told_when_the_third_does_not_come() {
     let mut digests = Digests::default();
@@ -90,7 +90,7 @@ fn a_state_that_differs_behind_equal_answers_is_found() {
     assert_eq!((found[0].member_id, found[0].what), (Some(2), What::State));
 }
 
-/// `if cluster.role() == Role::Leader` before an answer is no fault.
+/// A service that checks `cluster.role() == Role::Leader` before responding has not diverged.
 #[test]
 fn a_service_that_answers_only_where_it_leads_does_not_differ() {
     let mut digests = Digests::default();

@@ -54,7 +54,7 @@ struct Entry {
     recording_id: i64,
     state: State,
     fingerprint: Option<Fingerprint>,
-    /// This process has seen the recording in the archive.
+    /// Whether this process has seen the recording in the archive.
     is_checked: bool,
     backoff: RetryBackoff,
 }
@@ -62,7 +62,7 @@ struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     InUse,
-    /// It belongs to a recording log that is about to be replaced.
+    /// The recording belongs to a recording log that is about to be replaced.
     Outgoing,
     Unwanted,
 }
@@ -74,8 +74,8 @@ enum Operation {
 }
 
 impl Garbage {
-    /// Reads what the previous process has left. `is_resumed` says which recordings this process
-    /// goes on with. A file that cannot be read costs only disk space.
+    /// Reads the list that the previous process left. `is_resumed` selects the recordings that this
+    /// process continues to use. A file that cannot be read costs only disk space.
     pub(crate) fn open(
         disk: &dyn Disk,
         directory: &Path,
@@ -157,12 +157,12 @@ impl Garbage {
         self.writer.as_ref().is_none_or(FileWriter::is_idle)
     }
 
-    /// Whether it waits for the archive or the disk.
+    /// Whether any archive request or disk write is pending.
     pub(crate) fn is_busy(&self) -> bool {
         self.in_flight.is_some() || self.has_changed || !self.is_checked() || !self.is_idle()
     }
 
-    /// Takes a completion if it is one of the file's, and returns it otherwise.
+    /// Consumes an I/O completion if it belongs to this file, and returns it otherwise.
     pub(crate) fn take(
         &mut self,
         completion: Completion,
@@ -186,11 +186,11 @@ impl Garbage {
         }
     }
 
-    /// Does one turn's work with the archive. `may_delete` must be false while a snapshot is being
-    /// taken, because that snapshot may come to name a discarded recording of a service.
+    /// Does one duty cycle's work with the archive. `may_delete` must be false while a snapshot is
+    /// being taken, because that snapshot may come to name a discarded recording of a service.
     ///
     /// # Errors
-    /// The archive has refused a request. That recording is left alone.
+    /// The archive has rejected a request. That recording is left alone.
     pub(crate) fn poll(
         &mut self,
         archive: &mut ArchiveLink,
@@ -215,7 +215,7 @@ impl Garbage {
         }
         self.in_flight = self.next_operation(log, may_delete, now_ns);
         self.advance(archive, now_ns)?;
-        // A request that the stream has not taken is decided anew in the next turn.
+        // If the request could not be sent, the next duty cycle chooses the operation again.
         self.in_flight
             .take_if(|(.., request)| matches!(request, Request::Unsent));
         Ok(())
@@ -237,7 +237,7 @@ impl Garbage {
         Some((entry.recording_id, Operation::Purge, Request::Unsent))
     }
 
-    /// Sends the request in flight, or takes its answer.
+    /// Sends the pending request, or handles its response.
     fn advance(&mut self, archive: &mut ArchiveLink, now_ns: i64) -> Result<(), ModuleError> {
         let Some((id, operation, mut request)) = self.in_flight.take() else {
             return Ok(());

@@ -15,7 +15,8 @@ use crate::{
     time_unit::LogCompatibility,
 };
 
-/// What it holds of clients, while services are still on their way to the place.
+/// The client session state at a snapshot's position, captured while services may still be catching
+/// up.
 #[derive(Debug)]
 pub(super) struct Content {
     at: At,
@@ -24,7 +25,8 @@ pub(super) struct Content {
     sessions: Vec<Vec<u8>>,
 }
 
-/// Those that are still to be written. Timers, which may be millions, become pieces only then.
+/// The encoded records still to be written. Timers, of which there may be millions, are encoded
+/// lazily.
 pub(super) struct Pieces(pub(super) Peekable<Box<dyn Iterator<Item = Vec<u8>> + Send>>);
 
 impl Pieces {
@@ -46,7 +48,7 @@ impl fmt::Debug for Pieces {
 }
 
 impl Content {
-    /// Nothing behind the place has come here yet.
+    /// Captures the sessions. Nothing after the snapshot's position may have been applied yet.
     pub(super) fn of(at: At, convention: LogCompatibility, sessions: &Sessions) -> Self {
         Self {
             at,
@@ -59,7 +61,10 @@ impl Content {
         }
     }
 
-    /// All of it, from mark to mark. Services have acked the place, or said that they keep their state of it; `asked` is what they have asked for up to there.
+    /// Encodes all records, from the begin marker to the end marker.
+    ///
+    /// Services must have acked the position or reported that they captured their state there.
+    /// `asked` holds their timers and messages up to that position.
     pub(super) fn encode(self, asked: &mut Asked, report: &mut Vec<ModuleError>) -> Pieces {
         for messages in &mut asked.messages {
             report.extend(messages.check_missed(i64::MAX).err());
@@ -94,10 +99,10 @@ impl Content {
     }
 }
 
-/// Takes a snapshot's pieces, which have been looked at: they are records of one.
+/// Loads the module's state from snapshot records that have already been validated.
 ///
 /// # Errors
-/// Messages of services that do not follow one another.
+/// Fails if the pending service messages are not consecutive.
 pub(in crate::module) fn load(
     pieces: &[Vec<u8>],
     at: At,
@@ -112,7 +117,8 @@ pub(in crate::module) fn load(
                 next_session_id = module.next_session_id;
             }
             Ok(SnapshotRecord::ClusterSession(mut session)) => {
-                // In a log that was begun anew it would count as not committed.
+                // In a log seeded from this snapshot, the session would otherwise count as
+                // uncommitted.
                 session.opened_log_position = session.opened_log_position.min(at.log_position);
                 sessions.load_session(&session);
             }
@@ -130,7 +136,7 @@ pub(in crate::module) fn load(
                     messages.load_message(&message)?;
                 }
             }
-            // Marks, and what old versions wrote.
+            // Ignore markers, and records that old versions wrote.
             _ => {}
         }
     }

@@ -15,29 +15,29 @@ use crate::{
     time_unit::LogCompatibility,
 };
 
-/// A snapshot to start from, and what it has of the consensus module.
+/// The snapshot to start from, with the consensus module's records.
 #[derive(Debug)]
 pub(in crate::module) struct Restored {
     pub(in crate::module) set: SnapshotSet,
     pub(in crate::module) pieces: Vec<Vec<u8>>,
 }
 
-/// Looks at one after the other, newest first. All of each is read, the services' parts too: a machine that lost power may have kept the entries and the lengths of
-/// what it lost.
+/// Tries snapshots one by one, newest first. Each is read completely, including the services'
+/// parts, because a power failure can lose data while keeping its entries and file lengths.
 #[derive(Debug)]
 pub(in crate::module) struct Restoring {
     sets: VecDeque<SnapshotSet>,
     archive: ArchiveLogin,
     convention: LogCompatibility,
-    /// Of the first set, which part is being read.
+    /// The index of the part of the first snapshot that is being read.
     part: usize,
     replay: Option<Box<SnapshotReplay>>,
-    /// The consensus module's part.
+    /// The records read from the consensus module's part.
     pieces: Vec<Vec<u8>>,
 }
 
 impl Restoring {
-    /// Of those that the recording log names and the log reaches.
+    /// `sets` are the snapshots that the recording log lists and the log reaches, newest first.
     pub(in crate::module) fn new(
         sets: Vec<SnapshotSet>,
         archive: ArchiveLogin,
@@ -53,7 +53,8 @@ impl Restoring {
         }
     }
 
-    /// One step further; `Some(None)` once there is none to start from. One that is torn is passed over, and marked as invalid.
+    /// Advances the search. Returns `Some(None)` if there is no snapshot to start from. A corrupt
+    /// snapshot is skipped and marked invalid.
     pub(in crate::module) fn poll(
         &mut self,
         (aeron, now): (&Aeron, Now),
@@ -90,7 +91,7 @@ impl Restoring {
         Ok(None)
     }
 
-    /// Whether all of a part was read.
+    /// Continues reading a part, and returns whether it has been read completely.
     fn read(
         &mut self,
         part: Part,
@@ -129,7 +130,8 @@ impl Restoring {
     }
 }
 
-/// A piece of the consensus module's part. What an extension has written behind the end mark is not for here.
+/// Validates and stores one record of the consensus module's part. Anything that an extension wrote
+/// after the end marker is ignored.
 fn take(
     pieces: &mut Vec<Vec<u8>>,
     piece: &[u8],
@@ -150,7 +152,7 @@ fn take(
     })?;
     if let SnapshotRecord::SnapshotMarker(marker) = &record {
         expected.check(marker)?;
-        // A log that was begun anew from a snapshot has it at its first byte (08 §7.1).
+        // A log that was seeded from a snapshot lists that snapshot at position 0 (08 §7.1).
         if marker.log_position != log_position && log_position != 0 {
             return Err(SnapshotError::Content {
                 recording_id,

@@ -83,7 +83,8 @@ fn sessions_of(
     sessions.collect()
 }
 
-/// Returns nothing if there are several, because it is then unknown which one is the service's.
+/// Returns the id of a session's recording, or `None` if there are several, because it is then
+/// unknown which one is the service's.
 fn only_recording_of(counters: &CountersReader, archive_id: i64, session_id: i32) -> Option<i64> {
     let mut keys = counters
         .iter()

@@ -18,11 +18,12 @@ use crate::{
     snapshot::{At, MODULE_STREAM, SnapshotRecording},
 };
 
-/// Pieces that are written in one turn.
+/// The maximum number of records written in one duty cycle.
 const PIECES_MAX: usize = 1_000;
-/// How long the log waits for services to come to the place.
+/// How long the log is paused for services to reach the snapshot's position.
 const LATE_NS: i64 = 500_000_000;
-/// The same in a replay.
+/// How long a replay is paused for services to reach that position before the snapshot is
+/// abandoned.
 const REPLAY_NS: i64 = 10_000_000_000;
 
 /// A snapshot that is being taken.
@@ -35,25 +36,25 @@ pub(in crate::module) struct Taking {
 
 #[derive(Debug)]
 enum Step {
-    /// Services are on their way to the place, and nothing behind it is to come here.
+    /// Services are catching up to the snapshot's position, and the log is paused there.
     Reach,
-    /// One of them takes its time, and the log goes on.
+    /// A service is late, so the module's state has been captured and the log continues.
     Late(Content),
-    /// They write their state.
+    /// Services are writing their state.
     Services(Pieces),
-    /// This module writes its own.
+    /// The consensus module is writing its state.
     Own(Box<SnapshotRecording>, Pieces, SnapshotSet),
-    /// The archive says where each recording has ended.
+    /// The stop position of each recording is being fetched from the archive.
     Ends(SnapshotSet, usize, Request, RetryBackoff),
     Entries,
 }
 
-/// How far it is.
+/// The progress of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::module) enum Took {
-    /// It is not done; whether this module's state is still needed as it is.
+    /// The snapshot is in progress. `holds` says whether the module's state must stay unchanged.
     Goes { holds: bool },
-    /// It counts.
+    /// The snapshot is complete and valid.
     Done { took_ns: i64 },
 }
 
@@ -66,7 +67,7 @@ impl Taking {
         }
     }
 
-    /// Where.
+    /// Returns the snapshot's log position.
     pub(in crate::module) const fn log_position(&self) -> i64 {
         self.at.log_position
     }
@@ -76,12 +77,12 @@ impl Taking {
         matches!(self.step, Step::Reach | Step::Late(_) | Step::Services(_))
     }
 
-    /// Whether the log has gone on before all services had come to the place.
+    /// Whether the log has continued before all services reached the snapshot's position.
     pub(in crate::module) const fn is_late(&self) -> bool {
         matches!(self.step, Step::Late(_))
     }
 
-    /// Why it is given up.
+    /// Returns the error to report when the snapshot is abandoned.
     pub(in crate::module) fn given_up(&self, node: &Node) -> ModuleError {
         let log_position = self.at.log_position;
         ModuleError::SnapshotGivenUp {
@@ -91,10 +92,11 @@ impl Taking {
         }
     }
 
-    /// One turn's work. In a replay the log does not go on without a service: whatever follows it would end this snapshot.
+    /// Does one duty cycle's work. During a replay the log does not continue without a late
+    /// service, because a later log entry could end this snapshot.
     ///
     /// # Errors
-    /// There will be no such snapshot; [`ModuleError::ends_node`] says whether that is all.
+    /// The snapshot has failed. [`ModuleError::ends_node`] says whether the node must stop too.
     pub(in crate::module) fn poll(
         &mut self,
         node: &mut Node,
@@ -133,7 +135,7 @@ impl Taking {
                 recording_id,
                 end: None,
             });
-            // Its publication ends with the step, and with that the recording.
+            // Leaving this step drops the publication, which stops the recording.
             let set = set.clone();
             self.step = Step::Ends(set, 0, Request::default(), END_BACKOFF);
         }
@@ -153,7 +155,7 @@ impl Taking {
 }
 
 impl Taking {
-    /// Whether services were waited for long enough.
+    /// Whether the wait for services has timed out.
     fn is_over(&self, node: &Node, is_replay: bool) -> bool {
         let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);
         let is_standing = is_replay && matches!(self.step, Step::Reach);
@@ -166,11 +168,12 @@ impl Taking {
             }
     }
 
-    /// Keeps what this module holds at the place, so that the log can go on; whether it can.
+    /// Captures the module's state so that the log can continue without a late service. Returns
+    /// whether it did.
     fn leave_late(&mut self, node: &mut Node, sessions: &Sessions) -> bool {
         let log_position = self.at.log_position;
         let waited_ns = node.now.mono_ns.saturating_sub(self.began_ns);
-        // What a leader has appended last may not be committed yet.
+        // A leader's latest entries may not be committed yet.
         if waited_ns < LATE_NS || node.applied < log_position || !node.services.keep(log_position) {
             return false;
         }
@@ -192,7 +195,7 @@ impl Taking {
     }
 }
 
-/// What services say of it: a recording each, or that they have none.
+/// Builds the snapshot's parts from the services' acks. Fails if a service reports no recording.
 fn set_of(at: At, acks: &[ServiceAck]) -> Result<SnapshotSet, ModuleError> {
     let failed = acks.iter().find(|ack| ack.relevant_id < 0);
     if let Some(ack) = failed {
@@ -212,7 +215,7 @@ fn set_of(at: At, acks: &[ServiceAck]) -> Result<SnapshotSet, ModuleError> {
     })
 }
 
-/// Writes on; the recording, once it has all.
+/// Writes more records, and returns the recording id once all of them are recorded.
 fn write(
     recording: &mut SnapshotRecording,
     Pieces(pieces): &mut Pieces,
@@ -236,7 +239,7 @@ fn write(
     Ok(recording.recorded(node.now)?)
 }
 
-/// Whether the ends of all recordings are known.
+/// Fetches the recordings' stop positions, and returns whether all are known.
 fn look_up_ends(
     set: &mut SnapshotSet,
     index: &mut usize,

@@ -12,21 +12,22 @@ use crate::module::{
     purging::is,
 };
 
-/// Attempts in a row that archives may refuse before it is begun anew: the leader may have purged where the copy of its log ends.
+/// The number of consecutive rejections by an archive after which the copy starts over. The leader
+/// may have purged the position at which the copy of its log ends.
 const REFUSALS_MAX: u32 = 3;
 
-/// The beginning of a copy.
+/// A partly copied snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Begun {
     note: Note,
-    /// So many of its recordings this process has seen in its archive.
+    /// The number of its recordings that this process has looked up in the local archive.
     seen: usize,
     request: Request,
     refusals: u32,
 }
 
 impl Begun {
-    /// As the process before has left it.
+    /// Takes the partial copy that the previous process left.
     pub(super) fn found_in(file: &mut NoteFile) -> Self {
         Self {
             note: mem::take(&mut file.found),
@@ -38,17 +39,17 @@ impl Begun {
         self.note.replicas.is_empty()
     }
 
-    /// Until then no recording may be added to, or deleted.
+    /// Whether all recordings have been looked up. Until then, none may be extended or deleted.
     pub(super) const fn is_checked(&self) -> bool {
         self.seen == self.note.replicas.len()
     }
 
-    /// What it is of, if it can go on.
+    /// Returns the source snapshot, if the copy can be resumed.
     pub(super) fn source(&self) -> Option<Source> {
         (self.note.source).filter(|_| self.refusals < REFUSALS_MAX)
     }
 
-    /// The recording here for one of the source's.
+    /// Returns the id of the local copy of a source recording.
     pub(super) fn own(&self, theirs: i64) -> Option<i64> {
         let mut replicas = self.note.replicas.iter();
         replicas.find(|one| one.theirs == theirs).map(|one| one.own)
@@ -66,14 +67,16 @@ impl Begun {
         self.refusals = 0;
     }
 
-    /// That a leader can't be reached says nothing against what is here.
+    /// Counts a rejection. A connection failure does not count, because it says nothing about the
+    /// local copy.
     pub(super) fn on_failure(&mut self, error: &ModuleError) {
         let is_break = matches!(error, ModuleError::NotCopied { .. })
             || is(error, ErrorCode::ReplicationConnectionFailure);
         self.refusals += u32::from(!is_break);
     }
 
-    /// Looks the next recording up: a new one is written down, one that was written down has to be the same still.
+    /// Looks up the next recording in the archive. A new one is written to the file, and one
+    /// already in the file must still be the same recording.
     pub(super) fn check(&mut self, archive: &mut ArchiveLink, file: &mut NoteFile) {
         let Some(replica) = self.note.replicas.get_mut(self.seen) else {
             return;
@@ -89,12 +92,12 @@ impl Begun {
             replica.birth = birth;
             file.write(&self.note);
         } else if replica.birth != birth {
-            // It is another archive, and these are somebody else's.
+            // The archive was replaced, and these recording ids now belong to other data.
             self.forget(file);
         }
     }
 
-    /// Gives its recordings.
+    /// Forgets the partial copy, and returns its local recording ids.
     pub(super) fn forget(&mut self, file: &mut NoteFile) -> Vec<i64> {
         if !self.is_empty() {
             file.write(&Note::default());

@@ -1,5 +1,5 @@
-//! Snapshot install (`SnapshotInstall`): a member that needs log data which its leader has purged copies
-//! the leader's snapshot instead (09 §19.4 S).
+//! Snapshot install (`SnapshotInstall`): a member that needs log data which its leader has
+//! purged copies the leader's snapshot instead (09 §19.4 S).
 //!
 //! ```text
 //!   1. member ── BackupQuery ──► leader
@@ -35,47 +35,49 @@ use crate::{
     recording_log::{Part, SnapshotSet, Stamp},
 };
 
-/// Between two questions for the leader's snapshots.
+/// The client protocol version, 0.3.0, which backup nodes also send.
+const PROTOCOL_VERSION: i32 = 3 << 8;
+/// The interval between queries for the leader's snapshots.
 const AGAIN_NS: i64 = 500_000_000;
-/// How long it is waited until the archive has deleted what was before.
+/// The maximum wait for the archive to delete the replaced recordings.
 const PURGING_NS: i64 = 5_000_000_000;
 
-/// What a member knows of leaders' snapshots.
+/// A member's snapshot install state, which outlives a single attempt.
 #[derive(Debug)]
 pub(super) struct SnapshotInstaller {
-    /// One that is to take the place of its log.
+    /// The install in progress, if any.
     under_way: Option<SnapshotInstall>,
     begun: Begun,
-    /// What a leader said last.
+    /// The latest backup response from a leader.
     told: Option<Told>,
 }
 
-/// A snapshot of the leader's on its way here.
+/// One attempt to replace this member's log with the leader's snapshot.
 #[derive(Debug)]
 struct SnapshotInstall {
     ticket: Ticket,
     leader: i32,
     leadership_term_id: i64,
-    /// What this member knows to be committed: no snapshot without that is taken.
+    /// The commit position that this member knows. An older snapshot is rejected.
     committed: i64,
     step: Step,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// The leader is asked, since then.
+    /// Querying the leader. Holds the time and correlation id of the last query.
     Ask(i64, Option<i64>),
-    /// Its recordings are copied, the log last.
+    /// Copying the snapshot's recordings, and then the log.
     Copy(Offer, Vec<Part>, Box<Copy>),
     /// The recordings that the copies replace are noted on disk. The option is the log's copy.
     Note(Offer, Vec<Part>, Option<i64>),
-    /// They are named.
+    /// Writing the recording log that lists the copies. Holds the replaced recordings.
     Write(Vec<i64>),
-    /// What was before is deleted, until then.
+    /// Deleting the replaced recordings, until this deadline.
     Purge(i64),
-    /// The node is to start again on its new files.
+    /// The node must restart on its new files.
     Done,
-    /// Only while a step is being taken.
+    /// A placeholder while the real step is moved out.
     Taken,
 }
 
@@ -88,7 +90,7 @@ impl SnapshotInstaller {
         }
     }
 
-    /// Whether it waits for the archive.
+    /// Whether an install is in progress.
     pub(super) const fn is_busy(&self) -> bool {
         self.under_way.is_some()
     }
@@ -107,14 +109,16 @@ impl SnapshotInstall {
         }
     }
 
-    /// Whether the files are other ones than those that this process's election knows.
+    /// Whether the recording log has been replaced, so that it differs from what the running
+    /// election knows.
     const fn has_named(&self) -> bool {
         matches!(self.step, Step::Write(_) | Step::Purge(..) | Step::Done)
     }
 }
 
 impl Member {
-    /// Has the leader's newest snapshot take the place of this member's log; what is known to be committed is to be in it.
+    /// Starts replacing this member's log with the leader's newest snapshot, which must be at or
+    /// after `committed`.
     pub(super) fn begin_to_heal(&mut self, ticket: Ticket, leader: i32, committed: i64) {
         self.snapshot_install.under_way = Some(SnapshotInstall {
             ticket,
@@ -125,13 +129,14 @@ impl Member {
         });
     }
 
-    /// Whether the node is to start again.
+    /// Whether an install has finished and the node must restart.
     pub(super) fn needs_restart(&self) -> bool {
         let snapshot_install = self.snapshot_install.under_way.as_ref();
         snapshot_install.is_some_and(|snapshot_install| matches!(snapshot_install.step, Step::Done))
     }
 
-    /// Whether this member has written files that its election knows nothing of: it takes part in nothing any more.
+    /// Whether an install has written files that the election does not know. The member then takes
+    /// no part in the cluster until it restarts.
     pub(super) fn has_new_files(&self) -> bool {
         self.snapshot_install
             .under_way
@@ -139,7 +144,7 @@ impl Member {
             .is_some_and(SnapshotInstall::has_named)
     }
 
-    /// A turn of such a member.
+    /// Runs one duty cycle of a member whose files an install has replaced.
     pub(super) fn finish_snapshot_install(
         &mut self,
         cycle: &mut Cycle<'_>,
@@ -153,13 +158,13 @@ impl Member {
         Ok(work)
     }
 
-    /// One turn's work on it.
+    /// Does one duty cycle's work on the snapshot install.
     pub(super) fn heal(&mut self, cycle: &mut Cycle<'_>) {
         let begun = &mut self.snapshot_install.begun;
         begun.check(&mut self.node.archive, &mut self.files.snapshot_install);
         let Some(mut snapshot_install) = self.snapshot_install.under_way.take() else {
             if !begun.is_empty() && begun.is_checked() && matches!(self.state, State::Closed(_)) {
-                // It has come into its cluster without.
+                // The member has joined its cluster without the partial copy.
                 self.discard_begun();
             }
             return;
@@ -179,7 +184,7 @@ impl Member {
         }
     }
 
-    /// An election begins.
+    /// Abandons the install in progress, because an election begins.
     pub(super) fn give_up_snapshot_install(&mut self) {
         self.snapshot_install.under_way = None;
     }
@@ -192,12 +197,13 @@ impl Member {
         self.delete_copies(recordings);
     }
 
-    /// Has recordings go that were made in vain. Their replications end with the orders.
+    /// Schedules the recordings of abandoned copies for deletion. Their replications stop when
+    /// their `Order` handles are dropped.
     pub(super) fn delete_copies(&mut self, recordings: Vec<i64>) {
         self.files.garbage.discard(recordings);
     }
 
-    /// Deletes what was copied in vain. What the archive refuses is left to it.
+    /// Deletes unused recordings. A recording that the archive refuses to delete is left in place.
     pub(super) fn delete_leftovers(&mut self) {
         self.poll_garbage(!self.control.is_taking());
     }
@@ -230,7 +236,7 @@ impl Member {
                     {
                         self.begin_copy(snapshot_install, offer, Vec::new())?
                     }
-                    // The leader has deleted the one that was begun.
+                    // The leader has deleted the snapshot that was partly copied.
                     Some(_) => {
                         self.discard_begun();
                         Step::Ask(0, None)
@@ -247,7 +253,7 @@ impl Member {
                 self.snapshot_install
                     .begun
                     .forget(&mut self.files.snapshot_install);
-                // Replays that were kept for services are of the old log.
+                // The replays that were kept for services belong to the old log.
                 self.node.replays = super::replays::Replays::default();
                 self.files.garbage.discard(before);
                 Step::Purge(now_ns.saturating_add(PURGING_NS))
@@ -260,7 +266,8 @@ impl Member {
         })
     }
 
-    /// For the one that was begun, also where there is a newer one by now; else for the newest.
+    /// Queries the leader for the partly copied snapshot, even if a newer one exists, or otherwise
+    /// for the newest. Returns the correlation id.
     fn ask_for_snapshots(
         &mut self,
         snapshot_install: &SnapshotInstall,
@@ -285,7 +292,8 @@ impl Member {
         Ok(correlation_id)
     }
 
-    /// The next part of the snapshot; behind the last the log that leads to it.
+    /// Starts copying the next part of the snapshot or, after the last part, the log that leads up
+    /// to it.
     fn begin_copy(
         &mut self,
         snapshot_install: &SnapshotInstall,
@@ -343,7 +351,7 @@ impl Member {
         self.begin_copy(snapshot_install, offer, parts)
     }
 
-    /// All is there: one write has it count.
+    /// Makes the complete copy valid with a single write of the recording log.
     fn name(&mut self, offer: Offer, parts: Vec<Part>, log: Option<i64>) -> Step {
         let files = &mut self.files.log;
         let mut before = files.recordings_before(i64::MAX);

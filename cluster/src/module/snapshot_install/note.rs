@@ -22,44 +22,48 @@ use crate::{
 const FILE_NAME: &str = "healing.dat";
 const VERSION: i64 = 1;
 
-/// One snapshot in one archive. Members write other bytes for the same state, and an archive that was emptied gives its ids away again; but no leader outlives
-/// that in its term.
+/// Identifies one snapshot in one archive.
+///
+/// Members write different bytes for the same state, and an emptied archive reuses its recording
+/// ids. The leader and term are enough to rule both out, because no leader keeps its term after its
+/// archive is emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Source {
-    /// Its id and its term.
+    /// The leader's member id and term.
     pub(super) leader: (i64, i64),
     pub(super) log_position: i64,
     pub(super) timestamp: i64,
 }
 
-/// A recording here that has some or all of one there.
+/// A local recording that holds some or all of a source recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Replica {
     pub(super) theirs: i64,
     pub(super) own: i64,
-    /// Start timestamp and initial term id, which tell it from a later one with its id.
+    /// The start timestamp and initial term id, which distinguish the recording from a later one
+    /// with the same id.
     pub(super) birth: Option<[i64; 2]>,
 }
 
-/// What has been copied.
+/// The contents of `healing.dat`: the recordings copied so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Note {
-    /// `None` where nothing may be added to it.
+    /// The source snapshot, or `None` if the copy must not be resumed.
     pub(super) source: Option<Source>,
     pub(super) replicas: Vec<Replica>,
 }
 
-/// The file.
+/// The file `healing.dat` and its writer.
 #[derive(Debug)]
 pub(in crate::module) struct NoteFile {
     pub(in crate::module) writer: FileWriter<()>,
     cache_id: Option<u128>,
-    /// What it said at the start.
+    /// The contents of the file at startup.
     pub(super) found: Note,
 }
 
 impl NoteFile {
-    /// One that can't be read costs a copy from the beginning, and no more.
+    /// Opens the file. If it cannot be read, the only cost is that the copy starts over.
     pub(in crate::module) fn open(
         disk: &mut dyn Disk,
         directory: &Path,
@@ -70,7 +74,7 @@ impl NoteFile {
         let mut found = decode(&file, cache_id).unwrap_or_default();
         let mut named = log.recordings_before(i64::MAX);
         named.extend(log.recording_id());
-        // The process may have died when the copy had just come to count.
+        // The process may have died just after the recording log came to list the copies.
         found.replicas.retain(|one| !named.contains(&one.own));
         Self {
             writer: FileWriter::new(directory.to_owned(), FILE_NAME),
@@ -79,7 +83,7 @@ impl NoteFile {
         }
     }
 
-    /// Whether the process before was copying into that recording.
+    /// Whether the previous process was copying into this recording.
     pub(in crate::module) fn names(&self, recording_id: i64) -> bool {
         let mut replicas = self.found.replicas.iter();
         replicas.any(|one| one.own == recording_id)
@@ -123,7 +127,7 @@ fn decode(file: &[u8], cache_id: Option<u128>) -> Option<Note> {
         own,
         birth: Some([started, term_id]),
     };
-    // What a power cut has torn may read like whole.
+    // Resume only with the same page cache: data torn by a power failure may look complete.
     let is_same_cache = cache_id.map(halves) == Some([low, high]);
     Some(Note {
         source: is_same_cache.then_some(Source {

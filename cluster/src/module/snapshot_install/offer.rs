@@ -20,19 +20,19 @@ use crate::{
     snapshot::At,
 };
 
-/// Entries of one answer that are looked at.
+/// The maximum number of snapshot entries read from one response.
 const SNAPSHOTS_MAX: usize = 64;
 
-/// What came in about snapshots.
+/// A received request or response about snapshots.
 #[derive(Clone, Debug)]
 pub(in crate::module) enum AboutSnapshots {
     Asked(Question),
-    /// Who was challenged for a question answers that.
+    /// A requester's response to an authentication challenge.
     Proved(Proof),
     Told(Told),
 }
 
-/// An answer to a challenge.
+/// A response to an authentication challenge.
 #[derive(Clone, Debug)]
 pub(in crate::module) struct Proof {
     correlation_id: i64,
@@ -40,28 +40,28 @@ pub(in crate::module) struct Proof {
     encoded_credentials: Vec<u8>,
 }
 
-/// What a member has.
+/// An owned copy of a `BackupResponse`, which describes a member's log and snapshots.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
     pub(crate) correlation_id: i64,
     pub(crate) log_recording_id: i64,
-    /// Its last one, with its first byte.
+    /// The id and base position of the member's last term.
     pub(crate) last_term: (i64, i64),
-    /// How far its log is committed: a counter of its driver's.
+    /// The id of the commit position counter in the member's driver.
     pub(crate) commit_position_counter_id: i32,
     pub(crate) leader_member_id: i32,
-    /// Whoever answers; versions before Aeron's 1.46 do not say it.
+    /// The id of the responding member. Aeron versions before 1.46 do not send it.
     pub(crate) member_id: Option<i32>,
     pub(crate) cluster_members: String,
     pub(crate) snapshots: Vec<Snapshot>,
 }
 
-/// The snapshot that a member has for this node.
+/// A snapshot that another member offers to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     pub(crate) at: At,
     pub(crate) term_base_log_position: i64,
-    /// By service, and the consensus module's last.
+    /// The services' parts in order of service id, followed by the consensus module's part.
     pub(crate) parts: Vec<Part>,
     pub(crate) log_recording_id: i64,
 }
@@ -81,7 +81,8 @@ impl AboutSnapshots {
 }
 
 impl Offer {
-    /// What is copied after so many parts, and up to where if not whole.
+    /// Returns the recording to copy after `copied` parts, with a stop position unless it is copied
+    /// whole.
     pub(super) fn recording(&self, copied: usize) -> (i64, Option<i64>) {
         match self.parts.get(copied) {
             Some(part) => (part.recording_id, None),
@@ -89,7 +90,7 @@ impl Offer {
         }
     }
 
-    /// Whether a log was begun anew from it, and none leads to it.
+    /// Whether a log was seeded from this snapshot, so that no log precedes it.
     pub(crate) const fn is_seed(&self) -> bool {
         self.at.log_position == 0
     }
@@ -122,7 +123,8 @@ impl Told {
         }
     }
 
-    /// What is there, if it is a snapshot of so many services, and of all that is committed here.
+    /// Returns the offered snapshot if it has a part for each of `services` services and is at or
+    /// after `committed`.
     pub(crate) fn into_offer(self, services: usize, committed: i64) -> Result<Offer, &'static str> {
         // Aeron 1.47 lists the consensus module's entry first, and newer releases list it last.
         let mut entries = self.snapshots.iter().copied();
@@ -164,7 +166,7 @@ impl Told {
 }
 
 impl Member {
-    /// The leader's answer to the last question, if it is there.
+    /// Takes the leader's response to the last query, if it has arrived.
     pub(super) fn take_offer(
         &mut self,
         snapshot_install: &SnapshotInstall,
@@ -191,7 +193,8 @@ impl Member {
         Ok(Some(offer))
     }
 
-    /// Answers who asks, and keeps what this one is told. Members are answered on their consensus streams, which are there; who else asks is a backup or standby node.
+    /// Answers queries and stores responses about snapshots. Members are answered on their existing
+    /// consensus streams. Any other requester is a backup or standby node.
     pub(in crate::module) fn hear_about_snapshots(&mut self) -> Result<(), ModuleError> {
         while let Some(heard) = self.peers.next_about_snapshots() {
             match heard {
@@ -199,7 +202,8 @@ impl Member {
                 AboutSnapshots::Asked(question) => {
                     match (self.member_at(&question), &question.wish) {
                         (Some(id), Wish::Backup { up_to }) => {
-                            // Whoever has the beginning of a seeded log is to have its seed.
+                            // A member that gets the start of a seeded log also needs its seed
+                            // snapshot.
                             let is_seed = self.files.log.is_seeded() && self.common.log_start == 0;
                             let up_to = if is_seed { 0 } else { *up_to };
                             if let Some(newest) = self.files.log.snapshot() {
@@ -256,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_leaders_newest_snapshot_is_taken_if_it_is_whole_and_has_what_is_committed_09_19_4_s() {
-        // Aeron's nodes tell of services from the highest id down.
+        // Aeron's nodes list services from the highest id down.
         let two = told(&[(1, 4, 960), (0, 3, 960), (-1, 5, 960)], 96);
         let offer = two.clone().into_offer(2, 960).unwrap();
         let recordings: Vec<i64> = offer.parts.iter().map(|part| part.recording_id).collect();
