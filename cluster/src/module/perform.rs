@@ -52,7 +52,7 @@ impl Member {
                 tracing::info!(
                     member,
                     to,
-                    "cutting the log's end: it is copied from the leader"
+                    "truncating the log; the rest will be copied from the leader"
                 );
                 self.begin(ticket, Task::Truncate(TruncateLog::new(to)));
             }
@@ -173,7 +173,7 @@ impl Member {
             Report::OutOfReach { term, known } => tracing::warn!(
                 term,
                 known,
-                "a member's message is dropped: no cluster comes from the highest term that this node knows to that one. It is damaged or forged"
+                "a member's message is dropped: its term is implausibly far ahead of the highest term that this node knows. The message is damaged or forged"
             ),
             Report::Blank { missing } => tracing::warn!(
                 missing,

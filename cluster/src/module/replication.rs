@@ -65,7 +65,7 @@ impl Ways {
                 tracing::warn!(
                     member = member.id,
                     endpoint,
-                    "this member's archive has not answered from its response endpoint: it is tried without"
+                    "this member's archive did not respond through its response endpoint; retrying without it"
                 );
             }
             return Ok(None);

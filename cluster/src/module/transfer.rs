@@ -203,14 +203,14 @@ impl Member {
         let appointed = self.settings.appointed_leader;
         match to {
             _ if self.control.state() != ModuleState::Active => Some("the cluster is not ACTIVE"),
-            Some(id) if id == own => Some("it leads already"),
+            Some(id) if id == own => Some("it is already the leader"),
             Some(id) if !self.settings.members.contains(&id) => Some("there is no such member"),
             Some(id) if appointed.is_some_and(|appointed| appointed != id) => {
                 Some("cluster.appointed_leader_id names another")
             }
-            Some(id) if !self.is_heard(id) => Some("it is not heard"),
+            Some(id) if !self.is_heard(id) => Some("that member is not responding"),
             None if appointed == Some(own) => Some("cluster.appointed_leader_id names this node"),
-            None if !self.hears_others() => Some("no other member is heard"),
+            None if !self.hears_others() => Some("no other member is responding"),
             Some(_) | None => None,
         }
     }

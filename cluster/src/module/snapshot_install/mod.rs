@@ -311,7 +311,7 @@ impl Member {
         let mut copy = Copy::for_member(&self.node, origin, wanted);
         if let Some(recording_id) = self.snapshot_install.begun.own(wanted.0) {
             let member = self.node.own.id;
-            tracing::info!(member, recording_id, "goes on with a copy that broke off");
+            tracing::info!(member, recording_id, "resuming an interrupted copy");
             copy.resume(self.node.archive.archive_id(), recording_id);
         }
         Ok(Step::Copy(offer, parts, Box::new(copy)))

@@ -147,7 +147,7 @@ impl Told {
         let parts = parts.ok_or("it lacks a service")?;
         let base = module.term_base_log_position;
         if module.leadership_term_id < 0 || !(0..=module.log_position).contains(&base) {
-            return Err("its place in the log is none");
+            return Err("its term or log position is invalid");
         }
         if module.log_position < committed {
             return Err("it is older than what this member knows to be committed");
@@ -188,7 +188,7 @@ impl Member {
             member,
             leader,
             log_position,
-            "the leader's log does not have what this node lacks: its snapshot is copied, and takes the place of this node's log"
+            "the leader's log no longer has the data that this node needs, so its snapshot is copied and replaces this node's log"
         );
         Ok(Some(offer))
     }
