@@ -26,7 +26,7 @@ pub(super) struct OrphanSearch {
     owner: String,
     /// Each stream, and the recording id below which all its recordings have been seen stopped.
     streams: Vec<(i32, i64)>,
-    /// The index of the stream that is being searched, and the recording id at which that continues.
+    /// The index of the stream being searched, and the recording id at which the search continues.
     cursor: (usize, i64),
     /// Whether the search has passed an active recording on this stream, which the next search must
     /// revisit.

@@ -223,7 +223,7 @@ impl Member {
     ) -> Result<Step, ModuleError> {
         let now_ns = self.node.now.mono_ns;
         Ok(match step {
-            // The search could mistake a copy for an orphan, and sees no orphan of the old log later.
+            // The search could mistake a copy for an orphan, and misses old orphans afterwards.
             step @ Step::Ask(..) if self.orphans.is_busy() => step,
             // What the previous process has listed could be mistaken for a new copy.
             step @ Step::Ask(..) if !self.files.garbage.is_checked() => step,
